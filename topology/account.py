@@ -7,7 +7,7 @@ record that nobody thought of cannot vanish. `topology.case_files` refuses a fil
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from typing import NamedTuple
@@ -15,7 +15,7 @@ from typing import NamedTuple
 from topology.errors import GridError, counted
 
 ALLOW = "give --allow-unread, or set allow_unread to true"
-_POWER = re.compile(r"(^|[\W_])([mk]w|p|p_?(set|nom|min|max))($|[\W_])", re.IGNORECASE)
+_POWER = re.compile(r"(^|[\W_])([mk]w|p|x|in_service|status)($|[\W_])", re.IGNORECASE)
 _SHOWN = 5
 
 
@@ -75,11 +75,11 @@ class Account:
     def add_table(self, kind: str, ids: Sequence[str], given: Mapping[str, Sequence[str]], known: Known | None) -> None:
         """Count the records of a table. `given` has, for each column, the records whose value says something.
 
-        Without `known`, the kind of record is unknown. It is taken to change active power if it lies at a bus, or has
-        a column whose name says power.
+        Without `known`, the kind of record is unknown. It is taken to change active power if it lies at a bus, and
+        has a status or a column whose name says power or impedance.
         """
         if known is None:
-            is_electric = any(_POWER.search(column) or "bus" in column.lower() for column in given if given[column])
+            is_electric = any("bus" in name.lower() for name in given) and any(map(_POWER.search, given))
             self.add(Use.CHANGES_POWER if is_electric else Use.UNUSED, kind, "", ids)
             return
         self.add(Use.USED if known.used else Use.NO_EFFECT, kind, "", ids)
@@ -101,9 +101,17 @@ class Account:
         return tuple(Entry(*key, len(ids), tuple(ids[:_SHOWN])) for key, ids in found if ids)
 
 
-def reported(entries: Iterable[Entry], *uses: Use) -> Iterator[str]:
-    """Yield a line for each entry with one of these uses."""
-    return (f"{entry.use}: {entry.text}" for entry in entries if entry.use in uses)
+def reported(entries: Iterable[Entry], uses: Container[Use] = (Use.UNUSED, Use.CHANGES_POWER)) -> list[str]:
+    """Return a line for each kind of record, and for the columns of each kind, that have one of these uses."""
+    lines, columns = [], dict[str, list[str]]()
+    for entry in entries:
+        if entry.use in uses and entry.part and entry.use is not Use.CHANGES_POWER:
+            columns.setdefault(entry.kind, []).append(entry.part)
+        elif entry.use in uses:
+            lines.append(
+                f"ignored{', although it changes active power:' * (entry.use is Use.CHANGES_POWER)} {entry.text}"
+            )
+    return [*lines, *(counted(f"ignored columns in {kind}", names) for kind, names in columns.items())]
 
 
 def check_account(entries: Iterable[Entry], source: str) -> None:

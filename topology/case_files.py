@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from topology.account import check_account
+from topology.composites import with_single_circuits
 from topology.csv_folder.commitment import FOLDER, with_commitment
 from topology.csv_folder.layout import LAYOUTS, SERIES
+from topology.csv_folder.reactive import with_reactive, with_usable_reactive
 from topology.csv_folder.reading import read_csv_folder
 from topology.csv_folder.rows import csv_files
 from topology.csv_folder.series import with_series
 from topology.dc import DcNetwork
 from topology.errors import GridError
-from topology.grid import Case, Grid
+from topology.grid import Case, Commitment, Grid
 from topology.imports.cgmes import cgmes_files, read_cgmes
 from topology.imports.pandapower import read_pandapower
 from topology.imports.pglib_uc import is_pglib_uc, read_pglib_uc
 from topology.imports.psse import read_psse
+from topology.imports.psse.early import read_raw_as_before
 from topology.imports.rts_gmlc import read_rts_gmlc, rts_gmlc_files, source_folder
 from topology.matpower import read_matpower
 from topology.plausibility import check_plausibility
@@ -25,38 +30,73 @@ from topology.pypsa.reading import is_pypsa, read_pypsa
 from topology.regions import regions_automatic, regions_by_area, regions_from_file
 
 BY_AREA = "area"
-_FILE_READERS: dict[str, Callable[[Path], Case]] = {
-    ".raw": read_psse,
-    ".json": read_pandapower,
-    ".zip": read_cgmes,
-    ".xml": read_cgmes,
-}
+_TEXT_FORMATS = (".m", ".raw", ".json")
+LARGEST_TEXT_BYTES, LARGEST_BYTES = 500_000_000, 2_000_000_000
+"""The limits for a file in one of `_TEXT_FORMATS`, and for any other file of a case."""
 _FORMATS = (
     "MATPOWER (.m), PyPSA (.nc), PSS/E (.raw), pandapower or PGLib-UC (.json), CGMES (.zip) or a folder of CSV files"
 )
 
 
-def read_case(path: Path, *, plan: bool = False, as_early_release: bool = False) -> Case:
+def read_case(
+    path: Path,
+    *,
+    plan: bool = False,
+    allow_unread: bool = False,
+    as_before: bool = False,
+    as_early_release: bool = False,
+) -> Case:
     """Read a case in any format. A format without time series may have a `series.csv` beside it.
 
     With `plan`, the stores and commitment of a PyPSA network follow PyPSA's results (see `topology.pypsa.plan`).
-    With `as_early_release`, MATPOWER's DC lines have neither losses nor costs, and names in CSV files are not trimmed.
+    With `allow_unread`, a file is read even if something that changes active power cannot be.
+    `as_before` gives a stored run the case that releases up to format 4 read. With `as_early_release`, MATPOWER's DC
+    lines also have neither losses nor costs, and names in CSV files are not trimmed.
     Raise GridError with the name of the file.
     """
-    return check_plausibility(_read_case(path, plan, as_early_release), str(path))
+    as_before |= as_early_release
+    if not as_before:
+        _check_sizes(path)
+    try:
+        case = _read_case(path, plan, as_before, as_early_release)
+    except MemoryError:
+        raise GridError(str(path), "", "does not fit into the memory", "free some, or reduce the case") from None
+    return accepted(case, str(path), allow_unread=allow_unread or as_before)
 
 
-def _read_case(path: Path, plan: bool, as_early_release: bool) -> Case:
+def accepted(case: Case, source: str, *, allow_unread: bool = False) -> Case:
+    """Return a case from any reader, checked and with a branch for each circuit. Raises GridError."""
+    if not allow_unread:
+        check_account(case.account, source)
+    return check_plausibility(with_single_circuits(with_usable_reactive(case)), source)
+
+
+def _check_sizes(path: Path) -> None:
+    for file in filter(Path.is_file, (path, *case_files(path))):
+        largest_bytes = LARGEST_TEXT_BYTES if file.suffix.lower() in _TEXT_FORMATS else LARGEST_BYTES
+        if file.stat().st_size > largest_bytes:
+            problem = f"is larger than {largest_bytes // 10**6:,} MB"
+            raise GridError(str(file), "", problem, "save a smaller part of the grid, or a shorter time")
+
+
+def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool) -> Case:
+    def completed(case: Case, folder: Path, *, with_own_series: bool = False) -> Case:
+        case = replace(_as_before(case), commitment=Commitment()) if as_before else case
+        return with_reactive(with_commitment(case if with_own_series else with_series(case, folder), folder), folder)
+
     readers: dict[str, Callable[[Path], Case]] = {
         ".m": partial(read_matpower, ideal_dc_lines=as_early_release),
-        **_FILE_READERS,
+        ".raw": read_raw_as_before if as_before else read_psse,
+        ".json": partial(read_pandapower, as_before=as_before),
+        **dict.fromkeys((".zip", ".xml"), partial(read_cgmes, as_before=as_before)),
     }
     if is_pglib_uc(path):
         return read_pglib_uc(path)
     if (read := readers.get(path.suffix.lower())) and not path.is_dir():
-        return with_commitment(with_series(read(path), path.parent), path.parent)
+        return completed(read(path), path.parent)
     if is_pypsa(path):
-        return read_pypsa(path, plan=plan)
+        case = with_reactive(read_pypsa(path, plan=plan), path if path.is_dir() else path.parent)
+        return _as_before(case, has_resistances=False) if as_before else case
     if not path.is_dir():
         problem = "has an unknown format" if path.exists() else "does not exist"
         raise GridError(str(path), "", problem, f"give {_FORMATS}")
@@ -65,10 +105,23 @@ def _read_case(path: Path, plan: bool, as_early_release: bool) -> Case:
         names = ", ".join(str(folder) for folder in folders)
         raise GridError(str(path), "", f"holds {len(folders)} cases", f"give one of {names}")
     if _is_foreign(path) and source_folder(path):
-        return with_commitment(read_rts_gmlc(path), path)
+        return completed(read_rts_gmlc(path), path, with_own_series=True)
     if _is_foreign(path) and cgmes_files(path):
-        return with_commitment(with_series(read_cgmes(path), path), path)
-    return read_csv_folder(path, verbatim=as_early_release)
+        return completed(read_cgmes(path, as_before=as_before), path)
+    case = read_csv_folder(path, verbatim=as_early_release)
+    return _as_before(case) if as_before else case
+
+
+def _as_before(case: Case, *, has_resistances: bool = True) -> Case:
+    """Return a case without what the releases up to format 4 did not read, and what could change its market."""
+    branches = tuple(
+        replace(one, resistance_pu=one.resistance_pu if has_resistances else 0.0, outage_group="", circuits=1)
+        for one in case.grid.branches
+    )
+    units = tuple(replace(one, saved_mw=None, slack=False) for one in case.grid.resources)
+    links = tuple(replace(one, saved_mw=None) for one in case.grid.links)
+    grid = replace(case.grid, branches=branches, resources=units, links=links, interfaces=())
+    return replace(case, grid=grid, costs_assumed=False)
 
 
 def _is_foreign(folder: Path) -> bool:

@@ -22,7 +22,7 @@ from topology.series import Series
 
 BACK = ":back"
 """The id suffix that marks the reverse direction of a link with losses."""
-MOST_CIRCUITS = 100
+_MOST_CIRCUITS = 100
 _POWER_OF_CIRCUITS = {"rating": -1, "reverse_rating": -1, "reactance": 1, "shift": 0, "branch_in_service": 0}
 """A circuit has the series of its line, times the number of circuits to this power."""
 
@@ -61,8 +61,8 @@ def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) 
     owner gets the congestion rent.
     """
     back = replace(link, id=link.id + BACK, from_bus=link.to_bus, min_mw=-link.max_mw, max_mw=-link.min_mw)
-    if link.saved_mw is not None:
-        link, back = replace(link, saved_mw=max(0.0, link.saved_mw)), replace(back, saved_mw=max(0.0, -link.saved_mw))
+    if (saved_mw := link.saved_mw) is not None:
+        link, back = replace(link, saved_mw=max(0.0, saved_mw)), replace(back, saved_mw=max(0.0, -saved_mw))
     for one, fed in ((link, head), (back, tail)):
         if one.max_mw > 0:
             end, name = Bus(f"{one.id}:end", area=fed.area, carrier=fed.carrier), f"{one.id}:losses"
@@ -73,6 +73,11 @@ def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) 
                 (end,),
                 (replace(one, to_bus=end.id, min_mw=max(0.0, one.min_mw)),),
             )
+
+
+def circuits_of(given: float) -> int:
+    """Return the circuits of a line. A number that is not whole, or is huge, stands for an equivalent of many lines."""
+    return int(given) if 1 <= given <= _MOST_CIRCUITS and given == int(given) else 1
 
 
 def with_single_circuits(case: Case) -> Case:

@@ -16,7 +16,7 @@ from functools import cached_property
 from math import inf
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from topology.account import Entry
+from topology.account import Entry, reported
 from topology.series import WHOLE_CASE, Key, Series
 from topology.series import SeriesRow as SeriesRow
 from topology.units import W_PER_MW
@@ -213,6 +213,8 @@ class Resource:
     """The power in the operating point that the file holds, if it has one. It may lie outside the limits."""
     slack: bool = False
     """Whether the unit balances its island in that operating point."""
+    co2_t_per_mwh: float | None = None
+    """The mean emission at full output, if the file gives it. The market does not use it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -383,6 +385,8 @@ class Commitment:
 
 POWER_FACTOR = 0.95
 """The lagging power factor of a load whose reactive power is unknown."""
+VOLTAGE_RANGE_PU = (0.5, 1.5)
+"""A voltage outside this range is no operating point of a grid."""
 
 
 class BusData(NamedTuple):
@@ -392,6 +396,12 @@ class BusData(NamedTuple):
     shunt_mvar: float = 0.0
     min_voltage_pu: float = 0.95
     max_voltage_pu: float = 1.05
+
+    def problem(self) -> tuple[str, str] | None:
+        """Return what is wrong and its remedy, if anything is."""
+        if not 0 <= self.min_voltage_pu <= self.max_voltage_pu <= VOLTAGE_RANGE_PU[1]:
+            return "the limits of the voltage are not valid", "give per unit values, such as 0.9 and 1.1"
+        return None
 
 
 class UnitData(NamedTuple):
@@ -405,6 +415,17 @@ class UnitData(NamedTuple):
     def regulates(self) -> bool:
         return self.min_mvar < self.max_mvar
 
+    @staticmethod
+    def fixed(power_mvar: float) -> UnitData:
+        """Return the data of a unit that holds no voltage."""
+        return UnitData(min_mvar=power_mvar, max_mvar=power_mvar)
+
+    def problem(self) -> tuple[str, str] | None:
+        """Return what is wrong and its remedy, if anything is."""
+        if not VOLTAGE_RANGE_PU[0] < self.voltage_pu < VOLTAGE_RANGE_PU[1]:
+            return f"voltage_pu is {self.voltage_pu:g}", "give a per unit value, such as 1.02"
+        return None if self.min_mvar <= self.max_mvar else ("min_mvar is above max_mvar", "correct one of them")
+
 
 @dataclass(frozen=True)
 class ReactiveData:
@@ -413,10 +434,17 @@ class ReactiveData:
     buses: dict[str, BusData] = field(default_factory=dict)
     units: dict[str, UnitData] = field(default_factory=dict)
     charging_pu: dict[str, float] = field(default_factory=dict)
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list, compare=False)
+    error: str = ""
+    """Why the data could not be read, if that is so."""
 
     def bus(self, name: str) -> BusData:
         return self.buses.get(name, BusData())
+
+    def add(self, bus: str, demand_mvar: float | None = None, shunt_mvar: float = 0.0) -> None:
+        old = self.bus(bus)
+        total_mvar = old.demand_mvar if demand_mvar is None else (old.demand_mvar or 0.0) + demand_mvar
+        self.buses[bus] = old._replace(demand_mvar=total_mvar, shunt_mvar=old.shunt_mvar + shunt_mvar)
 
     def assumptions(self, grid: Grid) -> Iterator[str]:
         """Yield a line for each kind of data that is missing."""
@@ -460,6 +488,10 @@ class Case:
         """Whether the file says what any unit costs."""
         varies = any(element.endswith("_cost") for element, _ in self.table.columns)
         return varies or (bool(self.costs) and not self.costs_assumed)
+
+    def with_account(self, entries: Sequence[Entry]) -> Case:
+        """Return the case with these further entries, and with a warning about what is not used."""
+        return replace(self, account=(*self.account, *entries), warnings=(*self.warnings, *reported(entries)))
 
     def with_convention(self, convention: Convention | None) -> Case:
         """Return the case with another convention. With None, the case keeps its own."""

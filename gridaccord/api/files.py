@@ -17,9 +17,12 @@ from topology.grid import Case
 AnyPath = str | PathLike[str]
 
 
-def read_case(path: AnyPath) -> Case:
-    """Read a grid with its costs and time series, in any format that the commands accept."""
-    return case_files.read_case(Path(path))
+def read_case(path: AnyPath, *, allow_unread: bool = False) -> Case:
+    """Read a grid with its costs and time series, in any format that the commands accept.
+
+    With `allow_unread`, it is read even if a part of it that changes active power cannot be.
+    """
+    return case_files.read_case(Path(path), allow_unread=allow_unread)
 
 
 def read_scenario(path: AnyPath) -> scenario.Scenario:

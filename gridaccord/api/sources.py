@@ -11,11 +11,10 @@ from tempfile import TemporaryDirectory
 import pandas as pd
 
 from coordinator.node.setup.errors import ConfigurationError
-from topology.case_files import read_case
+from topology.case_files import accepted, read_case
 from topology.csv_folder.layout import LAYOUTS, SERIES
 from topology.errors import GridError, suggestion
 from topology.grid import Case
-from topology.plausibility import check_plausibility
 from topology.pypsa.reading import case_of_network
 
 _FRAMES = "data frames"
@@ -26,17 +25,17 @@ _WITH_DEFAULT = {
 }
 
 
-def case_of(source: object, *, plan: bool = False) -> Case:
-    """Return the case of a path or an object. For `plan`, see `read_case`. Raises ConfigurationError, GridError."""
+def case_of(source: object, *, plan: bool = False, allow_unread: bool = False) -> Case:
+    """Return the case of a path or an object. `read_case` has the options. Raises ConfigurationError, GridError."""
     if isinstance(source, str | PathLike):
-        return read_case(Path(source), plan=plan)
+        return read_case(Path(source), plan=plan, allow_unread=allow_unread)
     if isinstance(source, Case):
         return source
     if isinstance(source, Mapping):
         return _case_of_frames(source)
     if any(kind.__module__.startswith("pypsa.") for kind in type(source).__mro__):
         name = str(getattr(source, "name", "") or "PyPSA network")
-        return check_plausibility(case_of_network(source, name, plan=plan), name)
+        return accepted(case_of_network(source, name, plan=plan), name, allow_unread=allow_unread)
     remedy = "give a path, a Scenario, a Case, a PyPSA network, or a dictionary of data frames"
     raise ConfigurationError(f"a study cannot begin with a {type(source).__name__}; {remedy}")
 

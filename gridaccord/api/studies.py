@@ -61,12 +61,15 @@ class Study:
             source = read_scenario(source)
         if "case" in keys:
             raise ConfigurationError("case: give the case as the first argument of Study")
-        plan = keys.get("plan", isinstance(source, Scenario) and source.plan) is True
+        reading = {
+            key: keys.get(key, isinstance(source, Scenario) and getattr(source, key)) is True
+            for key in ("plan", "allow_unread")
+        }
         if isinstance(source, Scenario):
-            self.case = source.model_copy(update={"plan": plan}).read_case()
+            self.case = source.model_copy(update=reading).read_case()
             document, held = source.model_dump(mode="json"), source.held_case
         else:
-            self.case = case_of(source, plan=plan)
+            self.case = case_of(source, **reading)
             held = None if isinstance(source, str | PathLike) else self.case
             path = Path(source).resolve() if isinstance(source, str | PathLike) else Path(self.case.grid.name)
             document = {"name": self.case.grid.name, "case": path, "devices": {"flexible_share": 0.0}}

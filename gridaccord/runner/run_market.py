@@ -12,7 +12,7 @@ from coordinator.node.setup.home import GRID
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
-from gridaccord_base.stamps import Format
+from gridaccord_base.stamps import KEY, Format
 from topology.case_files import read_case
 from topology.grid import Case
 from topology.pypsa.early import read_as_early_release
@@ -20,7 +20,8 @@ from topology.pypsa.reading import is_pypsa
 from topology.region_files import read_region
 
 _FILE = "market.json"
-_FORMAT = Format("market")
+_FORMAT = Format("market", 2)
+"""Format 2 says that the run read its case with all kinds of records."""
 _CHOICES = TypeAdapter(Choices)
 
 
@@ -35,8 +36,10 @@ def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
 def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
     """Read the case of a run in the same way as the release that began the run. Raises GridError."""
     path = scenario.case
-    if (folder.path / _FILE).exists():
-        return read_case(path)
+    if (file := folder.path / _FILE).exists():
+        stored_choices(folder)  # Refuses a damaged file.
+        number = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file)
+        return read_case(path, allow_unread=scenario.allow_unread, as_before=number < 2)
     return read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
 
 

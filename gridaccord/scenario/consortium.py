@@ -79,6 +79,7 @@ def _interval_settings(
     market, first = scenario.market, intervals[0]
     return IntervalSettings(
         grid=scenario.case,
+        allow_unread=scenario.allow_unread,
         convention=scenario.convention,
         security=scenario.security,
         losses=scenario.losses,

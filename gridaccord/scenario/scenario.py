@@ -255,7 +255,8 @@ STORE_KEYS = (
 )
 """The keys of a scenario for devices that plan ahead."""
 MARKET_KEYS = (
-    *("case", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals", "convention"),
+    *("case", "allow_unread", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals"),
+    "convention",
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
     *STORE_KEYS,
     *("strategies", "households", "events", "devices.flexible_share", "market.round_limit", "market.window_per_mwh"),
@@ -354,6 +355,8 @@ class Scenario(Strict):
     """Cuts each quadratic cost into this many equal steps. Without this key, steps are narrowest at the optimum."""
     plan: bool = False
     """Whether stores, commitment, ramps and budgets of a PyPSA network follow PyPSA's results. A run refuses this."""
+    allow_unread: bool = False
+    """Whether the case is read even if a part of it that changes active power cannot be."""
     idle_stores: bool = False
     """Whether the stores of the case make no offers. With `commitment`, they follow the day-ahead plan in any case."""
     pricing: Literal["nodal", "zonal", "pay-as-bid"] = "nodal"
@@ -392,7 +395,7 @@ class Scenario(Strict):
 
     def read_case(self) -> Case:
         """Return the case. Raises GridError."""
-        return self.held_case or read_case(self.case, plan=self.plan)
+        return self.held_case or read_case(self.case, plan=self.plan, allow_unread=self.allow_unread)
 
     @property
     def shown_case(self) -> str:

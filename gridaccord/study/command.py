@@ -21,6 +21,7 @@ from gridaccord.study.day_ahead import PaymentRow, PlanRow
 from gridaccord.study.output import ResultFolder, claim_folder
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
+from topology.account import check_account
 from topology.case_files import BY_AREA, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
@@ -104,18 +105,26 @@ Segments = Annotated[
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
 Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
 Asset = Annotated[str, typer.Option(help="The currency.")]
+AllowUnread = Annotated[
+    bool,
+    typer.Option("--allow-unread", help="Go on without the records that cannot be read, although they carry power."),
+]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
-def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False) -> None:
-    """Check a case, and list its contents and possible mistakes."""
+def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False, allow_unread: AllowUnread = False) -> None:
+    """Check a case, and list its contents, what becomes of each kind of record, and possible mistakes."""
     documents: list[display.Json] = []
     for path in scenario_folders(case):
         if documents and not as_json:
             typer.echo()
         _progress(f"reading {path}", quiet)
-        content = read_case(path)
+        content = read_case(path, allow_unread=True)
+        if not as_json:
+            display.show_account(content.account)
+        if not allow_unread:
+            check_account(content.account, str(path))
         intervals = market_intervals(content, str(path))
         extremes = extreme_intervals(content.table.completed(str(path))) if content.series else [0]
         check_case(content, [intervals[number] for number in extremes])
@@ -123,7 +132,9 @@ def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False) -> N
         warnings = [*content.warnings, *convention_warnings(content.grid)]
         if not as_json:
             display.show_case(facts, warnings)
-        documents.append({"valid": True, **facts, "warnings": warnings})
+        documents.append(
+            {"valid": True, **facts, "warnings": warnings, "account": [entry._asdict() for entry in content.account]}
+        )
     if as_json:
         _print_json(documents[0] if len(documents) == 1 else {"valid": True, "scenarios": documents})
 
@@ -152,6 +163,7 @@ def clear(
     losses: Losses = False,
     commitment: DayAheadOption = False,
     group_size: GroupSize = None,
+    allow_unread: AllowUnread = False,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -169,7 +181,7 @@ def clear(
         group_size=group_size,
     )
     _progress(f"reading {case}", quiet)
-    content = read_case(case, plan=_plans(plan, settings))
+    content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
     intervals = market_intervals(content, str(case))
     interval = interval_at(intervals, time, str(case))
     if commitment:
@@ -220,6 +232,7 @@ def couple(
         bool,
         typer.Option("--idle-stores/--bidding-stores", help="Whether the stores of the case bid, as they do in a run."),
     ] = True,
+    allow_unread: AllowUnread = False,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -243,7 +256,7 @@ def couple(
     documents = []
     for scenario in scenarios:
         target = output / scenario.name if output is not None and len(scenarios) > 1 else output
-        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan, time))
+        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread))
     if as_json:
         _print_json(display.run_json(settings, documents))
 
@@ -257,10 +270,11 @@ def _run_scenario(
     quiet: bool,
     plan: bool | None,
     time: str | None,
+    allow_unread: bool,
 ) -> display.Json:
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
     plan = _plans(plan, settings)
-    case = read_case(folder, plan=plan)
+    case = read_case(folder, plan=plan, allow_unread=allow_unread)
     intervals = run_intervals(case, str(folder), hours, time)
 
     def show_line(line: str) -> None:
@@ -311,9 +325,10 @@ def convert(
     target: Annotated[Path, typer.Argument(metavar="TARGET", help="A new folder, or a new .nc file for PyPSA.")],
     pypsa: Annotated[bool, typer.Option("--pypsa", help="Write a folder for PyPSA.")] = False,
     quiet: Quiet = False,
+    allow_unread: AllowUnread = False,
 ) -> None:
     """Write a case as a folder of CSV files, or as a PyPSA network."""
-    content = read_case(case)
+    content = read_case(case, allow_unread=allow_unread)
     warnings = list(content.warnings)
     if target.suffix == NETCDF:
         if target.exists():

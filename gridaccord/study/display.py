@@ -18,6 +18,7 @@ from gridaccord.study.output import records
 from gridaccord.study.study import Settings
 from gridaccord.study.summary import RunSummary, commitment_note
 from gridaccord_base.release import release
+from topology.account import Entry, Use
 from topology.grid import INSIDE, Case, Grid, Measure
 
 _WIDTH_OF_FILES = 140
@@ -188,6 +189,18 @@ def case_facts(case: Case, intervals: int) -> Json:
 
 def _demand_mw(grid: Grid) -> float:
     return round(sum(bus.demand_mw + bus.shunt_mw for bus in grid.buses), 6)
+
+
+def show_account(account: Sequence[Entry]) -> None:
+    """Print a line for each kind of record and each use. Columns that are not used have their number of records."""
+    parts: dict[tuple[str, Use], list[str]] = {}
+    for entry in account:
+        is_lost = entry.use not in (Use.USED, Use.NO_EFFECT)
+        counted = f"{entry.part} ({entry.records:,})" if is_lost else entry.part
+        if entry.use is not Use.USED or not entry.part:
+            parts.setdefault((entry.kind, entry.use), []).append(counted if entry.part else f"{entry.records:,} in all")
+    for (kind, use), texts in parts.items():
+        _console().print(f"{kind}: {use}: {', '.join(texts)}", markup=False, soft_wrap=True)
 
 
 def show_case(facts: Json, warnings: Sequence[str]) -> None:

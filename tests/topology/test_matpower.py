@@ -115,11 +115,11 @@ def test_every_value_of_a_small_case(read: Read) -> None:
         Branch("4", "101", "203", 0.02, 0.3, ratings=Ratings(75, 75, 75), angle_max_deg=15, in_service=False),
     )
     assert grid.resources == (
-        Resource("gen1", "101", 10, 200),
-        Resource("gen2", "203", 0, 80),
-        Resource("gen3", "203", 60, 50, in_service=False),
+        Resource("gen1", "101", 10, 200, saved_mw=0, slack=True),
+        Resource("gen2", "203", 0, 80, saved_mw=0),
+        Resource("gen3", "203", 60, 50, in_service=False, saved_mw=0),
     )
-    assert grid.links == (ControllableLink("dc1", "101", "203", -20, 25),)
+    assert grid.links == (ControllableLink("dc1", "101", "203", -20, 25, saved_mw=0),)
     assert case.costs == (
         CostRow("gen1", polynomial=(5, 14, 0.02)),
         CostRow("gen2", points=((0, 0), (50, 1000), (80, 2000))),
@@ -292,8 +292,8 @@ def test_missing_costs_and_unread_fields_give_warnings(read: Read) -> None:
     case = read(HEADER + BUSES + gens(1) + LINE + "mpc.areas = [ 1 1 ];\nmpc.convdc = [ 1 2 ];\n")
     assert case.costs == ()
     assert case.warnings == (
-        "ignored fields in the file: 1 (mpc.convdc)",
         "no mpc.gencost: the 1 generators have no costs",
+        "ignored, although it changes active power: fields in the file: 1 (mpc.convdc)",
     )
 
 

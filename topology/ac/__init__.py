@@ -1,6 +1,6 @@
 """The AC power flow of a dispatch. No market result depends on it.
 
-reactive    the data that only an AC power flow needs, and the assumptions where a case lacks it
+reactive    reads the data that only an AC power flow needs, apart from a case
 powsybl     solves one island with PowSyBl Open Load Flow
 power_flow  the voltages and flows of a grid at a dispatch
 """

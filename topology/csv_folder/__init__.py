@@ -5,6 +5,7 @@ rows        opens the files, checks their columns, and converts cells
 series      time series, with a row for each value or a column for each element
 costs       piecewise and polynomial costs
 commitment  the subfolder with the data of the day-ahead stage
+reactive    the subfolder with the data of the AC check
 reading     builds the case
 writing     writes a case
 """

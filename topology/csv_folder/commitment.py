@@ -28,7 +28,10 @@ _LARGEST = 1e9
 
 
 def with_commitment(case: Case, path: Path, notation: Notation | None = None) -> Case:
-    """Return the case with the data in the subfolder of `path`, if there is one. Raises GridError."""
+    """Return the case with the data in the subfolder of `path`, if there is one. Raises GridError.
+
+    The rows of a unit replace the rules, or the start costs, that it had.
+    """
     folder = Folder(path / FOLDER, notation or Notation())
     if not folder.files:
         return case
@@ -39,12 +42,16 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None) ->
         if (name := row.known("id", units)) in found:
             raise row.error(f"unit {name} is given twice", "keep one of the two rows")
         found[name] = _checked(_rules(row), units[name], row)
+    earlier = {rules.id: rules for rules in case.commitment.units}
     for row in sorted(_rows(folder, STARTS, case), key=lambda row: row.number("off_h", 0.0)):
-        rules = found.get(name := row.known("unit", units), UnitRules(name))
+        rules = found.get(name := row.known("unit", units), earlier.get(name, UnitRules(name))._replace(start_costs=()))
         costs = (*rules.start_costs, (row.number("off_h", 0.0), row.number("cost")))
         found[name] = _checked(rules._replace(start_costs=costs), units[name], row)
-    commitment = Commitment(tuple(found.values()), _series(folder, case))
-    return replace(case, commitment=commitment, warnings=(*case.warnings, *sorted(folder.warnings)))
+    for name in found.keys() & earlier.keys():
+        found[name] = found[name]._replace(start_costs=found[name].start_costs or earlier[name].start_costs)
+    commitment = Commitment(tuple((earlier | found).values()), {**case.commitment.series, **_series(folder, case)})
+    folder.warnings.sort()
+    return folder.entered(replace(case, commitment=commitment))
 
 
 def _rows(folder: Folder, name: str, case: Case) -> list[Row]:

@@ -15,16 +15,19 @@ class Layout(NamedTuple):
 
     columns: tuple[str, ...]
     required: frozenset[str]
+    later: tuple[str, ...] = ()
+    """The last columns. Runs record a hash of the files, so these are written only if a row needs them."""
 
 
-def _layout(columns: str, required: str) -> Layout:
-    return Layout(tuple(columns.split()), frozenset(required.split()))
+def _layout(columns: str, required: str, later: str = "") -> Layout:
+    return Layout((*columns.split(), *later.split()), frozenset(required.split()), tuple(later.split()))
 
 
 _BRANCHES = _layout(
     "id from_bus to_bus resistance_pu reactance_pu tap shift_deg rating_a_mw rating_b_mw rating_c_mw"
     " reverse_rating_a_mw reverse_rating_b_mw reverse_rating_c_mw angle_min_deg angle_max_deg in_service transformer",
     "id from_bus to_bus resistance_pu reactance_pu",
+    "outage_group",
 )
 LAYOUTS: Mapping[str, Layout] = {
     "system.csv": _layout("key value", "key value"),
@@ -34,13 +37,18 @@ LAYOUTS: Mapping[str, Layout] = {
     "tie_lines.csv": _BRANCHES,
     "pipes.csv": _layout("id from_bus to_bus max_mw loss_mw_per_k inside_c outside_c", "id from_bus to_bus"),
     "links.csv": _layout(
-        "id from_bus to_bus min_mw max_mw owner in_service efficiency", "id from_bus to_bus min_mw max_mw"
+        "id from_bus to_bus min_mw max_mw owner in_service efficiency", "id from_bus to_bus min_mw max_mw", "saved_mw"
     ),
     "interfaces.csv": _layout("id branch weight min_mw max_mw", "id branch"),
-    "units.csv": _layout("id bus carrier kind min_mw max_mw ramp_mw_per_h in_service", "id bus min_mw max_mw"),
+    "units.csv": _layout(
+        "id bus carrier kind min_mw max_mw ramp_mw_per_h in_service",
+        "id bus min_mw max_mw",
+        "saved_mw slack co2_t_per_mwh",
+    ),
     "converters.csv": _layout(
-        "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service min_mw",
+        "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service",
         "id from_bus max_mw to_bus efficiency",
+        "min_mw saved_mw",
     ),
     "stores.csv": _layout(" ".join(StoreRow._fields), "id bus max_mwh charge_mw discharge_mw"),
     "costs.csv": _layout("unit power_mw cost_per_h", "unit power_mw cost_per_h"),
@@ -53,6 +61,19 @@ SERIES = "series.csv"
 REQUIRED_FILES = frozenset({"system.csv", "buses.csv", "branches.csv", "units.csv"})
 UNLIMITED = "unlimited"
 TEXT_COLUMNS = frozenset(
-    {"id", "branch", "area", "name", "owner", "unit", "bus", "from_bus", "to_bus", "to_bus_2", "to_bus_3"}
+    {
+        "id",
+        "branch",
+        "area",
+        "name",
+        "owner",
+        "unit",
+        "bus",
+        "from_bus",
+        "to_bus",
+        "to_bus_2",
+        "to_bus_3",
+        "outage_group",
+    }
 )
 """A cell such as 1.2 in these columns says nothing about the file's decimal mark."""

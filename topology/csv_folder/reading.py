@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import get_args
 
+from topology.account import Account, Use
 from topology.composites import Mix, lossy_link, mix
 from topology.csv_folder.commitment import with_commitment
 from topology.csv_folder.costs import read_costs
@@ -19,6 +20,7 @@ from topology.csv_folder.layout import (
     SERIES,
     WH_PER_KWH,
 )
+from topology.csv_folder.reactive import with_reactive
 from topology.csv_folder.rows import Choice, Folder, Row
 from topology.csv_folder.series import series_in
 from topology.errors import GridError
@@ -40,13 +42,13 @@ from topology.grid import (
 from topology.tables.numbers import CellError
 from topology.tables.text import DateOrder, DecimalMark, Notation, keyword
 from topology.tables.times import time_zone
-from topology.validation import Element, counted, label, store_remedy, validate_source
+from topology.validation import Element, label, store_remedy, validate_source
 
 _PIPE_REACTANCE_PU = 0.1
 """Pipes form no loops, so the flows do not depend on this value."""
 _NOWHERE = Bus("")
 """A placeholder for an unknown bus. Validation reports the error later."""
-_KEYS = ("base_mva", "name", "convention", "time_zone", "date_order", "decimal", "encoding", "converters")
+_KEYS = ("base_mva", "name", "convention", "time_zone", "date_order", "decimal", "encoding", "converters", "costs")
 _READ_APART = ("system.csv", "carriers.csv", SERIES)
 
 
@@ -95,8 +97,14 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     costs = read_costs(grid, tables["costs.csv"], tables["cost_polynomials.csv"])
     stores = _stores(grid, tables["stores.csv"])
     series = series_in(folder, grid, stores)
-    case = Case(grid, costs, series, (*_unread_files(folder), *folder.warnings, *problems), stores)
-    return with_commitment(case, path, folder.notation)
+    unread = Account()
+    unread.add(
+        Use.UNUSED, "files in the folder", "", (f.name for name, f in folder.files.items() if name not in LAYOUTS)
+    )
+    assumed = _choice(system, "costs", ("given", "assumed")) == "assumed"
+    case = folder.entered(Case(grid, costs, series, stores=stores, costs_assumed=assumed).with_account(unread.entries))
+    case = replace(case, warnings=(*case.warnings, *problems))
+    return with_reactive(with_commitment(case, path, folder.notation), path)
 
 
 def _interfaces(rows: Iterable[Row], branches: Container[str]) -> dict[Interface, Row]:
@@ -238,6 +246,7 @@ def _branch(row: Row) -> Branch:
         angle_max_deg=row.limit("angle_max_deg"),
         in_service=row.flag("in_service", True),
         transformer=row.flag("transformer", False),
+        outage_group=row.text("outage_group", ""),
     )
 
 
@@ -249,6 +258,7 @@ def _link(row: Row) -> ControllableLink:
         min_mw=row.number("min_mw"),
         max_mw=row.number("max_mw"),
         owner=row.text("owner", ""),
+        saved_mw=row.optional("saved_mw"),
         in_service=row.flag("in_service", True),
     )
 
@@ -263,6 +273,9 @@ def _unit(row: Row, bus_of: Mapping[str, Bus]) -> Resource:
         kind=row.text("kind", "generator"),
         in_service=row.flag("in_service", True),
         ramp_mw_per_h=row.limit("ramp_mw_per_h"),
+        saved_mw=row.optional("saved_mw"),
+        slack=row.flag("slack", False),
+        co2_t_per_mwh=row.optional("co2_t_per_mwh"),
     )
 
 
@@ -286,6 +299,7 @@ def _converters(rows: Iterable[Row], bus_of: Mapping[str, Bus]) -> Iterator[tupl
             carrier=bus.carrier,
             kind=first.text("kind", "converter"),
             in_service=first.flag("in_service", True),
+            saved_mw=first.optional("saved_mw"),
         )
         points = [_outputs(row) for row in (first, *others)]
         yield (first, first, *others) if others else (first,), mix(unit, from_bus, bus.area, points)
@@ -299,7 +313,7 @@ def _check_points(first: Row, others: Iterable[Row]) -> None:
             problem = f"converter {row.text('id')}: this operating point is given twice"
             raise row.error(problem, "remove the row, or change the id if it is another converter")
         known.add(_outputs(row))
-        for column in ("kind", "from_bus", "min_mw", "max_mw", "in_service"):
+        for column in ("kind", "from_bus", "min_mw", "max_mw", "in_service", "saved_mw"):
             cell, shared = row.cells.get(column), first.cells.get(column)
             if cell and cell != shared:
                 problem = f"{column} is {cell}, but {shared or 'blank'} in line {first.line}"
@@ -311,9 +325,3 @@ def _outputs(row: Row) -> tuple[Output, ...]:
     first, *others = OUTPUT_COLUMNS
     given = [first, *(columns for columns in others if any(row.cells.get(column) for column in columns))]
     return tuple(Output(row.text(bus), row.number(efficiency)) for bus, efficiency in given)
-
-
-def _unread_files(folder: Folder) -> Iterator[str]:
-    unread = [file.name for name, file in folder.files.items() if name not in LAYOUTS]
-    if unread:
-        yield counted("ignored files in the folder", unread)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
+from topology.account import Account, Entry, Known, Use, reported
 from topology.csv_folder.layout import (
     LAYOUTS,
     REQUIRED_FILES,
@@ -20,12 +21,12 @@ from topology.csv_folder.layout import (
 )
 from topology.errors import GridError, nearest
 from topology.grid import (
+    Case,
     Measure,
 )
 from topology.tables.numbers import CellError, NumberReader, meanings
 from topology.tables.table import Table, header_with, is_notes, read_table
 from topology.tables.text import Notation, keyword
-from topology.validation import counted
 
 _FLAGS = {"true": True, "1": True, "yes": True, "wahr": True, "false": False, "0": False, "no": False, "falsch": False}
 Choice = TypeVar("Choice", bound=str)
@@ -131,13 +132,18 @@ class Row:
 
 
 class Folder:
-    """The files of one case. It collects the warnings about the files that it has opened."""
+    """The files of one case. It collects the warnings about the files that it has opened, and their account."""
 
     def __init__(self, path: Path, notation: Notation) -> None:
         self.path = path
         self.notation = notation
         self.files = csv_files(path)
         self.warnings: list[str] = []
+        self.entries: list[Entry] = []
+
+    def entered(self, case: Case) -> Case:
+        """Return the case with the warnings and the account of these files."""
+        return replace(case, warnings=(*case.warnings, *self.warnings), account=(*case.account, *self.entries))
 
     def table(self, name: str, columns: Collection[str]) -> Table:
         """Return the table whose header has some of these columns. Raises GridError."""
@@ -164,8 +170,9 @@ class Folder:
     def columns(self, table: Table, layout: Layout) -> dict[str, int]:
         """Return the positions of the known columns. Others are ignored, unless they look like a misspelling."""
         found = {column: place for column in layout.columns if (place := table.find(column)) is not None}
-        missing = [column for column in layout.columns if column not in found]
-        others = [name for place, name in enumerate(table.names) if place not in found.values() and not is_notes(name)]
+        # A column that older releases ignored must not become an error, because it resembles a new one.
+        missing = [one for one in layout.columns if one not in found and (one not in layout.later or one == "min_mw")]
+        others = {name: at for at, name in enumerate(table.names) if at not in found.values() and not is_notes(name)}
         for name in others:
             key = keyword(name)
             stems = (one for one in missing if one.rpartition("_")[0] == key or key.startswith(f"{one}_"))
@@ -175,9 +182,12 @@ class Folder:
         for column in missing:
             if column in layout.required:
                 table.position(column)
-        unnamed = (place for place, name in enumerate(table.names) if place and not name)
-        if others := others + [f"number {place + 1}" for place in unnamed if any(table.cells(place).texts)]:
-            self.warnings.append(counted(f"ignored columns in {Path(table.source).name}", others))
+        others |= {f"number {place + 1}": place for place, name in enumerate(table.names) if place and not name}
+        account, lines = Account(), [f"line {line}" for line in table.lines.tolist()] if others else []
+        given = {name: [line for row, line in enumerate(lines) if table.row(row)[at]] for name, at in others.items()}
+        account.add_table(name := Path(table.source).name, (), given, Known())
+        self.entries += (Entry(name, "", Use.USED, len(table.lines)), *account.entries)
+        self.warnings += reported(account.entries)
         return found
 
 

@@ -57,7 +57,7 @@ def with_series(case: Case, path: Path) -> Case:
     """Return a case of another format with the `series.csv` of this folder."""
     folder = Folder(path, Notation())
     series = series_in(folder, case.grid, case.stores)
-    return replace(case, series=series, warnings=(*case.warnings, *folder.warnings))
+    return folder.entered(replace(case, series=series if SERIES in folder.files else case.table))
 
 
 def series_in(folder: Folder, grid: Grid, stores: Iterable[StoreRow]) -> Series:

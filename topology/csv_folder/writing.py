@@ -7,12 +7,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from pathlib import Path
 
+from topology.composites import with_single_circuits
+from topology.csv_folder import reactive
 from topology.csv_folder.commitment import FOLDER, commitment_tables
 from topology.csv_folder.layout import (
     LAYOUTS,
     OUTPUT_COLUMNS,
     UNLIMITED,
     WH_PER_KWH,
+    Layout,
 )
 from topology.errors import GridError
 from topology.grid import (
@@ -21,6 +24,7 @@ from topology.grid import (
     Case,
     Commitment,
     Grid,
+    ReactiveData,
     Resource,
 )
 from topology.tables.text import as_text
@@ -29,7 +33,7 @@ from topology.validation import Element, has_unusual_converter, label, validate
 _BUS_CELLS = attrgetter(
     "id", "area", "demand_mw", "shunt_mw", "base_kv", "name", "latitude_deg", "longitude_deg", "carrier"
 )
-_LINK_CELLS = attrgetter(*LAYOUTS["links.csv"].columns[:-1])
+_LINK_CELLS = attrgetter(*LAYOUTS["links.csv"].columns[:-2])
 
 _Cell = str | float | bool | None
 
@@ -41,6 +45,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
     some with only a header, so that no file of an earlier case remains. Warnings are not written, because the reader
     regenerates them.
     """
+    case = with_single_circuits(case)
     grid = case.grid
     validate(grid, any_converter=True)
     for cost in case.costs:
@@ -52,14 +57,15 @@ def write_csv_folder(case: Case, path: Path) -> None:
     at_converter = {unit.id: unit for unit in grid.resources if unit.bus not in area}
     convention = [] if grid.convention == "pglib" else [("convention", grid.convention)]
     converters = [("converters", "any")] if has_unusual_converter(grid) else []
+    costs = [("costs", "assumed")] if case.costs_assumed else []
     tables: dict[str, Iterable[Sequence[_Cell]]] = {
-        "system.csv": [("base_mva", grid.base_mva), ("name", grid.name), *convention, *converters],
+        "system.csv": [("base_mva", grid.base_mva), ("name", grid.name), *convention, *converters, *costs],
         "buses.csv": [_BUS_CELLS(bus) for bus in grid.buses if bus.carrier != INSIDE],
         "branches.csv": [_branch_cells(b) for b in grid.branches if b.id not in ties],
         "tie_lines.csv": [_branch_cells(b) for b in grid.branches if b.id in ties],
         "pipes.csv": [],
         "carriers.csv": [(one.carrier, one.unit, one.wh_per_unit / WH_PER_KWH) for one in grid.measures],
-        "links.csv": [(*_LINK_CELLS(link), None) for link in grid.links],
+        "links.csv": [(*_LINK_CELLS(link), None, link.saved_mw) for link in grid.links],
         "units.csv": _cells("units.csv", [unit for unit in grid.resources if unit.id not in at_converter]),
         "converters.csv": _converter_rows(grid, at_converter),
         "costs.csv": [(cost.resource, *point) for cost in case.costs for point in cost.points],
@@ -72,15 +78,30 @@ def write_csv_folder(case: Case, path: Path) -> None:
             (one.id, *term, one.min_mw, one.max_mw) for one in grid.interfaces for term in one.weights
         ]
     path.mkdir(parents=True, exist_ok=True)
-    has_minimum = any(unit.min_mw for unit in at_converter.values())
     for name, rows in tables.items():
-        # Runs record a hash of these files, so a case that does not need the last column keeps its earlier bytes.
-        end = -1 if name == "converters.csv" and not has_minimum else None
-        _write(path / name, LAYOUTS[name].columns[:end], (row[:end] for row in rows))
-    if case.commitment != Commitment() or (path / FOLDER).is_dir():
-        (path / FOLDER).mkdir(exist_ok=True)
-        for name, (columns, rows) in commitment_tables(case).items():
-            _write(path / FOLDER / name, columns, rows)
+        _write(path / name, *_without_blank_columns(LAYOUTS[name], rows))
+    for folder, own, is_needed in (
+        (path / FOLDER, commitment_tables(case), case.commitment != Commitment()),
+        (path / reactive.FOLDER, reactive.reactive_tables(case.reactive), case.reactive != ReactiveData()),
+    ):
+        if is_needed or folder.is_dir():
+            folder.mkdir(exist_ok=True)
+            for name, (columns, rows) in own.items():
+                _write(folder / name, columns, rows)
+
+
+def _without_blank_columns(
+    layout: Layout, rows: Iterable[Sequence[_Cell]]
+) -> tuple[Sequence[str], Iterable[Sequence[_Cell]]]:
+    if not (later := layout.later):
+        return layout.columns, rows
+    rows = list(rows)
+    kept = [
+        at
+        for at, column in enumerate(layout.columns)
+        if column not in later or any(row[at] is not None and row[at] is not False and row[at] != "" for row in rows)
+    ]
+    return [layout.columns[at] for at in kept], ([row[at] for at in kept] for row in rows)
 
 
 def _write(file: Path, columns: Sequence[str], rows: Iterable[Sequence[_Cell]]) -> None:
@@ -108,7 +129,17 @@ def _converter_rows(grid: Grid, unit_at: Mapping[str, Resource]) -> Iterator[Seq
             remedy = "in converters.csv, a converter can feed at most three buses"
             raise GridError(grid.name, label(whole), problem, remedy)
         blank = [None] * (2 * len(OUTPUT_COLUMNS) - len(outputs))
-        yield (whole.id, unit.kind, whole.from_bus, unit.max_mw, *outputs, *blank, unit.in_service, unit.min_mw or None)
+        yield (
+            whole.id,
+            unit.kind,
+            whole.from_bus,
+            unit.max_mw,
+            *outputs,
+            *blank,
+            unit.in_service,
+            unit.min_mw or None,
+            unit.saved_mw,
+        )
 
 
 def _branch_cells(branch: Branch) -> Sequence[_Cell]:
@@ -116,7 +147,7 @@ def _branch_cells(branch: Branch) -> Sequence[_Cell]:
     if branch.reverse == (None, None, None):
         reverse = (UNLIMITED,) * 3
     columns = LAYOUTS["branches.csv"].columns
-    plain = attrgetter(*columns[:7]), attrgetter(*columns[-4:])
+    plain = attrgetter(*columns[:7]), attrgetter(*columns[-5:])
     before, after = (cells(branch) for cells in plain)
     return (*before, *branch.ratings, *reverse, *after)
 

@@ -2,11 +2,14 @@
 
 draft                    collects the elements of a case and checks them
 powsybl                  networks that the library pypowsybl has loaded
-psse                     PSS/E RAW files
+cim_objects              the objects in CGMES files, also those that pypowsybl passes over
 cgmes                    CGMES models
 pandapower_tables        the tables in pandapower's JSON files
 pandapower_transformers  pandapower's model of transformers
+pandapower_columns       what is known about these tables and their columns
+simbench                 the profiles of SimBench
 pandapower               pandapower networks
 pglib_uc                 instances of PGLib-UC
 rts_gmlc                 the source tables of RTS-GMLC
+psse/                    PSS/E RAW files
 """

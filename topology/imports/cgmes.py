@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import io
-import re
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import unquote_plus
+from xml.etree.ElementTree import ParseError
 from zipfile import BadZipFile, ZipFile
 
+from topology.account import Account, Use
 from topology.errors import GridError
 from topology.grid import Case
+from topology.imports.cim_objects import CimObjects
 from topology.imports.draft import Draft
 from topology.imports.powsybl import buses_of, case_of, load_network
 from topology.tables.text import read_bytes
 
 _LARGEST_BYTES = 2_000_000_000
 _HEAD_BYTES = 20_000
-_EQUIPMENT = re.compile(rb'<cim:(?:ACLineSegment|PowerTransformer|SynchronousMachine) +rdf:ID="_?([^"]+)"')
 _REMEDY = "give a ZIP file or a folder with the CGMES profiles EQ, SSH and TP, and the boundary files"
 
 
@@ -28,29 +28,29 @@ def cgmes_files(path: Path) -> tuple[Path, ...]:
     return tuple(file for file in files if file.suffix.lower() in (".xml", ".zip"))
 
 
-def read_cgmes(path: Path) -> Case:
+def read_cgmes(path: Path, *, as_before: bool = False) -> Case:
     """Read a model. Elements keep their mRID. Raises GridError."""
     packed, has_state = io.BytesIO(), False
-    equipment: list[str] = []
+    draft, objects = Draft(path, as_before=as_before), CimObjects()
     with ZipFile(packed, "w") as archive:
-        for number, (name, content) in enumerate(_profiles(path)):
+        for number, (name, content) in enumerate(_profiles(path, draft.account)):
             # A document type could make the parser open other files.
             if b"<!DOCTYPE" in content:
                 raise GridError(str(path), name, "has a document type, which CGMES files never have", "remove it")
             has_state |= b"SteadyStateHypothesis" in content[:_HEAD_BYTES]
-            equipment += (unquote_plus(found.decode(errors="replace")) for found in _EQUIPMENT.findall(content))
+            try:
+                objects.add_profile(content)
+            except (ParseError, LookupError, ValueError) as error:
+                raise GridError(str(path), name, f"cannot be read ({error})", _REMEDY) from None
             archive.writestr(f"grid{number}_{Path(name).stem}.xml", content)
     if not has_state:
         raise GridError(str(path), "", "has no CGMES profile SSH, which holds the demand", _REMEDY)
     network = load_network(packed.getvalue(), ".zip", path, _REMEDY)
-    draft, converted = Draft(path), {*network.get_identifiables().index, *network.get_aliases()["alias"]}
-    for name in equipment:
-        if name not in converted:
-            draft.note("equipment that could not be connected and is left out (is a profile missing?)", name)
+    objects.enter(draft.account, {*network.get_identifiables().index, *network.get_aliases()["alias"]})
     return case_of(network, buses_of(network), draft)
 
 
-def _profiles(path: Path) -> Iterator[tuple[str, bytes]]:
+def _profiles(path: Path, account: Account) -> Iterator[tuple[str, bytes]]:
     waiting, left_bytes = [(file.name, read_bytes(file), 0) for file in cgmes_files(path)], _LARGEST_BYTES
     while waiting:
         name, content, depth = waiting.pop(0)
@@ -67,3 +67,5 @@ def _profiles(path: Path) -> Iterator[tuple[str, bytes]]:
                     waiting += [(one, archive.read(one), depth + 1) for one in sorted(archive.namelist())]
             except (BadZipFile, RuntimeError, EOFError, OSError, zlib.error) as error:
                 raise GridError(str(path), "", f"{name} cannot be unpacked ({error})", _REMEDY) from None
+        elif not name.startswith("__MACOSX") and content:
+            account.add(Use.UNUSED, "files that are no CGMES profile", "", [name])

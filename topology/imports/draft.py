@@ -7,22 +7,28 @@ from collections import defaultdict
 from dataclasses import replace
 from pathlib import Path
 
+from topology.account import Account
 from topology.composites import lossy_link
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Case, ControllableLink, Converter, CostRow, Grid, Resource
+from topology.grid import Branch, Bus, Case, ControllableLink, Converter, CostRow, Grid, ReactiveData, Resource
 from topology.validation import counted, validate
 
 BASE_MVA = 100.0
+LEFT_OUT = "elements that are disconnected or switched off, and left out"
 _LEAST_UNLIMITED_MW = 1000.0
 _NO_LIMIT_MW = 1e6
 """Tools write this much or more for a unit without a limit."""
 
 
 class Draft:
-    """A case that is being read. Impedances are per unit on `BASE_MVA`, and taps and phase shifts count."""
+    """A case that is being read. Impedances are per unit on `BASE_MVA`, and taps and phase shifts count.
 
-    def __init__(self, path: Path) -> None:
-        self.path = path
+    With `as_before`, a reader gives the market what it gave up to format 4, for the stored runs of those releases.
+    """
+
+    def __init__(self, path: Path, *, as_before: bool = False) -> None:
+        self.path, self.as_before = path, as_before
+        self.account, self.reactive = Account(), ReactiveData()
         self.buses: dict[str, Bus] = {}
         self.branches: list[Branch] = []
         self.units: dict[str, Resource] = {}
@@ -48,6 +54,25 @@ class Draft:
         old = self.buses[bus]
         self.buses[bus] = replace(old, demand_mw=old.demand_mw + demand_mw, shunt_mw=old.shunt_mw + shunt_mw)
 
+    def add_reactive(self, bus: str, demand_mvar: float = 0.0, shunt_mvar: float = 0.0) -> None:
+        self.reactive.add(bus, demand_mvar, shunt_mvar)
+
+    def limit_voltage(self, bus: str, low_pu: float, high_pu: float) -> None:
+        """Set the limits of a bus. One that is NaN keeps its default."""
+        self.add_reactive(bus)
+        given = {"min_voltage_pu": low_pu, "max_voltage_pu": high_pu}
+        limits = {name: round(value, 9) for name, value in given.items() if not math.isnan(value)}
+        self.reactive.buses[bus] = self.reactive.buses[bus]._replace(**limits)
+
+    def add_branch(self, branch: Branch, charging_pu: float) -> None:
+        self.branches.append(branch)
+        self.reactive.charging_pu[branch.id] = charging_pu
+
+    def add_dc_line(self, link: ControllableLink, efficiency: float) -> None:
+        self.add_link(link, None if efficiency == 1 else efficiency)
+        problem = "DC lines that the market controls, with the efficiency at their set point"
+        self.note(problem, f"{link.id} up to {link.max_mw:g} MW")
+
     def add_link(self, link: ControllableLink, efficiency: float | None = None) -> None:
         """Add a link. With an efficiency, it gets a unit `ID:losses`, which can have a cost."""
         if efficiency is None:
@@ -59,13 +84,16 @@ class Draft:
             self._links += part.links
             self._converters += part.converters
 
+    def ample_mw(self) -> float:
+        """Return a power far above all that is limited in the case. It stands for no limit, as offers are finite."""
+        powers = [*map(_largest_mw, self.units.values()), *(abs(b.demand_mw + b.shunt_mw) for b in self.buses.values())]
+        return max(_LEAST_UNLIMITED_MW, 2.0 * math.ceil(sum(mw for mw in powers if mw < _NO_LIMIT_MW)))
+
     def limit_units(self) -> None:
-        """Give units without a limit one that is far above all other power in the case, because offers are finite."""
-        limits = [max(abs(unit.min_mw), abs(unit.max_mw)) for unit in self.units.values()]
-        others = [*limits, *(abs(bus.demand_mw + bus.shunt_mw) for bus in self.buses.values())]
-        most_mw = max(_LEAST_UNLIMITED_MW, 2.0 * math.ceil(sum(mw for mw in others if mw < _NO_LIMIT_MW)))
-        for unit, limit_mw in zip(list(self.units.values()), limits, strict=True):
-            if limit_mw >= _NO_LIMIT_MW:
+        """Give units without a limit an ample one."""
+        most_mw = self.ample_mw()
+        for unit in list(self.units.values()):
+            if _largest_mw(unit) >= _NO_LIMIT_MW:
                 self.note(f"units without a limit, taken as {most_mw:,.0f} MW", unit.id)
                 self.units[unit.id] = replace(unit, min_mw=max(unit.min_mw, -most_mw), max_mw=min(unit.max_mw, most_mw))
 
@@ -80,4 +108,9 @@ class Draft:
         warnings = [*self.warnings, *(counted(*noted) for noted in self._noted.items()), *problems]
         if not self.costs:
             warnings.append("the case has no costs; to add some, write it as a folder with `gridaccord convert`")
-        return Case(grid, tuple(self.costs), warnings=tuple(warnings))
+        case = Case(grid, tuple(self.costs), warnings=tuple(warnings), reactive=self.reactive)
+        return case.with_account(self.account.entries)
+
+
+def _largest_mw(unit: Resource) -> float:
+    return max(abs(unit.min_mw), abs(unit.max_mw))

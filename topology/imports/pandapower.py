@@ -8,24 +8,33 @@ from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 
+import numpy as np
+
+from topology.account import Use
+from topology.arrays import FloatArray
+from topology.composites import circuits_of
+from topology.csv_folder.layout import SERIES
+from topology.csv_folder.rows import csv_files
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Ratings, Resource
+from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Ratings, Resource, UnitData
 from topology.imports.draft import BASE_MVA, Draft
-from topology.imports.pandapower_tables import Element, read_elements
-from topology.imports.pandapower_transformers import SIDES, at_its_tap, three_windings, two_windings
+from topology.imports.pandapower_columns import OTHERS, TABLES
+from topology.imports.pandapower_tables import Element, read_elements, unwrapped
+from topology.imports.pandapower_transformers import SIDES, at_its_tap, core_mva, three_windings, two_windings
+from topology.imports.simbench import Profiles
+from topology.series import Key, Series
 
 _SIGNS = {"ext_grid": 1, "gen": 1, "sgen": 1, "load": -1, "storage": -1}
 """Turns the power of each kind of element into an injection."""
 _SWITCHED = {"l": "line", "t": "trafo", "t3": "trafo3w"}
 _SWITCH_ANGLE = math.atan2(2, 1)
 """`rundcopp` gives a switch twice as much reactance as resistance."""
-_UNSUPPORTED = ("tcsc", "vsc", "b2b_vsc", "vsc_stacked", "vsc_bipolar")
 
 
-def read_pandapower(path: Path) -> Case:
+def read_pandapower(path: Path, *, as_before: bool = False) -> Case:
     """Read a JSON file. Buses are named by their index, other elements like `line_3`. Raises GridError."""
     try:
-        return _Net(path).case()
+        return _Net(Draft(path, as_before=as_before)).case()
     except GridError:
         raise
     except (ArithmeticError, ValueError) as error:
@@ -33,9 +42,11 @@ def read_pandapower(path: Path) -> Case:
 
 
 class _Net:
-    def __init__(self, path: Path) -> None:
-        self._tables = read_elements(path)
-        self._draft = Draft(path)
+    def __init__(self, draft: Draft) -> None:
+        self._tables, self._draft = read_elements(draft.path), draft
+        is_replaced = draft.as_before or SERIES in csv_files(draft.path.parent)
+        self._profiles = Profiles(str(draft.path), {} if is_replaced else self._tables.others.get("profiles") or {})
+        self._series: dict[Key, FloatArray] = {}
         self._all_buses = {row.index for row in self._rows("bus")}
         self._open = {
             (f"{_SWITCHED.get(row.text('et'))}_{row.text('element')}", row.text("bus"))
@@ -44,26 +55,59 @@ class _Net:
         }
 
     def case(self) -> Case:
-        for row in self._rows(*_UNSUPPORTED):
-            if row.in_service:
-                raise row.error("this kind of element is not supported", "replace it by an impedance or a dcline")
-        for row in self._rows("controller"):
-            self._draft.note("controllers, which are not run", row.id)
+        self._account_for_tables()
         for row in self._rows("bus"):
             if row.in_service:
                 area = row.text("zone") or "1"
                 self._draft.add_bus(Bus(row.index, area=area, base_kv=row.positive("vn_kv"), name=row.text("name")))
+                self._draft.limit_voltage(row.index, *map(row.voltage_limit, ("min_vm_pu", "max_vm_pu")))
             else:
                 self._draft.note("buses out of service, left out with their elements", row.index)
         self._add_units()
         self._add_other_demand()
         for row, branch in (*self._lines(), *self._transformers()):
             is_open = (row.id, branch.from_bus) in self._open or (row.id, branch.to_bus) in self._open
-            self._draft.branches.append(replace(branch, in_service=row.in_service and not is_open))
+            in_service, circuits = row.in_service and not is_open, circuits_of(row.number("parallel", 1))
+            self._draft.add_branch(replace(branch, in_service=in_service, circuits=circuits), self._charging_pu(row))
         self._add_links()
         self._draft.limit_units()
         self._add_costs()
-        return self._draft.case()
+        case = replace(self._draft.case(), costs_assumed=not self._cost_rows())
+        return replace(case, series=self._all_series()) if self._series else case
+
+    def _account_for_tables(self) -> None:
+        account = self._draft.account
+        for kind, rows in self._tables.items():
+            if kind not in TABLES and (use := OTHERS.use_of(kind)):
+                account.add(use, kind, "", (row.id for row in rows if row.in_service))
+            else:
+                account.add_rows(kind, {row.id: row.cells for row in rows}, TABLES.get(kind))
+        for key, value in self._tables.others.items():
+            if key == "profiles" and self._profiles.times:
+                account.add(Use.USED, key, "", value)
+                account.add(Use.AC_ONLY, key, "*_qload", value.keys() & {"load"})
+            elif value and (use := OTHERS.use_of(key) or Use.UNUSED) is not Use.NO_EFFECT:
+                account.add(use, "entries of the network", "", [key])
+
+    def _all_series(self) -> Series:
+        """So far, the series of a bus has only the difference from its constant demand."""
+        for bus in self._draft.buses.values():
+            if ("demand", bus.id) in self._series:
+                self._series["demand", bus.id] += bus.demand_mw
+        for unit in self._draft.units.values():
+            if unit.min_mw == unit.max_mw > 0 and ("must_take", unit.id) not in self._series:
+                self._series["must_take", unit.id] = np.full(len(self._profiles.times), unit.min_mw)
+        return Series(self._profiles.times, self._series)
+
+    def _charging_pu(self, row: Element) -> float:
+        """Return the susceptance of a line, or that of a transformer's core."""
+        if row.kind == "trafo":
+            return core_mva(row, row.number("sn_mva")).imag * row.number("parallel", 1) / BASE_MVA
+        if row.kind != "line":
+            return 0.0
+        farad = row.number("c_nf_per_km", 0) / 1e9 * row.number("length_km") * row.number("parallel", 1)
+        hertz = unwrapped(given) if isinstance(given := self._tables.others.get("f_hz", 50), dict) else given
+        return math.tau * float(hertz) * farad * self._draft.buses[row.text("from_bus")].base_kv ** 2 / BASE_MVA
 
     def _rows(self, *kinds: str) -> list[Element]:
         return [row for kind in kinds for row in self._tables.get(kind, ())]
@@ -83,19 +127,38 @@ class _Net:
 
     def _add_units(self) -> None:
         for row, bus in self._at_buses(*_SIGNS):
+            sign, scaling, factors = _SIGNS[row.kind], row.number("scaling", 1), self._profiles.factors(row)
+            saved_mw = sign * row.number("p_mw") * scaling if "p_mw" in row.cells else None
             if self._keeps_set_point(row):
-                low_mw = high_mw = row.number("p_mw") * row.number("scaling", 1)
+                low_mw = high_mw = row.number("p_mw") * scaling
                 self._draft.note("generators without limits and costs, which keep their p_mw", row.id)
             elif row.kind == "ext_grid" or row.cells.get("controllable", row.kind == "gen"):
                 low_mw, high_mw = row.number("min_p_mw", -math.inf), row.number("max_p_mw", math.inf)
             else:
                 # The optimal power flow ignores the scaling of a fixed `gen`.
-                low_mw = high_mw = row.number("p_mw") * (1 if row.kind == "gen" else row.number("scaling", 1))
-                if _SIGNS[row.kind] < 0:
+                low_mw = high_mw = row.number("p_mw") * (1 if row.kind == "gen" else scaling)
+                if sign < 0:
                     self._draft.add_demand(bus.id, low_mw)
+                    self._draft.add_reactive(bus.id, row.number("q_mvar", 0) * scaling)
+                    if factors is not None:
+                        key = "demand", bus.id
+                        self._series[key] = self._series.get(key, 0.0) + low_mw * (factors - 1)
                     continue
-            limits_mw = (low_mw, high_mw) if _SIGNS[row.kind] > 0 else (-high_mw, -low_mw)
-            self._draft.add_unit(Resource(row.id, bus.id, *limits_mw, kind=row.kind))
+            limits_mw = (low_mw, high_mw) if sign > 0 else (-high_mw, -low_mw)
+            is_slack = row.kind == "ext_grid" or bool(row.cells.get("slack"))
+            unit = Resource(row.id, bus.id, *limits_mw, kind=row.kind, saved_mw=saved_mw, slack=is_slack)
+            self._draft.add_unit(unit if factors is None else self._with_profile(unit, factors))
+            self._draft.reactive.units[row.id] = _control(row)
+
+    def _with_profile(self, unit: Resource, factors: FloatArray) -> Resource:
+        """A fixed unit follows its profile. A controllable producer can give up to that much."""
+        if unit.saved_mw is None or (unit.min_mw < unit.max_mw and _SIGNS[unit.kind] < 0):
+            self._draft.account.add(Use.CHANGES_POWER, f"profile of a controllable {unit.kind}", "", [unit.id])
+            return unit
+        power_mw = self._series["available", unit.id] = unit.saved_mw * factors
+        if unit.min_mw == unit.max_mw:
+            self._series["must_take", unit.id] = power_mw
+        return replace(unit, min_mw=min(0.0, float(power_mw.min())), max_mw=max(unit.saved_mw, float(power_mw.max())))
 
     def _keeps_set_point(self, row: Element) -> bool:
         """Return whether a generator was made for power flows only. Any output of it would be optimal."""
@@ -105,17 +168,24 @@ class _Net:
     def _add_other_demand(self) -> None:
         for row, bus in self._at_buses("ward", "xward"):
             self._draft.add_demand(bus.id, row.number("ps_mw"), row.number("pz_mw"))
+            self._draft.add_reactive(bus.id, row.number("qs_mvar", 0), -row.number("qz_mvar", 0))
         for row, bus in self._at_buses("motor"):
             share = row.number("loading_percent", 100) / row.positive("efficiency_percent", 100)
-            self._draft.add_demand(bus.id, row.number("pn_mech_mw") * share * row.number("scaling", 1))
+            self._draft.add_demand(bus.id, power_mw := row.number("pn_mech_mw") * share * row.number("scaling", 1))
+            if 0 < (power_factor := row.number("cos_phi", 1)) < 1:
+                self._draft.add_reactive(bus.id, power_mw * math.tan(math.acos(power_factor)))
         for row, bus in self._at_buses("asymmetric_load", "asymmetric_sgen"):
-            power_mw = sum(row.number(f"p_{phase}_mw") for phase in "abc") * row.number("scaling", 1)
-            self._draft.add_demand(bus.id, power_mw if row.kind == "asymmetric_load" else -power_mw)
+            scale = row.number("scaling", 1) * (1 if row.kind == "asymmetric_load" else -1)
+            self._draft.add_demand(bus.id, sum(row.number(f"p_{phase}_mw") for phase in "abc") * scale)
+            self._draft.add_reactive(bus.id, sum(row.number(f"q_{phase}_mvar", 0) for phase in "abc") * scale)
         for row, bus in self._at_buses("shunt"):
             if row.cells.get("step_dependency_table"):
                 self._draft.note("shunts whose table of steps is not read", row.id)
             voltage_pu = bus.base_kv / row.positive("vn_kv", bus.base_kv)
             self._draft.add_demand(bus.id, shunt_mw=row.number("p_mw", 0) * row.number("step", 1) * voltage_pu**2)
+            self._draft.add_reactive(
+                bus.id, shunt_mvar=-row.number("q_mvar", 0) * row.number("step", 1) * voltage_pu**2
+            )
 
     def _lines(self) -> Iterator[tuple[Element, Branch]]:
         for row, tail, head in self._between(self._rows("line"), "from_bus", "to_bus"):
@@ -148,17 +218,22 @@ class _Net:
                 yield from ((row, branch) for branch in three_windings(at_its_tap(row, steps), buses, star))
 
     def _add_links(self) -> None:
+        ample_mw = self._draft.ample_mw()
         for row, *ends in self._between([row for row in self._rows("dcline") if row.in_service], "from_bus", "to_bus"):
             tail, head = ends[::-1] if row.number("p_mw") < 0 else ends
             set_mw, loss_mw = abs(row.number("p_mw")), row.number("loss_mw", 0)
-            most_mw = row.number("max_p_mw", set_mw) - loss_mw
+            most_mw = row.number("max_p_mw", set_mw if self._draft.as_before else max(set_mw, ample_mw)) - loss_mw
             self._draft.add_demand(tail.id, shunt_mw=loss_mw)
             efficiency = 1 / (1 + row.number("loss_percent", 0) / 100)
-            self._draft.add_link(ControllableLink(row.id, tail.id, head.id, 0.0, most_mw), efficiency)
+            link = ControllableLink(row.id, tail.id, head.id, 0.0, most_mw, saved_mw=max(set_mw - loss_mw, 0.0))
+            self._draft.add_link(link, efficiency)
             self._draft.note("DC lines that carry power one way", f"{row.id} up to {most_mw:g} MW to bus {head.id}")
 
+    def _cost_rows(self) -> list[Element]:
+        return [row for row in self._rows("poly_cost", "pwl_cost") if row.text("power_type", "p") == "p"]
+
     def _add_costs(self) -> None:
-        rows = [row for row in self._rows("poly_cost", "pwl_cost") if row.text("power_type", "p") == "p"]
+        rows = self._cost_rows()
         units, costs = self._draft.units, {}
         priced = units.keys() - {row.id for row in self._rows("sgen") if not row.cells.get("controllable")}
         if not rows:
@@ -171,6 +246,12 @@ class _Net:
                 costs[name] = _cost(row, units[name], _SIGNS.get(kind, 1))
         costs |= {name: CostRow(name, (0.0,)) for name in units.keys() - priced}
         self._draft.costs = [costs[name] for name in units if name in costs]
+
+
+def _control(row: Element) -> UnitData:
+    if row.kind not in ("gen", "ext_grid"):
+        return UnitData.fixed(_SIGNS[row.kind] * row.number("q_mvar", 0) * row.number("scaling", 1))
+    return UnitData(row.number("vm_pu", 1), row.number("min_q_mvar", -math.inf), row.number("max_q_mvar", math.inf))
 
 
 def _cost(row: Element, unit: Resource, sign: int) -> CostRow:

@@ -55,20 +55,30 @@ class Element:
         value = self.cells.get(column, default)
         return str(int(value)) if isinstance(value, float) and value.is_integer() else " ".join(str(value).split())
 
+    def voltage_limit(self, column: str) -> float:
+        """Return a limit per unit, or NaN. pandapower writes 0 and 2 for none."""
+        return value if 0 < (value := self.number(column, 0)) < 2 else math.nan
+
     def rating_mw(self, nominal_mw: float) -> float | None:
         """Return the limit that pandapower's optimal power flow gives a branch."""
         share = self.number("max_loading_percent", 0) / 100 * self.number("df", 1)
         return nominal_mw * share * self.number("parallel", 1) or None
 
 
-def read_elements(path: Path) -> dict[str, list[Element]]:
+class Tables(dict[str, list[Element]]):
+    """The rows of each table. `others` has the other entries of the network, as JSON values."""
+
+    others: Mapping[str, Any]
+
+
+def read_elements(path: Path) -> Tables:
     """Return the rows of each table, except for results. Raises GridError."""
     source, content = str(path), read_bytes(path)
     text = content.decode(encoding_of(content, source, Notation())[0])
     try:
-        net = _unwrapped(json.loads(text))
+        net = unwrapped(json.loads(text))
         tables = {
-            kind: _elements(source, kind, _unwrapped(table))
+            kind: _elements(source, kind, unwrapped(table))
             for kind, table in net.items()
             if isinstance(table, dict) and table.get("orient") == "split" and not kind.startswith(("res_", "_"))
             if table.get("_class") == "DataFrame"
@@ -79,10 +89,13 @@ def read_elements(path: Path) -> dict[str, list[Element]]:
         raise GridError(source, "", "is from pandapower 1, which has other units and signs", SAVE_AGAIN)
     if "bus" not in tables:
         raise GridError(source, "", "is not a pandapower network, because it has no table of buses", SAVE_AGAIN)
-    return tables
+    found = Tables(tables)
+    found.others = {key: value for key, value in net.items() if key not in tables}
+    return found
 
 
-def _unwrapped(wrapper: Any) -> Any:
+def unwrapped(wrapper: Any) -> Any:
+    """Return the JSON value that pandapower has wrapped, with the name of its class."""
     inner = wrapper.get("_object", wrapper)
     return json.loads(inner) if isinstance(inner, str) else inner
 

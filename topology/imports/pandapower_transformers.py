@@ -53,7 +53,7 @@ def three_windings(row: Element, buses: Mapping[str, Bus], star: Bus) -> Iterato
         outer, inner = (outer_kv, inner_kv / factor) if is_inside else (outer_kv * factor, inner_kv)
         ends, voltages = ((bus, star), (outer, inner)) if side == "hv" else ((star, bus), (inner, outer))
         branch = _branch(f"{row.id}:{side}", ends, voltages, impedance, row.number(f"shift_{side}_degree", 0))
-        yield replace(branch, ratings=Ratings(row.rating_mw(rated_mva[side])))
+        yield replace(branch, ratings=Ratings(row.rating_mw(rated_mva[side])), outage_group=row.id)
 
 
 def _short_circuit(row: Element, side: str) -> complex:
@@ -63,10 +63,15 @@ def _short_circuit(row: Element, side: str) -> complex:
     return complex(real, math.copysign(math.sqrt(whole**2 - real**2), whole))
 
 
+def core_mva(row: Element, rated_mva: float) -> complex:
+    """Return the admittance of a transformer's core, on a base of 1 MVA."""
+    loss_mw, idle_mva = row.number("pfe_kw", 0) / 1000, row.number("i0_percent", 0) / 100 * rated_mva
+    return complex(loss_mw, -math.sqrt(max(idle_mva**2 - loss_mw**2, 0)))
+
+
 def _with_core(row: Element, impedance: complex, rated_mva: float) -> complex:
     """Return the series impedance of the pi circuit that equals the transformer's T circuit, on a base of 1 MVA."""
-    loss_mw, idle_mva = row.number("pfe_kw", 0) / 1000, row.number("i0_percent", 0) / 100 * rated_mva
-    admittance = complex(loss_mw, -math.sqrt(max(idle_mva**2 - loss_mw**2, 0)))
+    admittance = core_mva(row, rated_mva)
     shares = [row.number(f"leakage_{part}_ratio_hv", 0.5) for part in ("resistance", "reactance")]
     before = complex(impedance.real * shares[0], impedance.imag * shares[1])
     return impedance + before * (impedance - before) * admittance

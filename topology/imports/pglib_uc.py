@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -11,6 +12,7 @@ from pathlib import Path
 import numpy as np
 from pydantic import BaseModel, Field, FiniteFloat, ValidationError
 
+from topology.account import Account, Known, Use
 from topology.csv_folder.commitment import rules_remedies
 from topology.errors import GridError
 from topology.grid import RESERVE, Bus, Case, Commitment, CostRow, Resource, UnitRules
@@ -21,17 +23,21 @@ BUS = "system"
 _UNDATED = datetime(2000, 1, 1, tzinfo=UTC)
 
 
-class _Point(BaseModel):
+class _Part(BaseModel, extra="allow"):
+    """Keeps unknown keys for the account."""
+
+
+class _Point(_Part):
     mw: FiniteFloat
     cost: FiniteFloat
 
 
-class _Start(BaseModel):
+class _Start(_Part):
     lag: FiniteFloat
     cost: FiniteFloat
 
 
-class _Thermal(BaseModel):
+class _Thermal(_Part):
     must_run: bool
     power_output_minimum: FiniteFloat
     power_output_maximum: FiniteFloat
@@ -49,12 +55,12 @@ class _Thermal(BaseModel):
     piecewise_production: list[_Point] = Field(min_length=1)
 
 
-class _Renewable(BaseModel):
+class _Renewable(_Part):
     power_output_minimum: list[FiniteFloat]
     power_output_maximum: list[FiniteFloat]
 
 
-class _Instance(BaseModel):
+class _Instance(_Part):
     time_periods: int = Field(ge=1)
     demand: list[FiniteFloat]
     reserves: list[FiniteFloat]
@@ -69,6 +75,7 @@ def is_pglib_uc(path: Path) -> bool:
 def read_pglib_uc(path: Path) -> Case:
     """Read an instance as a case with one bus. It starts on the date in the file's name, in UTC. Raises GridError."""
     instance, draft = _instance(path), Draft(path)
+    _account_for(instance, draft.account)
     columns = {("demand", BUS): instance.demand}
     draft.add_bus(Bus(BUS, demand_mw=max(instance.demand, default=0.0)))
     rules = []
@@ -94,6 +101,27 @@ def read_pglib_uc(path: Path) -> Case:
     series = Series(times, {key: np.array(values) for key, values in columns.items()})
     reserve_mw = tuple(round(value, 6) for value in instance.reserves)
     return replace(draft.case(), series=series, commitment=Commitment(tuple(rules), {RESERVE: reserve_mw}))
+
+
+def _account_for(instance: _Instance, account: Account) -> None:
+    """An unknown list or table of the instance stands for further units or limits."""
+    for key, value in (instance.model_extra or {}).items():
+        if isinstance(value, dict | list):
+            account.add(Use.CHANGES_POWER, key, "", map(str, value))
+        else:
+            account.add(Use.UNUSED, "instance", key, [key])
+    thermal = instance.thermal_generators
+    tables: dict[str, Mapping[str, _Part]] = {
+        "thermal_generators": thermal,
+        "renewable_generators": instance.renewable_generators,
+        "startup": {f"{name} {n}": part for name, one in thermal.items() for n, part in enumerate(one.startup, 1)},
+        "piecewise_production": {
+            f"{name} {n}": part for name, one in thermal.items() for n, part in enumerate(one.piecewise_production, 1)
+        },
+    }
+    used = " ".join(key for model in (_Thermal, _Renewable, _Start, _Point) for key in model.model_fields)
+    for kind, rows in tables.items():
+        account.add_rows(kind, {name: dict(row) for name, row in rows.items()}, Known(used, "name"))
 
 
 def _instance(path: Path) -> _Instance:

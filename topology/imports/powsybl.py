@@ -5,21 +5,29 @@ from __future__ import annotations
 import logging
 import math
 import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from topology.account import Known, Use
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Case, ControllableLink, Ratings, Resource
-from topology.imports.draft import BASE_MVA, Draft
+from topology.grid import Branch, Bus, Case, ControllableLink, Ratings, Resource, UnitData
+from topology.imports.draft import BASE_MVA, LEFT_OUT, Draft
 
 _SIDES = {1: "ONE", 2: "TWO", 3: "THREE"}
 _PERMANENT = -1
 _NO_RATING = 1e9
-_LEFT_OUT = "elements that are disconnected or switched off, and left out"
+_SHORTEST_EMERGENCY_S = 300
+"""A limit that holds for less time leaves none to redispatch."""
+_ELEMENTS = Known(
+    "LOAD GENERATOR BATTERY SHUNT_COMPENSATOR LINE *_TRANSFORMER BOUNDARY_LINE TIE_LINE HVDC_* BUS SWITCH "
+    "VOLTAGE_LEVEL SUBSTATION",
+    "NETWORK AREA BUSBAR_SECTION GROUND",
+    "STATIC_VAR_COMPENSATOR",
+)
 
 _Row = Mapping[str, Any]
 
@@ -77,11 +85,15 @@ def case_of(network: Any, buses: Mapping[str, Bus], draft: Draft) -> Case:
     for bus in buses.values():
         draft.add_bus(bus)
     conversion = _Conversion(network, buses, draft)
+    conversion.add_voltage_limits()
     conversion.add_injections()
     conversion.add_lines()
     conversion.add_transformers()
     conversion.add_boundaries()
     conversion.add_links()
+    for name, kind in network.get_identifiables()["type"].items():
+        if _ELEMENTS.use_of(kind) is None:
+            draft.account.add(Use.CHANGES_POWER, kind.lower().replace("_", " "), "", [name])
     draft.limit_units()
     return draft.case()
 
@@ -92,35 +104,78 @@ class _Conversion:
         self._buses = buses
         self._draft = draft
         # If a terminal has several sets of limits, the library may select none. Then all of them count.
-        self._limits = _permanent_limits(network, of_all_sets=True) | _permanent_limits(network, of_all_sets=False)
+        self._limits = _limits(network, of_all_sets=True) | _limits(network, of_all_sets=False)
 
     def _connected(self, kind: str, *ends: str) -> Iterator[tuple[_Row, list[Bus]]]:
         for row in rows(self._network, kind):
             if len({row[end] for end in ends} & self._buses.keys()) == len(ends):
                 yield row, [self._buses[row[end]] for end in ends]
             else:
-                self._draft.note(_LEFT_OUT, _name(row))
+                self._draft.note(LEFT_OUT, _name(row))
 
     def _ratings(self, row: _Row, sides: Mapping[str, Bus]) -> Ratings:
-        """Return the lowest permanent limit. Currents count at nominal voltage."""
-        limits_mw = (
-            round(limit["value"] * (math.sqrt(3) * bus.base_kv / 1000 if limit["type"] == "CURRENT" else 1), 6)
-            for side, bus in sides.items()
-            for limit in self._limits.get((row["id"], side), ())
-        )
-        return Ratings(min(limits_mw, default=None))
+        """Return the lowest ratings of these sides."""
+        found = [
+            _side_ratings(limits, bus) for side, bus in sides.items() if (limits := self._limits.get((row["id"], side)))
+        ]
+        ratings = Ratings(*map(min, zip(*found, strict=True)))
+        return Ratings(ratings.normal_mw) if self._draft.as_before or len({*ratings}) == 1 else ratings
+
+    def add_voltage_limits(self) -> None:
+        levels = {row["id"]: row for row in rows(self._network, "voltage_levels")}
+        for row in rows(self._network, "buses"):
+            if bus := self._buses.get(row["id"]):
+                level = levels[row["voltage_level_id"]]
+                self._draft.limit_voltage(
+                    bus.id, *(level[f"{end}_voltage_limit"] / bus.base_kv for end in ("low", "high"))
+                )
 
     def add_injections(self) -> None:
+        draft = self._draft
         for row, (bus,) in self._connected("loads", "bus_id"):
-            self._draft.add_demand(bus.id, row["p0"])
+            draft.add_demand(bus.id, row["p0"])
+            draft.add_reactive(bus.id, _or_zero(row["q0"]))
         for row, (bus,) in self._connected("shunt_compensators", "bus_id"):
-            self._draft.add_demand(bus.id, shunt_mw=0.0 if math.isnan(row["g"]) else row["g"] * bus.base_kv**2)
+            draft.add_demand(bus.id, shunt_mw=_or_zero(row["g"]) * bus.base_kv**2)
+            draft.add_reactive(bus.id, shunt_mvar=row["b"] * bus.base_kv**2)
+        shares, slacks = self._shares(), self._network.get_extensions("referencePriorities").query("priority > 0")
+        slack = slacks["priority"].idxmin() if len(slacks) else None
         for row, (bus,) in (*self._connected("generators", "bus_id"), *self._connected("batteries", "bus_id")):
             kind = row.get("energy_source", "storage").lower().replace("other", "generator")
             if row.get("CGMES.originalClass") == "EquivalentInjection":
-                self._draft.add_demand(bus.id, -row["target_p"])
-            else:
-                self._draft.add_unit(Resource(_name(row), bus.id, row["min_p"], row["max_p"], kind=kind))
+                draft.add_demand(bus.id, -row["target_p"])
+                draft.add_reactive(bus.id, -_or_zero(row["target_q"]))
+                continue
+            low, high = (row[limit] * shares.get(row["id"], 1) for limit in ("min_p", "max_p"))
+            unit = Resource(
+                _name(row), bus.id, low, high, kind=kind, saved_mw=row["target_p"], slack=row["id"] == slack
+            )
+            draft.add_unit(unit)
+            draft.reactive.units[unit.id] = self._control(row, bus)
+
+    def _shares(self) -> dict[str, float]:
+        """The library gives each machine the limits of its whole unit. They are shared by rated power, or equally."""
+        machines: dict[str, list[_Row]] = {}
+        for row in () if self._draft.as_before else rows(self._network, "generators"):
+            if unit := row.get("CGMES.GeneratingUnit"):
+                machines.setdefault(unit, []).append(row)
+        shares: dict[str, float] = {}
+        for unit, own in machines.items():
+            if len(own) > 1:
+                self._draft.note("generating units whose machines share their limits", unit)
+                sizes = [row["rated_s"] if all(one["rated_s"] > 0 for one in own) else 1.0 for row in own]
+                shares |= {row["id"]: size / sum(sizes) for row, size in zip(own, sizes, strict=True)}
+        return shares
+
+    def _control(self, row: _Row, bus: Bus) -> UnitData:
+        if not row.get("voltage_regulator_on"):
+            return UnitData.fixed(_or_zero(row["target_q"]))
+        held = self._buses.get(row["regulated_bus_id"], bus)
+        if held is not bus:
+            self._draft.account.add(Use.AC_ONLY, "generator", "control of another bus", [_name(row)])
+        low, high = row["min_q_at_target_p"], row["max_q_at_target_p"]
+        limits_mvar = low if low > -_NO_RATING else -math.inf, high if high < _NO_RATING else math.inf
+        return UnitData(row["target_v"] / held.base_kv, *limits_mvar)
 
     def add_lines(self) -> None:
         for row, (tail, head) in self._connected("lines", "bus1_id", "bus2_id"):
@@ -129,7 +184,7 @@ class _Conversion:
     def _add_line(self, row: _Row, tail: Bus, head: Bus, ratings: Ratings) -> None:
         base_ohm = tail.base_kv * head.base_kv / BASE_MVA
         line = Branch(_name(row), tail.id, head.id, row["r"] / base_ohm, row["x"] / base_ohm, ratings=ratings)
-        self._draft.branches.append(line)
+        self._draft.add_branch(line, base_ohm * (row["b"] if "b" in row else row["b1"] + row["b2"]))
 
     def add_transformers(self) -> None:
         for row, (tail, head) in self._connected("2_windings_transformers", "bus1_id", "bus2_id"):
@@ -137,7 +192,7 @@ class _Conversion:
         for row in rows(self._network, "3_windings_transformers"):
             legs = {leg: bus for leg in _SIDES if (bus := self._buses.get(row[f"bus{leg}_id"]))}
             if len(legs) < 2:
-                self._draft.note(_LEFT_OUT, _name(row))
+                self._draft.note(LEFT_OUT, _name(row))
                 continue
             star = Bus(f"{_name(row)}:star", area=legs[min(legs)].area, base_kv=row["rated_u0"])
             self._draft.add_bus(star)
@@ -150,7 +205,8 @@ class _Conversion:
         tap, shift_deg = head.base_kv / tail.base_kv / row[f"rho{leg}"], 0.0 - row[f"alpha{leg}"]
         name = f"{_name(row)}:{leg}" if leg else _name(row)
         branch = Branch(name, tail.id, head.id, resistance_pu, reactance_pu, tap, shift_deg, ratings, transformer=True)
-        self._draft.branches.append(branch)
+        self._draft.add_branch(replace(branch, outage_group=_name(row) if leg else ""), charging_pu=0.0)
+        self._draft.add_reactive(tail.id, shunt_mvar=row[f"b{leg}_at_current_tap"] * (head.base_kv / tap) ** 2)
 
     def add_boundaries(self) -> None:
         """Add the lines to boundary points. The exchange is fixed, unless the file has the other side too."""
@@ -159,6 +215,7 @@ class _Conversion:
             name = f"{row['tie_line_id'] or _name(row)}:boundary"
             point = Bus(name, area=bus.area, base_kv=bus.base_kv, name=row["pairing_key"])
             self._add_line(row, bus, self._draft.buses.setdefault(name, point), self._ratings(row, {"NONE": bus}))
+            self._draft.add_reactive(name, 0.0 if row["paired"] else _or_zero(row["q0"]))
             if not row["paired"]:
                 self._draft.add_demand(name, row["p0"] - generation_mw.get(row["id"], 0.0))
                 self._draft.note("boundary points whose exchange is fixed", point.name or name)
@@ -170,22 +227,37 @@ class _Conversion:
             ends = [stations[row[f"converter_station{side}_id"]] for side in (1, 2)]
             tail, head = (self._buses.get(end["bus_id"]) for end in ends)
             if not tail or not head:
-                self._draft.note(_LEFT_OUT, _name(row))
+                self._draft.note(LEFT_OUT, _name(row))
                 continue
             line_loss = row["r"] * row["target_p"] / row["nominal_v"] ** 2
             efficiency = (1 - line_loss) * math.prod(1 - end["loss_factor"] / 100 for end in ends)
-            link = ControllableLink(_name(row), tail.id, head.id, -row["max_p"], row["max_p"])
-            self._draft.add_link(link, None if efficiency == 1 else efficiency)
-            problem = "DC lines that the market controls, with the efficiency at their set point"
-            self._draft.note(problem, f"{link.id} up to {link.max_mw:g} MW")
+            saved_mw = row["target_p"] * (1 if row["converters_mode"].startswith("SIDE_1_RECTIFIER") else -1)
+            link = ControllableLink(_name(row), tail.id, head.id, -row["max_p"], row["max_p"], saved_mw=saved_mw)
+            self._draft.add_dc_line(link, efficiency)
 
 
-def _permanent_limits(network: Any, *, of_all_sets: bool) -> dict[tuple[str, str], list[_Row]]:
+def _limits(network: Any, *, of_all_sets: bool) -> dict[tuple[str, str], list[_Row]]:
+    """Return the limits of each side that has a permanent one."""
     limits: dict[tuple[str, str], list[_Row]] = {}
     for row in rows(network, "loading_limits", show_inactive_sets=of_all_sets):
-        if row["acceptable_duration"] == _PERMANENT and 0 < row["value"] < _NO_RATING:
+        if 0 < row["value"] < _NO_RATING:
             limits.setdefault((row["element_id"], row["side"]), []).append(row)
-    return limits
+    return {side: own for side, own in limits.items() if any(row["acceptable_duration"] == _PERMANENT for row in own)}
+
+
+def _side_ratings(limits: Sequence[_Row], bus: Bus) -> tuple[float, float, float]:
+    """Return the permanent limit, and the temporary ones that last longest and shortest. Currents count at base_kv."""
+    by_duration: dict[int, float] = {}
+    for row in limits:
+        limit_mw = round(row["value"] * (math.sqrt(3) * bus.base_kv / 1000 if row["type"] == "CURRENT" else 1), 6)
+        by_duration[row["acceptable_duration"]] = min(limit_mw, by_duration.get(row["acceptable_duration"], math.inf))
+    normal_mw = by_duration[_PERMANENT]
+    temporary = [max(mw, normal_mw) for time_s, mw in sorted(by_duration.items()) if time_s >= _SHORTEST_EMERGENCY_S]
+    return (normal_mw, temporary[-1], temporary[0]) if temporary else (normal_mw,) * 3
+
+
+def _or_zero(value: float) -> float:
+    return 0.0 if math.isnan(value) else value
 
 
 def _name(row: _Row) -> str:

@@ -1,24 +1,42 @@
 """Reads the source tables of RTS-GMLC, the test system of the Grid Modernization Laboratory Consortium.
 
-`timeseries_pointers.csv` names the files of the series. Those of the day-ahead simulation are read. Their values are
-in MW already, so the pointers' scaling factors do not apply.
+`timeseries_pointers.csv` names the files of the series. Those of the day-ahead simulation are read, or if there are
+none, those of real time. Their values are in MW already, so the pointers' scaling factors do not apply.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+import re
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import count, takewhile
 from pathlib import Path
 
+import numpy as np
+
+from topology.account import Account, Known, Use
 from topology.arrays import FloatArray
+from topology.csv_folder.commitment import rules_remedies
 from topology.csv_folder.rows import Folder, Row, csv_files, rows_of
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Ratings, Resource, StoreRow
+from topology.grid import (
+    RESERVE,
+    Branch,
+    Bus,
+    Case,
+    Commitment,
+    ControllableLink,
+    CostRow,
+    Ratings,
+    Resource,
+    StoreRow,
+    UnitData,
+    UnitRules,
+)
 from topology.imports.draft import Draft
-from topology.series import Key, Series
+from topology.series import SECONDS_PER_HOUR, Key, Series
 from topology.tables.table import Table, header_with, read_table
 from topology.tables.text import Notation, keyword
 from topology.validation import store_remedy
@@ -32,6 +50,33 @@ _REQUIRED_COLUMNS = {
     "storage.csv": ("GEN UID", "Storage", "Max Volume GWh"),
     _POINTERS: ("Simulation", "Category", "Object", "Parameter", "Data File"),
 }
+_RESERVES, _SETTINGS = "reserves.csv", "simulation_objects.csv"
+_KNOWN = {
+    "bus.csv": Known("bus_* base*kv m*_load m*_shunt_? area lat lng", "v_mag v_angle sub_area zone"),
+    "branch.csv": Known("uid *_bus r x b cont_rating ?te_rating tr_ratio", "*_outrate duration length"),
+    "gen.csv": Known(
+        "gen_uid bus_id unit_type category m*_inj v_setpoint* [pq]m??_m* min_*_time_hr ramp_rate_mw_min start_time_* "
+        "start_heat_* non_fuel_* fuel_price_mmbtu output_pct_* hr_* vom emissions_co2_* pump_load_mw "
+        "storage_roundtrip_efficiency",
+        "gen_id unit_group fuel for mtt?_hr scheduled_maint_weeks fuel_sulfur_* emissions_* damping_ratio inertia_* "
+        "base_mva *_x_p_u",
+    ),
+    "dc_branch.csv": Known(
+        "uid *_bus mw_load",
+        "control_mode v_mag_kv r_compound margin metered_end line_* mttr_* from_* to_*",
+        "",
+        "r_line",
+    ),
+    "storage.csv": Known("gen_uid storage *_volume_gwh position", "start_energy inflow_limit_gwh rating_mva"),
+    _POINTERS: Known("simulation category object parameter data_file", "scaling_factor"),
+    _RESERVES: Known(
+        "reserve_product timeframe_sec requirement_mw eligible_device_subcategories direction",
+        "eligible_device_categories",
+        unused="eligible_regions",
+    ),
+}
+_SIMULATIONS = ("day_ahead", "real_time")
+_T_PER_LB = 0.45359237e-3
 _TIME_COLUMNS = ("Year", "Month", "Day", "Period")
 _QUANTITIES = {"pmax_mw": "available", "pmin_mw": "must_take", "natural_inflow": "available"}
 
@@ -45,38 +90,60 @@ def source_folder(path: Path) -> Path | None:
 def rts_gmlc_files(path: Path) -> tuple[Path, ...]:
     """Return the files that `read_rts_gmlc` reads."""
     folder = Folder(source_folder(path) or path, Notation())
-    series = {_data_file(folder, row) for row in _pointers(folder) if _is_read(row)}
+    series = {_data_file(folder, row) for row in _pointers(_rows(folder, _POINTERS)) if _is_read(row)}
     return (*(file for name, file in folder.files.items() if name in _REQUIRED_COLUMNS), *sorted(series))
 
 
 def read_rts_gmlc(path: Path) -> Case:
-    """Read the grid, the costs and the day-ahead series. Raises GridError."""
+    """Read the grid, the costs, the series and the rules of commitment. Raises GridError."""
     folder, draft = Folder(source_folder(path) or path, Notation()), Draft(path)
-    for row in _rows(folder, "bus.csv"):
-        draft.add_bus(_bus(row))
-    draft.branches += map(_branch, _rows(folder, "branch.csv"))
-    for row in _rows(folder, "dc_branch.csv", is_optional=True):
+    tables = {name: _rows(folder, name) for name in _KNOWN}
+    _account_for(folder, tables, draft.account)
+    for row in tables["bus.csv"]:
+        draft.add_bus(bus := _bus(row))
+        if row.cells.get("mvar_load"):
+            draft.add_reactive(bus.id, row.number("mvar_load"), row.number("mvar_shunt_b", 0.0))
+    for row in tables["branch.csv"]:
+        draft.add_branch(_branch(row), row.number("b", 0.0))
+    for row in tables["dc_branch.csv"]:
         ends, most_mw = (row.text("from_bus"), row.text("to_bus")), row.number("mw_load")
         draft.add_link(ControllableLink(row.text("uid"), *ends, -most_mw, most_mw))
-    reservoirs = [row for row in _rows(folder, "storage.csv", is_optional=True) if row.text("position", "") != "tail"]
-    stores = _add_units(draft, _rows(folder, "gen.csv"), {row.text("gen_uid"): row for row in reservoirs})
-    series = _series(folder, draft, {row.text("storage"): row.text("gen_uid") for row in reservoirs})
+    reservoirs = [row for row in tables["storage.csv"] if row.text("position", "") != "tail"]
+    slacks = {row.text("bus_id") for row in tables["bus.csv"] if row.text("bus_type", "").lower() == "ref"}
+    stores = _add_units(draft, tables["gen.csv"], {row.text("gen_uid"): row for row in reservoirs}, slacks)
+    pointers = _pointers(tables[_POINTERS])
+    series = _series(folder, pointers, draft, {row.text("storage"): row.text("gen_uid") for row in reservoirs})
+    commitment = _commitment(folder, tables, draft, series)
     draft.warnings += folder.warnings
     case = draft.case()
     for store in stores:
         if remedy := store_remedy(store, case.grid):
             raise GridError(str(path), f"store {store.id}", "is not valid", remedy)
-    return replace(case, series=series, stores=tuple(stores))
+    return replace(case, series=series, stores=tuple(stores), commitment=commitment)
 
 
-def _rows(folder: Folder, name: str, *, is_optional: bool = False) -> list[Row]:
-    if is_optional and name not in folder.files:
+def _rows(folder: Folder, name: str) -> list[Row]:
+    if name not in folder.files and name not in ("bus.csv", "branch.csv", "gen.csv"):
         return []
-    table = folder.table(name, _REQUIRED_COLUMNS[name])
-    for column in _REQUIRED_COLUMNS[name]:
+    required = _REQUIRED_COLUMNS.get(name, ("Reserve Product", "Direction"))
+    table = folder.table(name, required)
+    for column in required:
         table.position(column)
     rows = rows_of(table, {key: table.position(key) for key in table.keys if key})
     return [replace(row, cells={key: cell for key, cell in row.cells.items() if cell != "NA"}) for row in rows]
+
+
+def _account_for(folder: Folder, tables: Mapping[str, Sequence[Row]], account: Account) -> None:
+    for name, rows in tables.items():
+        cells = {f"line {row.line}": {key: cell.strip("0.") for key, cell in row.cells.items()} for row in rows}
+        account.add_rows(name, cells, _KNOWN[name])
+    account.add(Use.UNUSED, "files in the folder", "", sorted(folder.files.keys() - {*tables, _SETTINGS}))
+    chosen = {row.line for row in _pointers(tables[_POINTERS])}
+    for row in tables[_POINTERS]:
+        if row.line not in chosen:
+            account.add(Use.NO_EFFECT, "series of another simulation", "", [row.text("object")])
+        elif not _is_read(row) and keyword(row.text("category")) != "reserve":
+            account.add(Use.CHANGES_POWER, f"series of {row.text('parameter')}", "", [row.text("object")])
 
 
 def _bus(row: Row) -> Bus:
@@ -105,7 +172,9 @@ def _branch(row: Row) -> Branch:
     )
 
 
-def _add_units(draft: Draft, rows: Sequence[Row], reservoirs: Mapping[str, Row]) -> list[StoreRow]:
+def _add_units(
+    draft: Draft, rows: Sequence[Row], reservoirs: Mapping[str, Row], slacks: Container[str]
+) -> list[StoreRow]:
     """Add the units and their costs. Return those that can charge as stores."""
     stores = []
     for row in rows:
@@ -117,15 +186,25 @@ def _add_units(draft: Draft, rows: Sequence[Row], reservoirs: Mapping[str, Row])
             stores.append(StoreRow(name, bus, max_mwh, charge_mw, max_mw, each_way, each_way, initial_mwh=initial_mwh))
             continue
         kind, ramp = row.text("unit_type", "generator").lower(), 60 * row.number("ramp_rate_mw_min", 0.0) or None
-        draft.add_unit(Resource(name, bus, row.number("pmin_mw", 0.0), max_mw, kind=kind, ramp_mw_per_h=ramp))
+        unit = Resource(name, bus, row.number("pmin_mw", 0.0), max_mw, kind=kind, ramp_mw_per_h=ramp)
+        emitted = row.optional("emissions_co2_lbs_mmbtu")
+        co2_t_per_mwh = emitted and round(emitted * _T_PER_LB * _full_load_mmbtu_per_mwh(row, max_mw), 6)
+        draft.add_unit(replace(unit, saved_mw=row.optional("mw_inj"), slack=bus in slacks, co2_t_per_mwh=co2_t_per_mwh))
+        if row.cells.get("v_setpoint_p_u"):
+            limits_mvar = row.number("qmin_mvar", -math.inf), row.number("qmax_mvar", math.inf)
+            draft.reactive.units[name] = UnitData(row.number("v_setpoint_p_u"), *limits_mvar)
         if row.cells.get("fuel_price_mmbtu"):
-            draft.costs.append(_cost(row, name, max_mw))
+            draft.costs.append(_cost(row, name, max_mw, row.number("fuel_price_mmbtu"), row.number("vom", 0.0)))
     return stores
 
 
-def _cost(row: Row, name: str, max_mw: float) -> CostRow:
+def _full_load_mmbtu_per_mwh(row: Row, max_mw: float) -> float:
+    heat = _cost(row, "", max_mw, 1.0, 0.0)
+    return heat.points[-1][1] / heat.points[-1][0] if heat.points else heat.polynomial[1]
+
+
+def _cost(row: Row, name: str, max_mw: float, fuel_price: float, other_per_mwh: float) -> CostRow:
     """Return the cost of fuel and operation. Heat rates are in BTU/kWh: an average first, then increments."""
-    fuel_price, other_per_mwh = row.number("fuel_price_mmbtu"), row.number("vom", 0.0)
     if not fuel_price:
         return CostRow(name, (0.0, other_per_mwh))
     points = [(0.0, 0.0)]
@@ -139,8 +218,74 @@ def _cost(row: Row, name: str, max_mw: float) -> CostRow:
     return CostRow(name, points=tuple(points[1:] if len(points) > 2 and row.number("output_pct_0") else points))
 
 
-def _pointers(folder: Folder) -> list[Row]:
-    return [row for row in _rows(folder, _POINTERS, is_optional=True) if keyword(row.text("simulation")) == "day_ahead"]
+def _commitment(folder: Folder, tables: Mapping[str, Sequence[Row]], draft: Draft, series: Series) -> Commitment:
+    """The day-ahead stage has one reserve. It is the sum of all upward products, from the units that may give one."""
+    upward = [row for row in tables[_RESERVES] if keyword(row.text("direction")) == "up"]
+    downward = (row.text("reserve_product") for row in tables[_RESERVES] if row not in upward)
+    draft.account.add(Use.UNUSED, "downward reserves", "", downward)
+    pointers = {row.text("object"): row for row in _pointers(tables[_POINTERS]) if not _is_read(row)}
+    products = {row.text("reserve_product") for row in tables[_RESERVES]}
+    draft.account.add(Use.UNUSED, f"series of reserves that {_RESERVES} lacks", "", sorted(pointers.keys() - products))
+    reserve_mw = np.zeros(len(series.times))
+    for row in upward:
+        pointer = pointers.get(row.text("reserve_product"))
+        found = None if pointer is None else _requirement_mw(folder, pointer, series)
+        if found is None:
+            draft.note("reserves without a series for all times, taken as constant", row.text("reserve_product"))
+        reserve_mw += row.number("requirement_mw", 0.0) if found is None else found
+    units = (row for row in tables["gen.csv"] if row.text("gen_uid") in draft.units)
+    rules = (_rules(row, draft.units[row.text("gen_uid")], upward) for row in units)
+    reserve = {RESERVE: tuple(reserve_mw.round(6).tolist())} if reserve_mw.any() else {}
+    return Commitment(tuple(one for one in rules if one != UnitRules(one.id)), reserve)
+
+
+def _rules(row: Row, unit: Resource, reserves: Sequence[Row]) -> UnitRules:
+    """A start is hot, unless the unit has been off for the time of a warm or a cold one."""
+    starts: dict[float, float] = {}
+    for state in ("hot", "warm", "cold"):
+        heat_mmbtu = row.optional(f"start_heat_{state}_mbtu") or row.number(f"start_heat_{state}_mmbtu", 0.0)
+        cost = heat_mmbtu * row.number("fuel_price_mmbtu", 0.0) + row.number("non_fuel_start_cost", 0.0)
+        off_h = max(row.number(f"start_time_{state}_hr", 0.0), row.number("min_down_time_hr", 0.0), *starts)
+        starts[off_h] = max([round(cost, 6), *starts.values()])
+    times_s = [
+        one.number("timeframe_sec", math.inf)
+        for one in reserves
+        if row.text("category", "") in re.split(r"\s*[(,)]\s*", one.text("eligible_device_subcategories", ""))
+    ]
+    reserve_mw = (unit.ramp_mw_per_h or math.inf) * max(times_s) / SECONDS_PER_HOUR if times_s else 0.0
+    rules = UnitRules(
+        unit.id,
+        row.number("min_up_time_hr", 0.0),
+        row.number("min_down_time_hr", 0.0),
+        stop_cost=row.number("non_fuel_shutdown_cost", 0.0),
+        max_reserve_mw=round(reserve_mw, 6) if reserves and reserve_mw < unit.max_mw else None,
+        start_costs=tuple(starts.items()) if any(starts.values()) else (),
+    )
+    for remedy in rules_remedies(rules, unit) if rules != UnitRules(unit.id) else ():
+        raise row.error(f"the rules of unit {unit.id} are not valid", remedy)
+    return rules
+
+
+def _requirement_mw(folder: Folder, pointer: Row, series: Series) -> FloatArray | None:
+    """Return a reserve at the times of the series, if its file has them. It has a row for each period or each day."""
+    try:
+        file = _data_file(folder, pointer)
+    except GridError:
+        return None
+    table = read_table(file, header_with(_TIME_COLUMNS))
+    if table.find("Period") is None:
+        periods = [key for key in table.keys if key.isdecimal()]
+        days, step = _times(table, _TIME_COLUMNS[:-1]), timedelta(days=1) / max(len(periods), 1)
+        times = [day + (int(period) - 1) * step for day in days for period in periods]
+    else:
+        periods, times = [pointer.text("object")], _times(table)
+    at = dict(zip(map(datetime.isoformat, times), table.numbers(*map(table.position, periods)).flat, strict=True))
+    return np.array([at[time] for time in series.times]) if at.keys() >= {*series.times} else None
+
+
+def _pointers(rows: Sequence[Row]) -> list[Row]:
+    day_ahead, real_time = ([row for row in rows if keyword(row.text("simulation")) == one] for one in _SIMULATIONS)
+    return day_ahead or real_time
 
 
 def _is_read(pointer: Row) -> bool:
@@ -159,13 +304,10 @@ def _data_file(folder: Folder, pointer: Row) -> Path:
     return file
 
 
-def _series(folder: Folder, draft: Draft, unit_of_reservoir: Mapping[str, str]) -> Series:
+def _series(folder: Folder, chosen: Sequence[Row], draft: Draft, unit_of_reservoir: Mapping[str, str]) -> Series:
     by_file: dict[Path, list[Row]] = {}
-    for pointer in _pointers(folder):
-        if _is_read(pointer):
-            by_file.setdefault(_data_file(folder, pointer), []).append(pointer)
-        else:
-            draft.note("series that are not read, such as reserves", pointer.text("object"))
+    for pointer in filter(_is_read, chosen):
+        by_file.setdefault(_data_file(folder, pointer), []).append(pointer)
     times: list[datetime] = []
     columns: dict[Key, FloatArray] = {}
     for file, pointers in by_file.items():
@@ -182,9 +324,10 @@ def _series(folder: Folder, draft: Draft, unit_of_reservoir: Mapping[str, str]) 
     return Series(tuple(time.isoformat() for time in times), columns)
 
 
-def _times(table: Table) -> list[datetime]:
-    """Return the start of each period. The files name no zone, so their clock counts as UTC."""
-    rows = table.numbers(*map(table.position, _TIME_COLUMNS))
+def _times(table: Table, columns: Sequence[str] = _TIME_COLUMNS) -> list[datetime]:
+    """Return the start of each period, or of each day. The files name no zone, so their clock counts as UTC."""
+    rows = table.numbers(*map(table.position, columns))
+    rows = np.pad(rows, ((0, 0), (0, len(_TIME_COLUMNS) - len(columns))), constant_values=1)
     step, times = timedelta(days=1) / rows[:, -1].max(initial=24), []
     for row, (year, month, day, period) in enumerate(rows.tolist()):
         try:

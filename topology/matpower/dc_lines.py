@@ -20,9 +20,9 @@ from topology.validation import counted
 def lossless_links(dcline: Table, unlimited_mw: float) -> Iterator[ControllableLink]:
     """Yield a link for each row."""
     ends = zip(dcline.ids("F_BUS"), dcline.ids("T_BUS"), strict=True)
-    rows = zip(ends, dcline.limits(unlimited_mw), dcline.column("BR_STATUS"), strict=True)
-    for row, (buses, limits, status) in enumerate(rows, start=1):
-        yield ControllableLink(f"dc{row}", *buses, *limits, in_service=status > 0)
+    rows = zip(ends, dcline.limits(unlimited_mw), dcline.column("BR_STATUS"), dcline.optional("PF"), strict=True)
+    for row, (buses, limits, status, saved_mw) in enumerate(rows, start=1):
+        yield ControllableLink(f"dc{row}", *buses, *limits, in_service=status > 0, saved_mw=saved_mw)
 
 
 def with_losses_and_costs(case: Case, dcline: Table, costs: Sequence[CostRow]) -> Case:

@@ -12,19 +12,19 @@ from pathlib import Path
 
 import numpy as np
 
+from topology.csv_folder.reactive import with_usable_reactive, without_reactive
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Case, Grid, Ratings, Resource
+from topology.grid import Branch, Bus, Case, Commitment, Grid, Ratings, Resource
 from topology.matpower.costs import read_costs
 from topology.matpower.dc_lines import lossless_links, with_losses_and_costs
+from topology.matpower.extras import account_of, reactive_of, rules_of
 from topology.matpower.interfaces import interface_warnings, read_interfaces
 from topology.matpower.statements import Fields, read_fields
 from topology.matpower.tables import WIDTH, Table, table_of
 from topology.validation import Element, counted, label, validate_source
 
 _REQUIRED = ("version", "baseMVA", "bus", "gen", "branch")
-# Names and obsolete tables, which do not change the grid.
-_HARMLESS = frozenset({"version", "areas", "bus_name", "branch_name", "gen_name", "gentype", "genfuel"})
-_ISOLATED = "4"
+_SLACK, _ISOLATED = "3", "4"
 _BRANCH_COLUMNS_OF_FORMAT_1 = 11
 _UNLIMITED_MW = 100_000.0
 """Offers are finite, so this power stands for `Inf`. If twice the demand is more, that is used instead."""
@@ -41,12 +41,11 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
     """
     source, text = str(path), _text(path)
     fields = _in_format_2(source, read_fields(source, text))
-    bus, gen, branch, gencost, dcline, dclinecost, members, limits = (
-        table_of(source, name, fields.numbers.get(name)) for name in WIDTH
-    )
+    tables = [table_of(source, name, fields.numbers.get(name)) for name in WIDTH]
+    bus, gen, branch, gencost, dcline, dclinecost, members, limits = tables
 
-    bus_types = zip(bus.ids("BUS_I"), _bus_types(bus), strict=True)
-    isolated = {bus_id for bus_id, bus_type in bus_types if bus_type == _ISOLATED}
+    bus_types = list(zip(bus.ids("BUS_I"), _bus_types(bus), strict=True))
+    isolated, slacks = ({name for name, kind in bus_types if kind == wanted} for wanted in (_ISOLATED, _SLACK))
     unlimited_mw = max(_UNLIMITED_MW, 2 * sum(map(abs, bus.column("PD"))))
     is_pglib = path.name.startswith("pglib_") or bool(_PGLIB.search(text))
     branches = [b for b in _branches(branch) if isolated.isdisjoint((b.from_bus, b.to_bus))]
@@ -56,7 +55,7 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
         base_mva=float(fields.numbers["baseMVA"].item()),
         buses=tuple(b for b in _buses(bus) if b.id not in isolated),
         branches=tuple(replace(b, reactance_pu=_IDLE_REACTANCE_PU) if b.id in idle else b for b in branches),
-        resources=tuple(u for u in _units(gen, unlimited_mw) if u.bus not in isolated),
+        resources=tuple(u for u in _units(gen, unlimited_mw, slacks) if u.bus not in isolated),
         links=tuple(k for k in lossless_links(dcline, unlimited_mw) if isolated.isdisjoint((k.from_bus, k.to_bus))),
         convention="pglib" if is_pglib else "matpower",
         interfaces=read_interfaces(members, limits, len(branch), {b.id for b in branches}),
@@ -64,7 +63,6 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
     problems = validate_source(grid, _places(grid, bus))
     kept = {unit.id for unit in grid.resources}
     warnings = (
-        *_field_warnings(fields.others),
         *_cost_warnings(len(gencost), len(gen)),
         *_isolation_warnings(isolated, bus, (len(branch), len(gen), len(dcline)), grid),
         *_grid_warnings(grid, idle),
@@ -73,6 +71,13 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
         *problems,
     )
     case = Case(grid, tuple(cost for cost in read_costs(gencost, len(gen)) if cost.resource in kept), warnings=warnings)
+    account = account_of(tables, fields.others)
+    case = replace(case, commitment=Commitment(tuple(rules_of(gen, gencost, grid, account))))
+    try:
+        case = with_usable_reactive(replace(case, reactive=reactive_of(bus, gen, branch)))
+    except GridError as error:
+        case = without_reactive(case, error)
+    case = case.with_account(account.entries)
     return case if ideal_dc_lines else with_losses_and_costs(case, dcline, read_costs(dclinecost, len(dcline)))
 
 
@@ -155,10 +160,10 @@ def _angles(low: float, high: float) -> tuple[float | None, float | None]:
     return (None if low <= -360 else low), (None if high >= 360 else high)
 
 
-def _units(gen: Table, unlimited_mw: float) -> Iterator[Resource]:
-    rows = zip(gen.ids("GEN_BUS"), gen.limits(unlimited_mw), gen.column("GEN_STATUS"), strict=True)
-    for row, (bus, limits, status) in enumerate(rows, start=1):
-        yield Resource(f"gen{row}", bus, *limits, in_service=status > 0)
+def _units(gen: Table, unlimited_mw: float, slacks: set[str]) -> Iterator[Resource]:
+    rows = zip(gen.ids("GEN_BUS"), gen.limits(unlimited_mw), gen.column("GEN_STATUS"), gen.optional("PG"), strict=True)
+    for row, (bus, limits, status, saved_mw) in enumerate(rows, start=1):
+        yield Resource(f"gen{row}", bus, *limits, in_service=status > 0, saved_mw=saved_mw, slack=bus in slacks)
 
 
 def _places(grid: Grid, bus: Table) -> Mapping[str, tuple[str, str]]:
@@ -177,12 +182,6 @@ def _places(grid: Grid, bus: Table) -> Mapping[str, tuple[str, str]]:
         **dict(place(link, "dcline", link.id.removeprefix("dc")) for link in grid.links),
         **{label(one): (bus.source, "mpc.if") for one in grid.interfaces},
     }
-
-
-def _field_warnings(fields: Iterable[str]) -> Iterator[str]:
-    unread = [f"mpc.{name}" for name in fields if name not in _HARMLESS]
-    if unread:
-        yield counted("ignored fields in the file", unread)
 
 
 def _cost_warnings(rows: int, units: int) -> Iterator[str]:

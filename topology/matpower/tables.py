@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import math
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 import numpy as np
@@ -35,7 +36,8 @@ _COLUMN = {
     "gen": INDEX_FUNCTIONS["idx_gen"],
     "branch": INDEX_FUNCTIONS["idx_brch"],
     "gencost": INDEX_FUNCTIONS["idx_cost"],
-    "dcline": _numbered("F_BUS T_BUS BR_STATUS") | _numbered("PMIN PMAX", 10) | _numbered("LOSS0 LOSS1", 16),
+    "dcline": _numbered("F_BUS T_BUS BR_STATUS PF PT QF QT VF VT PMIN PMAX QMINF QMAXF QMINT QMAXT LOSS0 LOSS1")
+    | _numbered("MU_PMIN MU_PMAX MU_QMINF MU_QMAXF MU_QMINT MU_QMAXT", 18),
     "dclinecost": INDEX_FUNCTIONS["idx_cost"],
     "if.map": _numbered("ifnum branchidx"),
     "if.lims": _numbered("ifnum lower upper"),
@@ -64,6 +66,15 @@ class Table:
             row = int(wrong.argmax())
             raise self.error(row + 1, f"{name} is {values[row]}", "give a finite number")
         return list(map(float, values))
+
+    def optional(self, name: str) -> list[float | None]:
+        """Return the values of a column that the market does not need. None stands for one that is not finite."""
+        values = dict(self.named_columns()).get(name, np.full(len(self), np.nan))
+        return [value if math.isfinite(value) else None for value in values.tolist()]
+
+    def named_columns(self) -> Iterator[tuple[str, FloatArray]]:
+        names = {number: name for name, number in _COLUMN[self.name].items()}
+        return ((names.get(number, f"column {number}"), values) for number, values in enumerate(self.values.T, 1))
 
     def ids(self, name: str) -> list[str]:
         """Return the values of a column of whole numbers, as text."""

@@ -7,6 +7,8 @@ stores      storage units and stores
 plan        the decisions that link snapshots: storage, commitment, ramps and budgets
 commitment  the rules of generators for the day-ahead stage
 buses       buses with their carriers, areas and positions
+reactive    reactive power and voltages
+account     what becomes of each kind of element, and of each attribute
 reading     cases from PyPSA networks
 early       networks as early releases read them, for their stored runs
 pieces      the offers of a unit, as generators with one cost each

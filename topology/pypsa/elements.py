@@ -133,7 +133,8 @@ class Elements:
         self.source, self.network = source, network
         network.calculate_dependent_values()
         self._kinds = {
-            kind: self._read(kind) for kind in ("buses", "loads", "carriers", "global_constraints", *_CAPACITY)
+            kind: self._read(kind)
+            for kind in ("buses", "loads", "shunt_impedances", "carriers", "global_constraints", *_CAPACITY)
         }
         self.buses = {bus.name: bus for bus in self.of("buses")}
         for element in self.of("loads", *_CAPACITY):

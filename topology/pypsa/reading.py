@@ -18,7 +18,7 @@ from typing import Any
 import numpy as np
 
 from topology.arrays import FloatArray
-from topology.composites import BACK
+from topology.composites import BACK, circuits_of
 from topology.errors import GridError
 from topology.grid import (
     LINK_LOSSES,
@@ -34,11 +34,13 @@ from topology.grid import (
     Resource,
     StoreRow,
 )
+from topology.pypsa.account import account_of
 from topology.pypsa.buses import read_buses
 from topology.pypsa.commitment import CommitmentReader, has_rules
 from topology.pypsa.elements import BRANCHES, CONVERTERS, DISPATCHED, STORES, Element, Elements, compact
 from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.plan import COMMITMENT, RAMPS, STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
+from topology.pypsa.reactive import reactive_of
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores
 from topology.validation import counted, store_remedy, validate
@@ -91,7 +93,8 @@ def case_of_network(network: Any, source: str, *, plan: bool = False) -> Case:
     With `plan`, the decisions that link snapshots are fixed in the case (see `topology.pypsa.plan`). This solves the
     network if it has such decisions and no results. Without `plan`, stores stay free, and warnings name the rest.
     """
-    return _Reader(Elements(source, network), plan).case(Path(source).stem)
+    entries = account_of(network, source).entries
+    return _Reader(Elements(source, network), plan).case(Path(source).stem).with_account(entries)
 
 
 class _Reader:
@@ -119,6 +122,7 @@ class _Reader:
         self._links: dict[str, ControllableLink] = {}
         self._converters: list[Converter] = []
         self._costs: list[CostRow] = []
+        self._at_buses: dict[str, Element] = {}
         self._commitment = CommitmentReader(self._snapshots)
 
     def case(self, name: str) -> Case:
@@ -130,15 +134,14 @@ class _Reader:
         for one in self._elements.of(*CONVERTERS):
             self._add_link(one)
         bidding = [one for one in self._elements.of(*STORES) if not self._add_store_as_unit(one)]
-        branches: dict[str, Branch] = {}
+        branches: dict[str, Element] = {}
         for one in self._elements.of(*BRANCHES):
-            branch = self._branch(one, _unique(one.name, "transformer", branches))
-            branches[branch.id] = branch
+            branches[_unique(one.name, "transformer", branches)] = one
         grid = Grid(
             name,
             BASE_MVA,
             tuple(self._buses.values()),
-            tuple(branches.values()),
+            tuple(map(self._branch, branches.values(), branches)),
             tuple(self._units.values()),
             tuple(self._links.values()),
             tuple(self._converters),
@@ -146,7 +149,8 @@ class _Reader:
         )
         found, stores = validate(grid, any_converter=True), self._bidding_stores(bidding, grid)
         warnings = (*self._snapshots.notes, *self._warnings, *(counted(*one) for one in self._named.items()), *found)
-        return Case(grid, tuple(self._costs), self._snapshots.series(), warnings, stores, self._commitment.found)
+        series, reactive = self._snapshots.series(), reactive_of(self._elements, self._at_buses, branches, BASE_MVA)
+        return Case(grid, tuple(self._costs), series, warnings, stores, self._commitment.found, reactive)
 
     def _demand_mw(self) -> dict[str, FloatArray]:
         demand_mw: dict[str, FloatArray] = {}
@@ -189,7 +193,9 @@ class _Reader:
     def _add_at_bus(self, element: Element, operation: Operation, kind: str) -> str:
         bus, name = self._buses[element.text("bus")], _unique(element.name, kind, self._units)
         unit = Resource(name, bus.id, 0.0, 0.0, bus.carrier, element.text("carrier") or kind)
+        unit = replace(unit, saved_mw=_saved_mw(element, element["sign"]), slack=element.text("control") == "Slack")
         self._add_unit(unit, self._in_mw(operation, element["sign"]))
+        self._at_buses[name] = element
         return name
 
     def _add_unit(self, unit: Resource, operation: Operation) -> None:
@@ -244,7 +250,7 @@ class _Reader:
             low, high = (np.where(works, one, np.resize(one, len(works))[works.argmax()]) for one in (low, high))
         self._snapshots.vary("link_min", name, low)
         limits_mw = float(low.min()), self._snapshots.vary("link_max", name, high)
-        self._links[name] = ControllableLink(name, tail.id, head.id, *limits_mw)
+        self._links[name] = ControllableLink(name, tail.id, head.id, *limits_mw, saved_mw=_saved_mw(element, -drawn))
 
     def _add_converter(
         self, name: str, kind: str, tail: Bus, outputs: list[tuple[Bus, FloatArray]], operation: Operation
@@ -312,14 +318,24 @@ class _Reader:
             id=name,
             from_bus=element.text("bus0"),
             to_bus=element.text("bus1"),
-            resistance_pu=0.0,
+            resistance_pu=float(element["r_pu_eff"][0]) * BASE_MVA,
             reactance_pu=vary("reactance", name, element["r_pu_eff" if is_direct else "x_pu_eff"] * BASE_MVA),
             shift_deg=vary("shift", name, element.result("phase_shift_opt") if is_planned else element["phase_shift"]),
             ratings=Ratings(None if np.isinf(rating_mw).all() else vary("rating", name, self._finite(rating_mw))),
             angle_min_deg=-angle_deg if math.isfinite(angle_deg) else None,
             angle_max_deg=angle_deg if math.isfinite(angle_deg) else None,
             transformer=is_transformer,
+            circuits=circuits_of(element.row["num_parallel"]),
         )
+
+
+def _saved_mw(element: Element, factor: FloatArray) -> float | None:
+    """Return the power in the first snapshot: the saved result, or else the set point."""
+    for attribute in ("p0" if element.kind == "links" else "p", "p_set"):
+        is_given = attribute == "p_set" or (element.name, attribute) in element.tables[0].series
+        if is_given and np.isfinite(power := element.optional(attribute)[0]):
+            return float(power * factor[0])
+    return None
 
 
 def _unique(name: str, prefix: str, *taken: Container[str]) -> str:

@@ -145,6 +145,7 @@ def _branches(grid: Grid, models: _Models) -> Iterator[tuple[str, _Row]]:
     """Yield the branches in service, with the market's susceptances. Those that shift the phase are transformers."""
     model, shifts_mw = models.by_interval[0], models.in_mw("shift_flow_w")
     limits_mw = np.minimum(models.in_mw("flow_max_w"), -models.in_mw("flow_min_w"))
+    resistance_of = {one.id: one.resistance_pu / grid.base_mva for one in grid.branches}
     for branch, name in enumerate(model.branch_ids):
         tail, limit_mw = int(model.from_bus[branch]), limits_mw[branch]
         mw_per_rad = int(model.susceptance_w_per_rad[branch]) * model.angle_scale(tail) / W_PER_MW
@@ -153,9 +154,11 @@ def _branches(grid: Grid, models: _Models) -> Iterator[tuple[str, _Row]]:
         row["s_max_pu"] = limit_mw / rating_mw
         if shifts_mw[branch].any():
             rating_mw, shift_deg = min(rating_mw, _UNLIMITED_MW), np.degrees(-shifts_mw[branch] / mw_per_rad)
+            row["r"] = resistance_of[name] * rating_mw
             yield name, row | {"x": rating_mw / mw_per_rad, "s_nom": rating_mw, "phase_shift": shift_deg}
         else:
-            ohm = (grid.buses[tail].base_kv or 1.0) ** 2 / mw_per_rad
+            square_kv = (grid.buses[tail].base_kv or 1.0) ** 2
+            ohm, row["r"] = square_kv / mw_per_rad, square_kv * resistance_of[name]
             yield name, row | {"x": ohm, "s_nom": np.inf if rating_mw >= UNLIMITED_W / W_PER_MW else rating_mw}
 
 
@@ -221,6 +224,8 @@ def _warnings(case: Case, models: _Models) -> Iterator[str]:
         yield counted("stores whose min_mwh is left out", reserves)
     if ruled := [one.id for one in case.commitment.units]:
         yield counted("units whose rules of commitment are left out", ruled)
+    if case.reactive.buses or case.reactive.units:
+        yield "reactive power and voltages are left out"
     if grid.interfaces:
         yield counted("interfaces left out", [one.id for one in grid.interfaces])
     if grid.measures:

@@ -195,6 +195,8 @@ class IntervalSettings(Strict):
     """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
     security: OutageList = ()
     """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
+    allow_unread: bool = False
+    """Whether the grid is read even if a part of it that changes active power cannot be."""
     losses: bool = False
     """Whether the market produces the losses of lines, and includes them in prices."""
 
@@ -329,7 +331,8 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     Raises ConfigurationError.
     """
     try:
-        case = read_case(base / settings.grid).operated_with(settings.security, settings.losses)
+        case = read_case(base / settings.grid, allow_unread=settings.allow_unread)
+        case = case.operated_with(settings.security, settings.losses)
         network = build_dc_network(case.grid, settings.convention)
         file = regions_file(settings.regions)
         choice = settings.regions if file is None else str(base / file)

@@ -20,11 +20,12 @@ from gridaccord.runner.run_market import stored_case
 from gridaccord.scenario.cases import MarketInterval, market_intervals
 from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import read_scenario
+from gridaccord_base.errors import GridAccordError
 from topology.ac.power_flow import Dispatch, ac_flow
 from topology.ac.powsybl import AcFlow, NoSolutionError, library
-from topology.ac.reactive import ReactiveData, read_reactive
+from topology.account import Use, reported
 from topology.case_files import read_case
-from topology.grid import Grid
+from topology.grid import Case, Grid, ReactiveData
 from topology.units import W_PER_MW
 from topology.varying import varied_grid
 
@@ -58,7 +59,14 @@ class _BranchRow(NamedTuple):
 def check_ac_inputs(case: Path) -> None:
     """Raise GridAccordError before a run if its AC check would lack the library or refuse the reactive data."""
     library()
-    read_reactive(case, read_case(case).grid)
+    _reactive(read_case(case, allow_unread=True))
+
+
+def _reactive(case: Case) -> ReactiveData:
+    """Return the data of a case. Its warnings name what the file holds for an AC power flow, and is not used."""
+    if case.reactive.error:
+        raise GridAccordError(case.reactive.error)
+    return replace(case.reactive, warnings=[*case.reactive.warnings, *reported(case.account, (Use.AC_ONLY,))])
 
 
 def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> dict[str, int]:
@@ -99,7 +107,7 @@ def _inputs(record: RunRecord) -> tuple[Grid, ReactiveData, tuple[MarketInterval
     scenario = read_scenario(file)
     case = without_series(stored_case(folder, scenario), scenario.ignore_series)
     grid = case.grid
-    data = read_reactive(scenario.case, grid)
+    data = _reactive(case)
     if record.folder.hub.is_format_2:
         closed = {one.id for one in grid.branches if one.in_service}
         is_same = {*network.bus_ids} == {*grid.bus_position} and {*network.branch_ids} == closed

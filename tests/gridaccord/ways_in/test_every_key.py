@@ -18,6 +18,7 @@ from gridaccord.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.simulation.test_study import Boiler
 from tests.gridaccord.support import gridaccord, hour
+from tests.topology.imports.raw_files import raw
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow, StoreRow
 from topology.pypsa.writing import write_pypsa
@@ -33,6 +34,7 @@ HOMES = [{"name": "elm", "count": 1, "buses": ["c"], "flexible_share": 0.5}]
 EVENT = {"caller": "alpha", "households": "elm", "interval": 1, "premium_per_mwh": 900, "wanted_kw": 1}
 CHANGES = {
     "case": ("undated", {}),
+    "allow_unread": (True, {}),
     "load_profile": ({"start": hour(0), "factors": [0.5]}, {"case": "undated"}),
     "ignore_series": (["marginal_cost"], {}),
     "cap_offers": (True, {"case": "dear"}),
@@ -72,6 +74,7 @@ CHANGES = {
 REFUSED_BY_RUNS = {"plan", "pricing", "market.window_per_mwh"}
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
+    "allow_unread": "allow_unread",
     **{"commitment": "commitment", "idle_stores": "idle_stores", "relax_minimum": "minimums", "group_size": "groups"},
     **{"time": "start", "hours": "intervals", "asset": "market.asset"},
     **{"window": "market.window_per_mwh", "round_limit": "market.round_limit"},
@@ -145,7 +148,9 @@ def prepared(given, _, folder):
 
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize("way", [simulated, swept, prepared])
-@pytest.mark.parametrize("key", [pytest.param(key, marks=[pytest.mark.slow] * (key == "plan")) for key in CHANGES])
+@pytest.mark.parametrize(
+    "key", [pytest.param(key, marks=[pytest.mark.slow] * (key == "plan")) for key in CHANGES if key != "allow_unread"]
+)
 def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path, monkeypatch):
     """A key counts if it changes the result, the coupling of the regions, or what the chains agree on."""
     (folder, stored), (value, others), seen = cases, CHANGES[key], []
@@ -205,6 +210,21 @@ def test_a_key_that_needs_chains_gets_a_warning(keys, cases):
     assert text in swept(given, "seed", None)["warnings"]
 
 
+@pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+@pytest.mark.parametrize("way", [simulated, swept, prepared])
+def test_a_way_in_reads_an_incomplete_case_only_if_allowed(way, tmp_path):
+    file = tmp_path / "grid.raw"
+    file.write_text(raw({"GNE": "'FLYWHEEL','model',1,2,0,0,0"}))
+    given = ga.Study(file, allow_unread=True, devices={"meters": 12})
+    assert way(given, "seed", tmp_path / "run")
+    with pytest.raises(ga.GridAccordError, match=r"GNE device: 1 .*allow_unread"):
+        ga.Study(given.scenario, allow_unread=False)
+    given.scenario = given.scenario.model_copy(update={"allow_unread": False})
+    if way is not simulated:
+        with pytest.raises(ga.GridAccordError, match="GNE device"):
+            way(given, "seed", tmp_path / "refused")
+
+
 class _ReachedError(Exception):
     pass
 
@@ -216,12 +236,12 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
     assert set(KEY_OF_OPTION.values()) <= {*MARKET_KEYS, "market.asset"}
     texts = {"convention": "matpower", "security": "n-1", "time": hour(1), "asset": "USD", "hours": "1"}
     flags = {"losses": "--losses", "commitment": "--commitment", "relax_minimum": "--keep-minimum"}
-    flags |= {"idle_stores": "--bidding-stores", "plan": "--no-plan"}
+    flags |= {"idle_stores": "--bidding-stores", "plan": "--no-plan", "allow_unread": "--allow-unread"}
     seen = []
 
-    def read(path, *, plan, reader=command.read_case):
-        seen.append({"plan": plan})
-        return reader(path, plan=plan)
+    def read(path, *, reader=command.read_case, **options):
+        seen.append(dict(options))
+        return reader(path, **options)
 
     def setting(scenario, _, intervals):
         seen[-1] |= scenario.model_dump() | {f"market.{key}": value for key, value in scenario.market} | seen[-1]

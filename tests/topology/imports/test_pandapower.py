@@ -48,7 +48,8 @@ def test_flows_are_pandapowers():
         ("trafo3w", "hv", ":hv"),
     ):
         for index, flow_mw in enumerate(column(f"res_{kind}", f"p_{side}_mw")):
-            assert ours.get(f"{kind}_{index}{leg}", 0) == pytest.approx(flow_mw or 0, abs=1e-4)
+            circuits = (f"{kind}_{index}{leg}", f"{kind}_{index}{leg}:2")
+            assert sum(ours.get(name, 0) for name in circuits) == pytest.approx(flow_mw or 0, abs=1e-4)
 
 
 def test_a_network_for_power_flows_keeps_its_set_points(tmp_path):
@@ -69,7 +70,7 @@ REFUSED = {
     "no table of buses": "{}",
     "pandapower 1": '{"sn_kva": 1000}',
     "line 0: length_km is not a number": TWO_BUSES.read_text().replace("length_km", "length"),
-    "tcsc 0: this kind of element is not supported": TWO_BUSES.read_text().replace('"line"', '"tcsc"'),
+    "would change active power: tcsc: 1": TWO_BUSES.read_text().replace('"line"', '"tcsc"'),
 }
 
 

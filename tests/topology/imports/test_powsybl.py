@@ -13,7 +13,7 @@ from tests.topology.imports.flows import flows_mw, powsybl_flows_mw
 from topology.case_files import case_files, read_case
 from topology.errors import GridError
 from topology.imports.draft import Draft
-from topology.imports.powsybl import buses_of, case_of
+from topology.imports.powsybl import buses_of, case_of, load_network
 
 RAW = Path(__file__).with_name("two_buses.raw").read_text()
 SHIFTER = """1,2,0,'2',1,1,1,0,0,2,'',1,1,1.0
@@ -72,8 +72,9 @@ def test_unusable_raw_files_are_refused(read_raw, monkeypatch):
         with pytest.raises(GridError, match=cause):
             read_raw(text)
     monkeypatch.setitem(sys.modules, "pypowsybl", None)
+    assert len(read_raw(RAW).grid.buses) == 2
     with pytest.raises(GridError, match="pip install pypowsybl"):
-        read_raw(RAW)
+        load_network(b"", ".zip", Path("grid.zip"), "")
 
 
 @pytest.mark.parametrize("sample", ["ieee14", "eurostag_tutorial_example1_with_tie_lines_and_areas"])

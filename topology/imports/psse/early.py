@@ -1,7 +1,6 @@
-"""Reads PSS/E RAW files through pypowsybl.
+"""Reads a RAW file through pypowsybl, as the releases up to format 4 did, so that their stored runs resume.
 
-The library keeps isolated buses, loses areas that have no record of their own, and accepts a file that is cut off.
-So this module reads the bus records and checks the end of the file itself.
+They dropped several kinds of record. Nothing else may use this module, and its results must never change.
 """
 
 from __future__ import annotations
@@ -26,9 +25,9 @@ _ISOLATED = "4"
 _REMEDY = "save it as a complete RAW file of version 32, 33 or 35"
 
 
-def read_psse(path: Path) -> Case:
+def read_raw_as_before(path: Path) -> Case:
     """Read a RAW file. Buses keep their numbers, names and areas. Raises GridError."""
-    content, draft = read_bytes(path), Draft(path)
+    content, draft = read_bytes(path), Draft(path, as_before=True)
     encoding, warnings = encoding_of(content, str(path), Notation())
     draft.warnings += warnings
     lines = [line for line in content.decode(encoding).splitlines() if not line.startswith("@!")]
