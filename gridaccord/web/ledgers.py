@@ -22,7 +22,8 @@ from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.database import MIGRATE, REMEDY
 from coordinator.ledger.storage.store import Store, node_reader
-from gridaccord.invoices.ledger import is_invoice_folder, ledger_path, supplier_of
+from coordinator.node.setup.home import Home
+from gridaccord.invoices.ledger import ELSEWHERE, is_invoice_folder, ledger_path, supplier_of
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import CONSORTIUM, LEDGER, chain_file, reading, stored_view
 from gridaccord.runner.run_folder import RunFolder
@@ -108,6 +109,12 @@ class Folder:
         self._chains: dict[bytes, Chain] = {}
         self._searched_s = 0.0
         self.chains()
+
+    @property
+    def needs_no_node(self) -> bool:
+        """True if the commands of a folder of invoices run its only validator themselves."""
+        is_own = self._supplier is not None and not (self._supplier[0] / ELSEWHERE).exists()
+        return is_own and not Home(self.path).settings.peers
 
     def of_supplier(self, chain: Chain, supplier: str) -> Path | None:
         """Return the folder of invoices, if it is this supplier's. Another supplier may use the same customer ids."""

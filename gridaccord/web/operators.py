@@ -24,7 +24,7 @@ _EVENTS_BYTES, _EVENTS_MAX = 2**18, 50
 async def health(folder: Folder) -> Json:
     """Ask the folder's nodes for their status. The nodes of a complete run have stopped, and are not asked."""
     is_over = folder.run is not None and folder.run.manifest().get("state") == COMPLETE
-    homes = [] if is_over else [home for home in folder.homes() if (home / "node.yaml").is_file()]
+    homes = [] if is_over or folder.needs_no_node else [one for one in folder.homes() if (one / "node.yaml").is_file()]
     return {"nodes": await asyncio.gather(*map(_node, homes))}
 
 

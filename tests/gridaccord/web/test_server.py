@@ -75,6 +75,11 @@ def test_only_the_operator_sees_held_readings_and_suspects(served: Served) -> No
     assert not any(name in served.ask("/api/market")[1] for name in (b"alice", b"bob", b"meter-"))
 
 
+def test_a_folder_of_invoices_needs_no_node(invoiced: Path) -> None:
+    with serving(invoiced) as served:
+        assert served.json("/api/operator", Authorization=f"Bearer {TOKEN}")["nodes"] == []
+
+
 def test_every_alert_has_a_remedy() -> None:
     waiting = pb.ChainStatus(name="south", healthy=True, time_ms=10**6, in_doubt=[pb.InDoubt(since_ms=1)])
     chains = [pb.ChainStatus(name="north"), pb.ChainStatus(name="hub", fault="a fork"), waiting]
