@@ -46,7 +46,9 @@ def read_cgmes(path: Path, *, as_before: bool = False) -> Case:
     if not has_state:
         raise GridError(str(path), "", "has no CGMES profile SSH, which holds the demand", _REMEDY)
     network = load_network(packed.getvalue(), ".zip", path, _REMEDY)
-    objects.enter(draft.account, {*network.get_identifiables().index, *network.get_aliases()["alias"]})
+    # A line to a boundary point names the injection there in one of its properties.
+    others = {*network.get_aliases()["alias"], *network.get_elements_properties()["value"]}
+    objects.enter(draft.account, {*network.get_identifiables().index, *others})
     return case_of(network, buses_of(network), draft)
 
 

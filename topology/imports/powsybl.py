@@ -163,7 +163,7 @@ class _Conversion:
         for unit, own in machines.items():
             if len(own) > 1:
                 self._draft.note("generating units whose machines share their limits", unit)
-                sizes = [row["rated_s"] if all(one["rated_s"] > 0 for one in own) else 1.0 for row in own]
+                sizes = [row["rated_s"] if all(0 < one["rated_s"] < _NO_RATING for one in own) else 1.0 for row in own]
                 shares |= {row["id"]: size / sum(sizes) for row, size in zip(own, sizes, strict=True)}
         return shares
 

@@ -5,7 +5,7 @@ import pytest
 from tests.topology.imports.flows import flows_mw
 from topology.case_files import case_files, read_case
 from topology.errors import GridError
-from topology.grid import StoreRow
+from topology.grid import RESERVE, Commitment, StoreRow, UnitRules
 
 LEAST = {
     "bus": "Bus ID,BaseKV,MW Load,Area\n1,220,0,1\n2,220,80,1\n",
@@ -53,3 +53,41 @@ def test_a_pointer_cannot_leave_the_case(tmp_path):
     pointers = WHOLE["timeseries_pointers"].replace("../", "../../")
     with pytest.raises(GridError, match=r"line 2: .* is not a file of this case"):
         read_case(written(tmp_path / "inner", WHOLE | {"timeseries_pointers": pointers}))
+
+
+COMMITTED = WHOLE | {
+    "gen": "GEN UID,Bus ID,Category,PMax MW,PMin MW,Min Down Time Hr,Min Up Time Hr,Ramp Rate MW/Min,"
+    "Start Time Cold Hr,Start Time Warm Hr,Start Time Hot Hr,Start Heat Cold MBTU,Start Heat Warm MBTU,"
+    "Start Heat Hot MBTU,Non Fuel Start Cost $,Fuel Price $/MMBTU,Output_pct_0,HR_avg_0,"
+    "Emissions CO2 Lbs/MMBTU,MW Inj\n"
+    "coal,1,Coal,200,40,4,8,2,12,6,2,300,200,100,7,2,1,10000,200,90\nwind,2,Wind,50,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0\n",
+    "reserves": "Reserve Product,Timeframe (sec),Requirement (MW),Eligible Device SubCategories,Direction\n"
+    'Spin,600,1,"(Coal,CSP)",Up\nReg,300,1,"(Coal)",Up\nFlex,300,4,"(Coal)",Up\nLower,300,9,"(Coal)",Down\n',
+    "timeseries_pointers": WHOLE["timeseries_pointers"] + "DAY_AHEAD,Reserve,Spin,Requirement,1,../Series/spin.csv\n"
+    "DAY_AHEAD,Reserve,Reg,Requirement,1,../Series/reg.csv\n",
+    "../Series/spin": "Year,Month,Day,Period,Spin\n2020,1,1,1,3\n2020,1,1,2,5\n",
+    "../Series/reg": f"Year,Month,Day,{','.join(map(str, range(1, 25)))}\n2020,1,1,1,2{',0' * 22}\n",
+}
+
+
+def test_rules_reserves_and_emissions(tmp_path):
+    case = read_case(written(tmp_path, COMMITTED))
+    starts = (4, 207), (6, 407), (12, 607)
+    rules = UnitRules("coal", 8, 4, max_reserve_mw=20, start_costs=starts), UnitRules("wind", max_reserve_mw=0)
+    assert case.commitment == Commitment(rules, {RESERVE: (3 + 1 + 4, 5 + 2 + 4)})
+    assert "ignored downward reserves: 1 (Lower)" in case.warnings
+    coal = case.grid.resources[0]
+    assert (coal.ramp_mw_per_h, coal.saved_mw, coal.co2_t_per_mwh) == (120, 90, pytest.approx(0.907185))
+    assert read_case(tmp_path, as_before=True).commitment == Commitment()
+
+
+def test_the_folder_of_commitment_changes_only_what_it_names(tmp_path):
+    written(tmp_path, COMMITTED | {"../commitment/starts": "unit,cost\ncoal,50\n"})
+    assert read_case(tmp_path).commitment.units[0] == UnitRules("coal", 8, 4, max_reserve_mw=20, start_costs=((0, 50),))
+
+
+def test_real_time_series_count_if_there_are_no_others(tmp_path):
+    pointers = "Simulation,Category,Object,Parameter,Data File\nREAL_TIME,Generator,wind,PMax MW,../Series/day.csv\n"
+    day = "Year,Month,Day,Period,wind\n" + "".join(f"2020,1,1,{period},{period % 7}\n" for period in range(1, 289))
+    series = read_case(written(tmp_path, WHOLE | {"timeseries_pointers": pointers, "../Series/day": day})).table
+    assert ({*series.durations_s}, series.columns["available", "wind"][:3].tolist()) == ({300}, [1, 2, 3])
