@@ -26,7 +26,6 @@ from gridaccord.scenario.grid_changes import grid_changes
 from gridaccord.scenario.groups import can_begin, check_fits, groups_of
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
 from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
-from topology.case_files import read_case
 from topology.errors import suggestion
 from topology.grid import Branch, ControllableLink
 from topology.regions import tie_name
@@ -46,7 +45,7 @@ def prepare(
     Raises ConfigurationError, GridError, OfferError, FleetError and FileExistsError.
     """
     has_begun = resume and folder.has_chains(scenario)
-    market = stored_market(folder, scenario) if has_begun else market_of(scenario, read_case(scenario.case))
+    market = stored_market(folder, scenario) if has_begun else market_of(scenario, scenario.read_case())
     for fleet in market.plans.values():
         check_strategies(fleet)
     _check_faults(scenario, market)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from topology.account import Known
 
-_LABELS = "name type std_type geo coords subnet voltLvl substation phys_type description origin_* uuid sn_mva"
+_LABELS = "name type std_type geo coords subnet voltLvl substation phys_type description origin_* uuid sn_*"
 _OF_FAULTS = "*0_* *_sc_* rx* k k? *_ohm xdss_pu pg_percent power_station_* current_source generator_type lrc_pu"
 _INJECTION = "bus in_service p_mw q_mvar scaling controllable m??_p_mw m??_q_mvar profile"
 _CURVES = "*capability* curve_style"
@@ -27,7 +27,7 @@ TABLES = {
     "ext_grid": _known(f"{_INJECTION} vm_pu", "va_degree slack_weight p_disp_mw s_sc_*"),
     "storage": _known(_INJECTION, "soc_percent m??_e_mwh efficiency_percent self-discharge*"),
     "motor": _known("bus in_service pn_mech_mw loading_percent efficiency_percent scaling cos_phi", "*_n* vn_kv"),
-    **dict.fromkeys(("asymmetric_load", "asymmetric_sgen"), _known("bus in_service [pq]_?_m* scaling", "sn_*")),
+    **dict.fromkeys(("asymmetric_load", "asymmetric_sgen"), _known("bus in_service [pq]_?_m* scaling")),
     "ward": _known("bus in_service [pq][sz]_m*"),
     "xward": _known("bus in_service [pq][sz]_m*", "slack_weight", "r_ohm x_ohm vm_pu"),
     "shunt": _known("bus in_service p_mw q_mvar vn_kv step step_dependency_table", "max_step id_characteristic*"),

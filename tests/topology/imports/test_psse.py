@@ -182,3 +182,7 @@ def test_a_stored_run_keeps_the_case_that_its_release_read(read):
     )
     grid = read(text, as_before=True).grid
     assert (grid.buses[-1].demand_mw, grid.branches[0].ratings, grid.resources[0].saved_mw) == (100, Ratings(100), None)
+
+
+def test_a_swing_unit_without_a_range_holds_its_voltage(read):
+    assert read(raw({"GENERATOR": "1,'1',100,-16,0,0,1.06"})).reactive.units == {"B1-G1": UnitData(1.06)}

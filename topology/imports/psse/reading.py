@@ -88,6 +88,8 @@ def _control(network: Network, record: Record, name: str) -> UnitData:
     if mode == _LIMITED_BY_POWER_FACTOR and 0 < (factor := abs(record.number("WPF"))) <= 1:
         most_mvar = abs(record.number("PG")) * math.tan(math.acos(factor))
         limits_mvar = -most_mvar, most_mvar
+    if bus.whole("IDE") == SLACK_BUS and limits_mvar[0] == limits_mvar[1]:
+        return UnitData(voltage_pu)  # The swing bus holds its voltage in any case, so files leave its limits at 0.
     return UnitData(voltage_pu, *limits_mvar)
 
 
