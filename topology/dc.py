@@ -26,7 +26,7 @@ import scipy.sparse.linalg as spl
 
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.errors import GridError, suggestion
-from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Interface, Measure, Ratings
+from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Interface, Measure, NamedOutage, Ratings
 from topology.grid import Convention as Convention
 from topology.susceptances import Fitted, Line, fit_susceptances
 from topology.units import RATIO_BITS, W_PER_MW, WEIGHT_BITS, watts
@@ -38,6 +38,8 @@ SUSCEPTANCE_LIMIT_W_PER_RAD = 1 << 46
 
 On a base of 100 MVA, the limit corresponds to a reactance of about 1e-6 per unit.
 """
+MOST_FAILING = 64
+"""The most branches that fail together."""
 RESISTANCE_BITS = 64
 """A resistance is in 2**-64 per W, so that resistance * flow**2 is a loss in W."""
 RESISTANCE_LIMIT = 1 << 56
@@ -104,6 +106,22 @@ class Security:
 
 
 @dataclass(frozen=True)
+class JointOutage:
+    """Branches that fail together, by their ids. Each of the `choices` gives the same flows.
+
+    Several choices exist if the outage cuts off idle buses, such as the star point of a transformer. One branch can
+    then stay in service, because it carries nothing.
+    """
+
+    name: str
+    choices: tuple[tuple[str, ...], ...]
+
+    def places(self, line_ids: Sequence[str], choice: int = 0) -> IntArray:
+        """Return the positions of the failing branches among these lines. Others are out of service anyway."""
+        return _integers(line_ids.index(one) for one in self.choices[choice] if one in line_ids)
+
+
+@dataclass(frozen=True)
 class FlowSum:
     """A public limit on a weighted sum of flows. Weights are in 2**-40, and results show it as `kind` and `name`.
 
@@ -159,6 +177,8 @@ class DcNetwork:
     resistance: IntArray | None = None
     """The resistance of each branch in 2**-64 per W, or None if the market ignores losses."""
     sums: tuple[FlowSum, ...] = ()
+    joint_outages: tuple[JointOutage, ...] = ()
+    """The outages of several branches that a dispatch must survive, besides those in `security`."""
 
     def __post_init__(self) -> None:
         if not self.carriers:
@@ -245,6 +265,7 @@ class DcNetwork:
             security=None if self.security is None else self.security[branches],
             resistance=None if self.resistance is None else self.resistance[branches],
             sums=self.sums,
+            joint_outages=self.joint_outages,
         )
 
     def without_branches(self, branches: IntArray) -> DcNetwork:
@@ -290,6 +311,17 @@ def splitting_lines(from_node: IntArray, to_node: IntArray) -> BoolArray:
     graph: nx.MultiGraph[int] = nx.MultiGraph(ends)
     bridges = {frozenset(pair) for pair in nx.bridges(graph)}  # type: ignore[call-overload]  # The stubs say nodes.
     return np.array([frozenset(pair) in bridges for pair in ends], dtype=np.bool_)
+
+
+def splitting_sets(from_node: IntArray, to_node: IntArray, sets: Sequence[IntArray]) -> list[bool]:
+    """Return True for each set of lines whose joint outage would split a graph."""
+
+    def parts(failing: IntArray) -> int:
+        size = int(max(from_node.max(initial=0), to_node.max(initial=0))) + 1
+        return int(component_labels(np.delete(from_node, failing), np.delete(to_node, failing), size).max())
+
+    before = parts(_NONE) if sets else 0
+    return [parts(failing) > before for failing in sets]
 
 
 def _matpower_physics(branches: Sequence[Branch]) -> list[tuple[float, float]]:
@@ -380,6 +412,7 @@ def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetw
         lows.append(low)
         highs.append(high)
     links = [link for link in grid.links if link.in_service]
+    outages = [one for one in selected_outages(grid) if not (one.units or one.links)]
     return DcNetwork(
         name=grid.name,
         bus_ids=tuple(bus.id for bus in grid.buses),
@@ -401,9 +434,10 @@ def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetw
         carriers=tuple(bus.carrier for bus in grid.buses),
         measures=grid.measures,
         angle_scales=tuple(scales) if set(scales) != {1.0} else (),
-        security=_security(grid, branches) if grid.security else None,
+        security=_security(outages, branches) if grid.security else None,
         resistance=_integers(_resistance(grid, branch) for branch in branches) if grid.losses else None,
         sums=tuple(map(_interface, grid.interfaces)),
+        joint_outages=tuple(found for one in outages if len(one.branches) > 1 and (found := joint_outage(grid, one))),
     )
 
 
@@ -417,13 +451,57 @@ def _interface(interface: Interface) -> FlowSum:
     return FlowSum("interface", interface.id, branches, fixed, low_w, high_w)
 
 
-def _security(grid: Grid, branches: Sequence[Branch]) -> Security:
-    known = dict.fromkeys(one.id for one in grid.branches if grid.carrier_of[one.from_bus] == ELECTRICITY)
-    failing = known if grid.security == "n-1" else dict.fromkeys(grid.security)
-    for name in failing:
+def selected_outages(grid: Grid) -> list[NamedOutage]:
+    """Return the outages that `grid.security` selects. A branch in a group stands for its group. Raises GridError."""
+    if not grid.security:
+        return []
+    electric, members = (
+        [one for one in grid.branches if grid.carrier_of[one.from_bus] == ELECTRICITY],
+        dict[str, list[str]](),
+    )
+    for branch in electric:
+        members.setdefault(branch.outage_group, []).append(branch.id)
+    known = {group: NamedOutage(group, tuple(ids)) for group, ids in members.items() if group}
+    known |= {one.id: known.get(one.outage_group) or NamedOutage(one.id, (one.id,)) for one in electric}
+    for named in grid.named_outages:
+        whole = dict.fromkeys(branch for name in named.branches for branch in known[name].branches)
+        known[named.id] = replace(named, branches=tuple(whole))
+    for name in () if grid.security == "n-1" else grid.security:
         if name not in known:
             remedy = suggestion(name, ("n-1", *known)).removeprefix("; ")
             raise GridError(grid.name, "security", f"there is no electric branch {name}", remedy)
+    return list(dict.fromkeys(known[name] for name in (known if grid.security == "n-1" else grid.security)))
+
+
+def joint_outage(grid: Grid, outage: NamedOutage) -> JointOutage | None:
+    """Return the failing branches of an outage, or None if their loss changes no flow."""
+    place, in_service = grid.bus_position, [one for one in grid.branches if one.in_service]
+    ends = _integers((place[one.from_bus], place[one.to_bus]) for one in in_service).reshape(-1, 2)
+    fails = np.array([one.id in outage.branches for one in in_service], dtype=np.bool_)
+    part = component_labels(ends[~fails, 0], ends[~fails, 1], len(place))
+    used = [bus.id for bus in grid.buses if bus.demand_mw or bus.shunt_mw]
+    used += [unit.bus for unit in grid.resources if unit.in_service]
+    used += [bus for one in grid.links for bus in (one.from_bus, one.to_bus)]
+    used += [bus for one in grid.converters for bus in (one.from_bus, *(end.bus for end in one.outputs))]
+    # All parts with power count as one, so that only idle parts get a branch back.
+    has_power = np.isin(part, part[_integers(place[bus] for bus in used if bus in place)])
+    node, ids = np.where(has_power, -1, part)[ends[fails]].tolist(), [in_service[at].id for at in np.flatnonzero(fails)]
+    if len(ids) > MOST_FAILING:
+        raise GridError(grid.name, f"outage {outage.id}", f"it has {len(ids)} branches", f"give at most {MOST_FAILING}")
+    choices = dict[tuple[str, ...], None]()
+    for first in range(len(ids)):
+        joined, kept = {end: {end} for pair in node for end in pair}, set()
+        for line in (*range(first, len(ids)), *range(first)):
+            near, far = (joined[end] for end in node[line])
+            if near is not far:
+                joined |= dict.fromkeys(near | far, near | far)
+                kept.add(line)
+        choices[tuple(name for line, name in enumerate(ids) if line not in kept)] = None
+    return JointOutage(outage.id, tuple(choices)) if any(choices) else None
+
+
+def _security(outages: Sequence[NamedOutage], branches: Sequence[Branch]) -> Security:
+    failing = {one.branches[0] for one in outages if len(one.branches) == 1}
 
     def limits_w(ratings: Iterable[Ratings]) -> IntArray:
         ratings_mw = (one.emergency_mw for one in ratings)

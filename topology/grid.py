@@ -230,6 +230,16 @@ class Interface:
     max_mw: float | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class NamedOutage:
+    """Elements that fail together, by their ids. It counts if `Grid.security` is `n-1`, or names it."""
+
+    id: str
+    branches: tuple[str, ...] = ()
+    links: tuple[str, ...] = ()
+    units: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True)
 class Grid:
     """A whole network, with its elements in the order of the input. Error messages call the grid by its `name`."""
@@ -247,6 +257,7 @@ class Grid:
     losses: bool = False
     """Whether the market produces the losses of electric branches."""
     interfaces: tuple[Interface, ...] = ()
+    named_outages: tuple[NamedOutage, ...] = ()
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:

@@ -9,10 +9,11 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import compress
 
 import numpy as np
 
-from topology.dc import DcNetwork, splitting_branches
+from topology.dc import DcNetwork, selected_outages, splitting_branches, splitting_sets
 from topology.errors import GridError
 from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, Grid
 from topology.validation import counted
@@ -57,7 +58,15 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
     found, branches = {}, [branch for branch in grid.branches if branch.in_service]
     if network.security is not None:
         splitting = np.flatnonzero(network.security.can_fail & splitting_branches(network))
-        found["outages that would split the grid, and are left out"] = [network.branch_ids[one] for one in splitting]
+        joints, ids = network.joint_outages, network.branch_ids
+        splits = splitting_sets(network.from_bus, network.to_bus, [joint.places(ids) for joint in joints])
+        found["outages that would split the grid, and are left out"] = [
+            *(ids[one] for one in splitting),
+            *(joint.name for joint in compress(joints, splits)),
+        ]
+        found["outages of units or links, which the market does not secure; `clear --saved` lists their overloads"] = [
+            one.id for one in selected_outages(grid) if one.units or one.links
+        ]
         found["branches without an emergency rating, which keep their normal one after an outage"] = [
             one.id for one in branches if one.ratings.normal_mw is not None and one.ratings[1:] == (None, None)
         ]

@@ -26,6 +26,7 @@ from topology.dc import (
     Conversions,
     DcNetwork,
     FlowSum,
+    JointOutage,
     Security,
 )
 from topology.errors import GridError
@@ -98,6 +99,7 @@ def encode_interconnection(public: Interconnection) -> bytes:
         "link_max_w": public.link_max_w.tolist(),
         **_optional_columns("tie_", public.tie_security, public.tie_resistance),
         **_sum_columns(public.sums),
+        **_joint_columns(public.joint_outages),
     }
     return _encoded(INTERCONNECTION_FORMAT, columns)
 
@@ -145,6 +147,20 @@ def _sums(fields: _Fields) -> tuple[FlowSum, ...]:
     return tuple(FlowSum(kind, name, (*own,), (*own.values(),), *limits_w) for kind, name, own, *limits_w in rows)
 
 
+def _joint_columns(joints: Sequence[JointOutage]) -> dict[str, object]:
+    """Return the columns for outages of several branches, with an entry for each branch."""
+    pairs = [(joint.name, branch) for joint in joints for branch in joint.choices[0]]
+    return dict(zip(("outage_name", "outage_branch"), map(list, zip(*pairs, strict=True)), strict=False))
+
+
+def _joint_outages(fields: _Fields) -> tuple[JointOutage, ...]:
+    names, found = fields.texts("outage_name") if fields.has("outage_name") else (), dict[str, list[str]]()
+    for name, branch in zip(names, fields.texts("outage_branch", len(names)) if names else (), strict=True):
+        fields.expect(branch not in found.setdefault(name, []), "outage_branch", "an outage holds a branch twice")
+        found[name].append(branch)
+    return tuple(JointOutage(name, (tuple(branches),)) for name, branches in found.items())
+
+
 def _security(fields: _Fields, prefix: str, lines: int) -> Security | None:
     if not fields.has(f"{prefix}can_fail"):
         return None
@@ -187,6 +203,7 @@ def decode_interconnection(document: bytes, source: str) -> Interconnection:
         tie_security=_security(fields, "tie_", len(ties)),
         tie_resistance=_resistance(fields, "tie_resistance", len(ties)),
         sums=_sums(fields),
+        joint_outages=_joint_outages(fields),
     )
     fields.end()
     owner = public.boundary_region
@@ -220,6 +237,7 @@ def encode_region(region: RegionGrid) -> bytes:
         "end_sign": [end.sign for end in region.link_ends],
         **_optional_columns("", network.security, network.resistance),
         **_sum_columns(network.sums),
+        **_joint_columns(network.joint_outages),
     }
     conversions = network.conversions
     if set(network.carriers) != {ELECTRICITY}:
@@ -302,6 +320,7 @@ def _network(fields: _Fields) -> DcNetwork:
         security=_security(fields, "", lines),
         resistance=_resistance(fields, "resistance", lines),
         sums=_sums(fields),
+        joint_outages=_joint_outages(fields),
     )
     fields.expect_range("flow_max_w", network.flow_min_w, network.flow_max_w)
     return network

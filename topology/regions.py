@@ -20,7 +20,7 @@ from scipy.sparse.csgraph import connected_components
 
 from topology.arrays import BoolArray, IntArray
 from topology.composites import BACK
-from topology.dc import DcNetwork, FlowSum, Security
+from topology.dc import DcNetwork, FlowSum, JointOutage, Security
 from topology.errors import GridError
 from topology.grid import Grid, resource_name
 from topology.tables.table import Table, header_with, read_table
@@ -70,6 +70,8 @@ class Interconnection:
     tie_resistance: IntArray | None = None
     """In 2**-64 per W, or None if the market ignores losses."""
     sums: tuple[FlowSum, ...] = ()
+    joint_outages: tuple[JointOutage, ...] = ()
+    """Those of tie-lines. Each region keeps those of its own lines."""
 
     @property
     def region_count(self) -> int:
@@ -194,8 +196,29 @@ def cut_network(network: DcNetwork, region_of_bus: Sequence[str]) -> RegionCut:
     at_tie = np.zeros(network.bus_count, dtype=np.bool_)
     at_tie[network.from_bus[tie_branches]] = True
     at_tie[network.to_bus[tie_branches]] = True
+    network = replace(network, joint_outages=_with_one_owner(network, np.where(is_tie, -1, owner[network.from_bus])))
     regions = tuple(_region_grid(network, names[k], k, owner, is_tie, at_tie) for k in range(len(names)))
     return RegionCut(network, _interconnection(network, names, owner, tie_branches, regions), regions, tie_branches)
+
+
+def _with_one_owner(network: DcNetwork, owner: IntArray) -> tuple[JointOutage, ...]:
+    """Return the joint outages, each with a choice whose branches lie in one region, or are all tie-lines.
+
+    Raise GridError if there is none. Nobody could compute such an outage without another region's private lines.
+    """
+    owner_of, found = dict(zip(network.branch_ids, owner.tolist(), strict=True)), []
+    for joint in network.joint_outages:
+        usable = [choice for choice in joint.choices if len({owner_of.get(one) for one in choice} - {None}) <= 1]
+        if not usable:
+            problem = "its branches must lie in one region, or all be tie-lines"
+            raise GridError(network.name, f"outage {joint.name}", problem, "choose other regions, or leave it out")
+        found.append(replace(joint, choices=(usable[0],)))
+    return tuple(found)
+
+
+def _within(network: DcNetwork, branches: IntArray) -> tuple[JointOutage, ...]:
+    own = {network.branch_ids[branch] for branch in branches} if network.joint_outages else set()
+    return tuple(joint for joint in network.joint_outages if own.intersection(joint.choices[0]))
 
 
 def _check_converters(network: DcNetwork, region_of_bus: Sequence[str], owner: IntArray) -> None:
@@ -232,7 +255,9 @@ def _region_grid(
     return RegionGrid(
         index=index,
         name=name,
-        network=replace(own, conversions=conversions.part(converters, position)),
+        network=replace(
+            own, conversions=conversions.part(converters, position), joint_outages=_within(network, branches)
+        ),
         boundary=np.sort(np.concatenate([boundary, first_buses[isolated]])),
         link_ends=tuple(ends),
         buses=buses,
@@ -268,6 +293,7 @@ def _interconnection(
         tie_security=None if network.security is None else network.security[ties],
         tie_resistance=None if network.resistance is None else network.resistance[ties],
         sums=network.sums,
+        joint_outages=_within(network, ties),
     )
 
 

@@ -225,7 +225,7 @@ def _check_shapes(problem: Problem, clearing: Clearing) -> None:
         actual = len(getattr(clearing, name))
         if actual != size:
             raise CertificateError("shape", name, f"has {actual} entries, but the problem has {size}")
-    lines = np.append(clearing.outages.line, clearing.outages.outage)
+    lines = clearing.outages.terms.line
     if ((lines < 0) | (lines >= (0 if network.security is None else network.branch_count))).any():
         raise CertificateError("shape", "outages", "a limit names an outage that the problem does not have")
     first, stated = first_limits(network), [type(one) for one in clearing.limits]

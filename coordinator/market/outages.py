@@ -1,18 +1,20 @@
-"""Limits that hold after the outage of one line (N-1 security), and the search for those that matter.
+"""Limits that hold after an outage (N-1 security), and the search for those that matter.
 
 If a line fails, a fixed share of its flow moves to each other line: the line outage distribution factor. The flow after
 an outage is therefore `flow[line] + factor * flow[outage]`, a combination of two flows in the intact grid. Its shadow
 price acts like a shadow price on each of these two lines. Prices, rent and the certificate need nothing else.
 
 A grid has millions of such limits, and few of them bind. A clearing begins without any, and adds those that it breaks.
-An outage that splits the grid has no factors, and is left out.
+Several lines can fail together, and each then has a factor. An outage that splits the grid
+has no factors, and is left out.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -23,7 +25,7 @@ from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, multiply, to
 from coordinator.market.limits import Bounds, Limits, Terms, refuse_first
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import DcNetwork, PowerTransferFactors, Security, splitting_branches
+from topology.dc import DcNetwork, JointOutage, PowerTransferFactors, Security, splitting_branches, splitting_sets
 
 FACTOR_TOLERANCE = 2.0**-24
 """How far a stated factor may be from a computed one. On 1 GW, this is 60 W."""
@@ -41,6 +43,9 @@ class OutageLimits(Limits):
 
     `line` and `outage` are positions in a list of lines: the branches of a network, or the flowgates of a coupling.
     `shadow_price` and `violation_w` are as in `Clearing`.
+
+    If several lines fail together, `more` has the others and `more_factor` their factors, with the shape (limits,
+    lines). -1 fills each row. If only one line of a joint outage is in service, `more` repeats it with the factor 0.
     """
 
     line: IntArray
@@ -48,7 +53,23 @@ class OutageLimits(Limits):
     factor: IntArray
     shadow_price: IntArray
     violation_w: IntArray
+    more: IntArray = field(default_factory=lambda: np.zeros((0, 0), dtype=np.int64))
+    more_factor: IntArray = field(default_factory=lambda: np.zeros((0, 0), dtype=np.int64))
     _OVERLOADED = "carries more than its emergency rating"
+
+    def __post_init__(self) -> None:
+        for name in ("more", "more_factor") if not self.more.size else ():
+            object.__setattr__(self, name, np.zeros((len(self.line), 0), dtype=np.int64))
+
+    @staticmethod
+    def of_rows(rows: Sequence[tuple[int, Sequence[int], Sequence[int]]]) -> OutageLimits:
+        """Return limits without prices. Each is given as its line, the failing lines, and their factors."""
+        width = max((len(failing) for _, failing, _ in rows), default=1)
+        lines, factors = np.full((len(rows), width), -1, dtype=np.int64), np.zeros((len(rows), width), dtype=np.int64)
+        for row, (_, failing, own) in enumerate(rows):
+            lines[row, : len(failing)], factors[row, : len(own)] = failing, own
+        first = OutageLimits.of(np.array([row[0] for row in rows], dtype=np.int64), lines[:, 0], factors[:, 0])
+        return replace(first, more=lines[:, 1:], more_factor=factors[:, 1:])
 
     @staticmethod
     def of(line: IntArray, outage: IntArray, factor: IntArray) -> OutageLimits:
@@ -73,15 +94,42 @@ class OutageLimits(Limits):
 
     @property
     def terms(self) -> Terms:
-        weight = np.append(np.full(len(self), 1 << FACTOR_BITS), self.factor)
-        return Terms(np.tile(np.arange(len(self)), 2), np.append(self.line, self.outage), weight)
+        rows, counts = np.arange(len(self)), self.more >= 0
+        weight = np.concatenate([np.full(len(self), 1 << FACTOR_BITS), self.factor, self.more_factor[counts]])
+        lines = np.concatenate([self.line, self.outage, self.more[counts]])
+        return Terms(np.concatenate([rows, rows, np.nonzero(counts)[0]]), lines, weight)
+
+    @property
+    def is_joint(self) -> BoolArray:
+        """True for each limit whose outage is one of `DcNetwork.joint_outages`."""
+        return np.asarray((self.more >= 0).any(axis=1))
+
+    def failing(self, limit: int) -> list[int]:
+        """Return the lines that fail."""
+        return [int(self.outage[limit]), *(line for line in self.more[limit].tolist() if line >= 0)]
+
+    def outage_name(self, limit: int, network: DcNetwork) -> str:
+        """Return the id of the failing branch, or the name of the joint outage."""
+        ids, present = [network.branch_ids[line] for line in self.failing(limit)], network.branch_ids
+        for joint in network.joint_outages if len(ids) > 1 else ():
+            if any({*ids} == {one for one in choice if one in present} for choice in joint.choices):
+                return joint.name
+        return " and ".join(ids)
+
+    def renumbered(self, place: IntArray) -> OutageLimits:
+        """Return the limits between the lines of another list. `place` has the position of each line there."""
+        more = np.where(self.more >= 0, place[self.more], -1)
+        return replace(self, line=place[self.line], outage=place[self.outage], more=more)
 
     def bounds_w(self, network: DcNetwork) -> Bounds:
         assert network.security is not None, "only a secure network has outages"
         return network.security.flow_min_w[self.line], network.security.flow_max_w[self.line]
 
     def name(self, row: int, network: DcNetwork) -> tuple[str, str]:
-        return "outage", f"branch {self.label(row, network.branch_ids)}"
+        return (
+            "outage",
+            f"branch {network.branch_ids[self.line[row]]} after the outage of {self.outage_name(row, network)}",
+        )
 
     def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:
         factors, labels = OutageFactors.of(network), network.branch_labels
@@ -93,28 +141,40 @@ class OutageLimits(Limits):
         return gap
 
     def __add__(self, other: OutageLimits) -> OutageLimits:
-        return OutageLimits(*(np.append(getattr(self, one.name), getattr(other, one.name)) for one in fields(self)))
+        width = max(self.more.shape[1], other.more.shape[1])
+        parts = zip(self._columns(width), other._columns(width), strict=True)
+        return OutageLimits(*map(np.concatenate, parts))
 
     def __getitem__(self, chosen: IntArray | BoolArray) -> OutageLimits:
-        return OutageLimits(*(getattr(self, one.name)[chosen] for one in fields(self)))
+        return OutageLimits(*(column[chosen] for column in self._columns(self.more.shape[1])))
+
+    def _columns(self, width: int) -> tuple[IntArray, ...]:
+        filler = np.zeros((len(self), width - self.more.shape[1]), dtype=np.int64)
+        more = np.hstack([self.more, filler - 1]), np.hstack([self.more_factor, filler])
+        return self.line, self.outage, self.factor, self.shadow_price, self.violation_w, *more
 
     def combined(self, values: IntArray) -> IntArray:
         """Return `values[line] + factor * values[outage]`, rounded. `values` has an entry or a row for each line."""
-        factor = self.factor if values.ndim == 1 else self.factor[:, None]
-        return np.asarray(values[self.line] + multiply(factor, values[self.outage]).rounded())
+        total = values[self.line]
+        for lines, factor in zip((self.outage, *self.more.T), (self.factor, *self.more_factor.T), strict=True):
+            total = total + multiply(factor if values.ndim == 1 else factor[:, None], values[lines]).rounded()
+        return total
 
     def on_lines(self, lines: IntArray) -> OutageLimits:
         """Return the limits in a network that has only these lines, in ascending order."""
-        kept = self[np.isin(self.line, lines) & np.isin(self.outage, lines)]
-        return replace(kept, line=np.searchsorted(lines, kept.line), outage=np.searchsorted(lines, kept.outage))
+        named = np.c_[self.line, self.outage, self.more]
+        kept = self[np.asarray((np.isin(named, lines) | (named < 0)).all(axis=1))]
+        return kept.renumbered(np.searchsorted(lines, np.arange(named.max(initial=0) + 1)))
 
     def label(self, limit: int, labels: Sequence[str]) -> str:
         """Return the name of a limit, given the names of all lines."""
-        return f"{labels[self.line[limit]]} after the outage of {labels[self.outage[limit]]}"
+        return (
+            f"{labels[self.line[limit]]} after the outage of {' and '.join(labels[one] for one in self.failing(limit))}"
+        )
 
     def certified_gap(self, flow_w: IntArray, security: Security, labels: Sequence[str], rules: MarketRules) -> int:
         """Check these limits in integers, and return their part of the welfare gap. Raises CertificateError."""
-        label, is_foreign = partial(self.label, labels=labels), ~security.can_fail[self.outage]
+        label, is_foreign = partial(self.label, labels=labels), ~security.can_fail[self.outage] & ~self.is_joint
         refuse_first("range", is_foreign | (self.line == self.outage), label, "is no limit of this market")
         return self.gap_of_rows(flow_w, (security.flow_min_w[self.line], security.flow_max_w[self.line]), label, rules)
 
@@ -129,6 +189,19 @@ class Screened(NamedTuple):
     overloaded: BoolArray
 
 
+class Joint(NamedTuple):
+    """An outage of several lines, with their positions."""
+
+    name: str
+    lines: IntArray
+
+
+def joints_on(outages: Sequence[JointOutage], line_ids: Sequence[str], ends: tuple[IntArray, IntArray]) -> list[Joint]:
+    """Return the joint outages of these lines, except those that would split their graph."""
+    found = [Joint(one.name, lines) for one in outages if (lines := one.places(line_ids)).size]
+    return list(compress(found, (not splits for splits in splitting_sets(*ends, [one.lines for one in found]))))
+
+
 class OutageFactors:
     """The factors between some lines, in floating point.
 
@@ -136,6 +209,8 @@ class OutageFactors:
     power, is sent from its start to its end. NaN marks a flow that the caller cannot know. `is_tighter` marks the lines
     whose emergency limits are tighter than their normal ones. Only these are limited by outages that do not affect
     them.
+
+    An outage's number is its line, or the number of lines plus its position in `joints`.
     """
 
     def __init__(
@@ -144,9 +219,12 @@ class OutageFactors:
         susceptance: FloatArray,
         security: Security,
         is_tighter: BoolArray,
+        joints: Sequence[Joint] = (),
     ) -> None:
         self._response, self._susceptance, self._is_tighter = response, susceptance, is_tighter
-        self.security = security
+        self.security, self.joints = security, joints
+        self._number = {frozenset(one.lines.tolist()): len(susceptance) + at for at, one in enumerate(joints)}
+        self._of_joint: dict[int, tuple[FloatArray, FloatArray]] = {}
         self._kept: list[tuple[IntArray, FloatArray]] | None = None
 
     @staticmethod
@@ -157,7 +235,48 @@ class OutageFactors:
         weighted, transfer = sp.csr_matrix(sp.diags(susceptance) @ network.incidence), PowerTransferFactors(network)
         security = network.security.without_outages(splitting_branches(network))
         is_tighter = security.is_tighter_than(network.flow_min_w, network.flow_max_w)
-        return OutageFactors(lambda out: np.asarray(weighted @ transfer.rows(out).T), susceptance, security, is_tighter)
+        joints = joints_on(network.joint_outages, network.branch_ids, (network.from_bus, network.to_bus))
+        found = OutageFactors(
+            lambda out: np.asarray(weighted @ transfer.rows(out).T), susceptance, security, is_tighter, joints
+        )
+        # Regions may state an outage by any of its choices.
+        for one in network.joint_outages:
+            same = [frozenset(one.places(network.branch_ids, at).tolist()) for at in range(len(one.choices))]
+            found._number |= dict.fromkeys(same, found._number[same[0]]) if same[0] in found._number else {}
+        return found
+
+    def left_out(self, network: DcNetwork) -> list[str]:
+        """Return the outages of the network that would split it."""
+        assert network.security is not None, "only a secure network has outages"
+        single, counted = network.security.can_fail & ~self.security.can_fail, {one.name for one in self.joints}
+        joints = (one.name for one in network.joint_outages if one.name not in counted)
+        return [*compress(network.branch_ids, single), *joints]
+
+    def numbers(self, limits: OutageLimits) -> IntArray:
+        """Return the number of each limit's outage, or -1 if that outage does not count here."""
+        numbers = np.where(self.security.can_fail[limits.outage], limits.outage, -1)
+        for limit in np.flatnonzero(limits.is_joint).tolist():
+            numbers[limit] = self._number.get(frozenset(limits.failing(limit)), -1)
+        return numbers
+
+    def _solved(self, failing: IntArray) -> tuple[FloatArray, FloatArray]:
+        """Return two matrices on the flows of failing lines: for the multiples of `response`, and for other flows."""
+        response = self._response(failing)
+        sent = np.linalg.inv(np.diag(self._susceptance[failing]) - response[failing])
+        factors = response @ sent
+        factors[failing] = np.nan
+        return np.asarray(sent), factors
+
+    def of_joint(self, joint: int) -> tuple[FloatArray, FloatArray]:
+        """Return the multiples of `response` that replace a joint outage, and its factors, per W on its lines."""
+        found = self._of_joint.get(joint) or self._solved(self.joints[joint].lines)
+        if (len(self._of_joint) + 1) * found[1].size <= _KEPT_ENTRIES:
+            self._of_joint[joint] = found
+        return found
+
+    def without(self, failing: IntArray, flow_w: FloatArray) -> FloatArray:
+        """Return the flows after the outage of these lines, which must not split the grid."""
+        return np.nan_to_num(flow_w + self._solved(failing)[1] @ flow_w[failing]) if failing.size else flow_w
 
     def _columns(self, outages: IntArray) -> FloatArray:
         response, own = self._response(outages), (outages, np.arange(len(outages)))
@@ -181,33 +300,41 @@ class OutageFactors:
 
     def check(self, limits: OutageLimits, labels: Sequence[str]) -> None:
         """Raise CertificateError if a limit has a wrong factor, or an outage that does not count."""
-        for limit in np.flatnonzero(~self.security.can_fail[limits.outage])[:1]:
-            raise CertificateError("outage", limits.label(int(limit), labels), "is no limit of this market")
-        true, stated = self._factors_of(limits), from_fixed(limits.factor, FACTOR_BITS)
-        for limit in np.flatnonzero(np.abs(stated - true) > FACTOR_TOLERANCE)[:1]:
-            problem = f"its factor is {true[limit]:.9f}, not {stated[limit]:.9f}"
+        refuse_first(
+            "outage", self.numbers(limits) < 0, partial(limits.label, labels=labels), "is no limit of this market"
+        )
+        true, stated = self._factors_of(limits), from_fixed(np.c_[limits.factor, limits.more_factor], FACTOR_BITS)
+        for limit, term in np.argwhere(np.abs(stated - true) > FACTOR_TOLERANCE)[:1]:
+            problem = f"its factor is {true[limit, term]:.9f}, not {stated[limit, term]:.9f}"
             raise CertificateError("outage", limits.label(int(limit), labels), problem)
 
     def with_true_factors(self, limits: OutageLimits) -> OutageLimits:
         """Return the limits with the factors of these lines. An outage that does not count gets the factor 0."""
-        factor, counts = np.zeros_like(limits.factor), self.security.can_fail[limits.outage]
-        factor[counts] = to_fixed(np.nan_to_num(self._factors_of(limits[counts])), FACTOR_BITS)
-        return replace(limits, factor=factor)
+        true, counts = np.c_[limits.factor, limits.more_factor] * 0, self.numbers(limits) >= 0
+        if counts.any():
+            true[counts] = to_fixed(np.nan_to_num(self._factors_of(limits[counts])), FACTOR_BITS)
+        return replace(limits, factor=true[:, 0], more_factor=true[:, 1:])
 
     def _factors_of(self, limits: OutageLimits) -> FloatArray:
-        if not len(limits):
-            return np.zeros(0)
-        outages, column = np.unique(limits.outage, return_inverse=True)
-        return self._columns(outages)[limits.line, column]
+        """Return the factors of each limit's failing lines, in the order of `outage` and `more`."""
+        true, single = np.zeros((len(limits), 1 + limits.more.shape[1])), ~limits.is_joint
+        if single.any():
+            outages, column = np.unique(limits.outage[single], return_inverse=True)
+            true[single, 0] = self._columns(outages)[limits.line[single], column]
+        for limit in np.flatnonzero(~single).tolist():
+            failing = np.array([*dict.fromkeys(limits.failing(limit))])
+            true[limit, : len(failing)] = self._solved(failing)[1][limits.line[limit]]
+        return true
 
     def screened(self, flow_w: FloatArray, known: OutageLimits, tolerance_w: float, margin: float = 0.0) -> Screened:
         """Return the worst outages of each line that they load to more than `1 - margin`, except for `known` ones.
 
         If the clearing has to break a known limit of a line, return all of the line's other broken limits.
         """
-        line, outage, factor, excess_w = self._loaded(flow_w, tolerance_w, margin)
-        count = len(flow_w)
-        is_known, is_over = np.isin(line * count + outage, known.line * count + known.outage), excess_w > 0
+        line, outage, factor, after_w = self._loaded(flow_w, tolerance_w, margin)
+        low_w, high_w = self.security.flow_min_w[line] - tolerance_w, self.security.flow_max_w[line] + tolerance_w
+        excess_w, count = np.maximum(after_w - high_w, low_w - after_w), len(flow_w) + len(self.joints) + 1
+        is_known, is_over = np.isin(line * count + outage, known.line * count + self.numbers(known)), excess_w > 0
         # Outages that differ only by rounding must come in the same order on every machine.
         order = np.lexsort((outage, -np.ceil(excess_w / (tolerance_w + 0.37)), line))
         rank = np.empty_like(order)
@@ -215,22 +342,39 @@ class OutageFactors:
         is_hopeless = np.isin(line, line[is_known & is_over])
         is_chosen = ~is_known & ((rank < _WORST_OUTAGES) | (is_over & is_hopeless))
         chosen = order[is_chosen[order]]
-        limits = OutageLimits.of(line[chosen], outage[chosen], to_fixed(factor[chosen], FACTOR_BITS))
-        return Screened(limits, is_over[chosen])
+        rows = map(
+            self._row, line[chosen].tolist(), outage[chosen].tolist(), to_fixed(factor[chosen], FACTOR_BITS).tolist()
+        )
+        return Screened(OutageLimits.of_rows([*rows]), is_over[chosen])
+
+    def _row(self, line: int, outage: int, factor: int) -> tuple[int, list[int], list[int]]:
+        if (joint := outage - len(self._susceptance)) < 0:
+            return line, [outage], [factor]
+        failing = self.joints[joint].lines.tolist()
+        return line, failing * (1 + (len(failing) == 1)), to_fixed(self.of_joint(joint)[1][line], FACTOR_BITS).tolist()
+
+    def overloaded(self, flow_w: FloatArray, tolerance_w: float) -> tuple[IntArray, IntArray, FloatArray]:
+        """Return the line, the outage's number and the flow after it, for every limit that these flows break."""
+        line, outage, _, after_w = self._loaded(flow_w, tolerance_w, 0.0)
+        return line, outage, after_w
 
     def _loaded(
         self, flow_w: FloatArray, tolerance_w: float, margin: float
     ) -> tuple[IntArray, IntArray, FloatArray, FloatArray]:
-        """Return line, outage, factor and the excess beyond the tolerance, for all limits within the margin."""
+        """Return line, outage, factor and the flow after it, for all limits within the margin. Joint factors are 0."""
         low_w, high_w = self.security.flow_min_w - tolerance_w, self.security.flow_max_w + tolerance_w
         rise_w, fall_w = (high_w * (1 - margin) - flow_w)[:, None], (low_w * (1 - margin) - flow_w)[:, None]
-        lines, outages, found = [NO_OUTAGE_LIMITS.line], [NO_OUTAGE_LIMITS.outage], [np.zeros(0)]
+        found = [(NO_OUTAGE_LIMITS.line, NO_OUTAGE_LIMITS.outage, np.zeros(0), np.zeros(0))]
         for block, factors in self._blocks():
             moved_w = factors * flow_w[block]
             rows, columns = np.nonzero((moved_w > rise_w) | (moved_w < fall_w))
-            lines.append(rows)
-            outages.append(block[columns])
-            found.append(factors[rows, columns])
-        line, outage, factor = np.concatenate(lines), np.concatenate(outages), np.concatenate(found)
-        after_w = flow_w[line] + factor * flow_w[outage]
-        return line, outage, factor, np.maximum(after_w - high_w[line], low_w[line] - after_w)
+            found.append((rows, block[columns], factors[rows, columns], moved_w[rows, columns]))
+        for joint, (_, failing) in enumerate(self.joints):
+            factors = self.of_joint(joint)[1]
+            moved_w, has_effect = factors @ flow_w[failing], (np.abs(factors) >= _NO_EFFECT).any(axis=1)
+            rows = np.flatnonzero(
+                ((moved_w > rise_w[:, 0]) | (moved_w < fall_w[:, 0])) & (has_effect | self._is_tighter)
+            )
+            found.append((rows, np.full_like(rows, len(flow_w) + joint), np.zeros(len(rows)), moved_w[rows]))
+        line, outage, factor, moved_w = map(np.concatenate, zip(*found, strict=True))
+        return line, outage, factor, flow_w[line] + moved_w

@@ -156,8 +156,7 @@ class GridStudy:
             self._put_alone(number, cleared, (price, energy, shadow))
             for sums in (one for one in cleared.clearing.others if isinstance(one, FlowSums)):
                 sum_price[number] = sums.shadow_price / _FIXED
-            own, branches = cleared.clearing.outages, self.grid.regions[number].branches
-            outages += replace(own, line=branches[own.line], outage=branches[own.outage])
+            outages += cleared.clearing.outages.renumbered(self.grid.regions[number].branches)
         derived = price.copy()
         self._put_scheduled(regions, known, price)
         link_w = np.zeros(len(network.link_ids), dtype=np.int64) if public is None else public.link_w

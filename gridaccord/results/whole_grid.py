@@ -82,6 +82,7 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
         if public.tie_resistance is None
         else _numbers(branches, regions, "resistance", ties, public.tie_resistance),
         sums=public.sums,
+        joint_outages=(*public.joint_outages, *(one for region in regions for one in region.network.joint_outages)),
     )
     return WholeGrid(network, region_of_bus, region_of_branch, tuple(regions), public, ties)
 

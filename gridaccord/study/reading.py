@@ -190,7 +190,7 @@ def _outage_flows(network: DcNetwork, limits: OutageLimits, flow_w: IntArray) ->
     after, price = network.security[limits.line], from_fixed(limits.shadow_price, PRICE_BITS) / MICRO
     after_w, limit_w = limits.combined(flow_w), np.where(price > 0, after.flow_min_w, after.flow_max_w)
     for place in np.flatnonzero(np.abs(price) >= SMALLEST_SHADOW_PRICE):
-        names = network.branch_ids[limits.line[place]], network.branch_ids[limits.outage[place]]
+        names = network.branch_ids[limits.line[place]], limits.outage_name(int(place), network)
         powers_mw = int(after_w[place]) / W_PER_MW, int(limit_w[place]) / W_PER_MW
         yield OutageFlow(*names, int(limits.factor[place]) / (1 << FACTOR_BITS), *powers_mw, abs(float(price[place])))
 

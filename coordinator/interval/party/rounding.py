@@ -107,13 +107,15 @@ def _vote(message: bytes) -> Split:
     prices, computed = [*interval.link_end_price], [(FLOW_UNITS, [*interval.sum_flow_fine])]
     for name in ("objective_exact", "gap_exact", "link_end_price", "sum_flow_fine"):
         interval.ClearField(name)
-    computed += [(_FACTOR_UNITS, [limit.factor for limit in interval.outage_limits])]
+    computed += [
+        (_FACTOR_UNITS, [one for limit in interval.outage_limits for one in (limit.factor, *limit.more_factor)])
+    ]
     computed += [(UNITS, [*row.row_fine]) for row in interval.loss_rows]
     computed += [(_SUSCEPTANCE_UNITS, [gate.outage_susceptance_fine for gate in interval.flowgates])]
     for gate in interval.flowgates:
         gate.outage_susceptance_fine = int(gate.outage_susceptance_fine != 0)
     for limit in interval.outage_limits:
-        limit.ClearField("factor")
+        limit.factor, limit.more_factor[:] = 0, [0] * len(limit.more_factor)
     for row in interval.loss_rows:
         row.ClearField("row_fine")
     return encoded(parsed), [*zip((UNITS, GAP_UNITS), certificate, strict=True), (UNITS, prices), *computed]

@@ -34,6 +34,7 @@ from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, WideArray, f
 from coordinator.market.flowgate_program import LOSS_ROW
 from coordinator.market.limits import FlowSums
 from coordinator.market.offers import MarketRules
+from coordinator.market.outages import Joint, joints_on
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, Security, splitting_lines
@@ -239,6 +240,12 @@ class PublicNetwork:
     def tie_flow_fine(self, angle: IntArray) -> IntArray:
         """Return tie-line flows in 2**-10 W."""
         return self.tie_flow_exact(angle).floor(FINE_BITS) + (self.interconnection.tie_shift_flow_w << FINE_BITS)
+
+    @cached_property
+    def tie_joints(self) -> list[Joint]:
+        """The outages of several tie-lines that do not split the grid."""
+        public, part = self.interconnection, self.part_of_boundary
+        return joints_on(public.joint_outages, public.tie_ids, (part[public.tie_from], part[public.tie_to]))
 
     @cached_property
     def _tie_security(self) -> Security | None:

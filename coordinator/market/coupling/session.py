@@ -20,7 +20,7 @@ from __future__ import annotations
 import hashlib
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TypeVar
 
 import numpy as np
@@ -301,4 +301,4 @@ def outage_limits(network: DcNetwork, public: PublicOutcome) -> OutageLimits:
         return public.outages
     position = {branch: place for place, branch in enumerate(network.branch_ids)}
     branch = np.array([position[gate.branch] if gate.is_line else -1 for gate in public.flowgates])
-    return replace(public.outages, line=branch[public.outages.line], outage=branch[public.outages.outage])
+    return public.outages.renumbered(branch)

@@ -1,6 +1,7 @@
 """Clearing by one solver that knows a whole network, without rounds and messages.
 
-program   a linear program that stays in the solver from one interval to the next
-clearing  the fast clearing of many intervals, for studies
-alone     the certified clearing of a single region without the others
+program    a linear program that stays in the solver from one interval to the next
+clearing   the fast clearing of many intervals, for studies
+overloads  the overloads of a given dispatch, also after each outage
+alone      the certified clearing of a single region without the others
 """

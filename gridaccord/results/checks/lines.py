@@ -60,13 +60,13 @@ class LineChecks:
         """Check every line after every outage, and that only true limits that bind have a shadow price."""
         factors, labels, size = OutageFactors.of(network), network.branch_labels, np.abs(limits.shadow_price)
         broken = factors.screened(flow_w, limits[size >= _UNKEPT], RULES.tolerance_w).limits
-        self._outages.checked += int(factors.security.can_fail.sum())
+        self._outages.checked += int(factors.security.can_fail.sum()) + len(factors.joints)
         for place, excess_w in enumerate(_excess_w(network, broken, flow_w).tolist()):
             self._outages.add_deviation(excess_w, interval, "", broken.label(place, labels))
         priced = limits[size >= _PRICED]
         true = factors.with_true_factors(priced)
         miss_w = np.abs(_excess_w(network, true, flow_w)) * (np.abs(priced.shadow_price) < _UNKEPT)
-        miss_w += np.abs(from_fixed(true.factor - priced.factor, FACTOR_BITS) * flow_w[priced.outage])
+        miss_w += abs(true.matrix(len(flow_w)) - priced.matrix(len(flow_w))) @ np.abs(flow_w)
         for place, deviation_w in enumerate(miss_w.tolist()):
             self._outages.add_deviation(deviation_w, interval, "", f"price of {priced.label(place, labels)}")
 
@@ -94,10 +94,15 @@ class LineChecks:
         assert security is not None, "only a secure network has outages"
         priced = limits[np.abs(limits.shadow_price) >= _PRICED]
         priced = priced[np.argsort(-np.abs(priced.shadow_price), kind="stable")]
-        costs: dict[int, float] = {}
-        for outage in list(dict.fromkeys(priced.outage.tolist()))[:_COSTED_OUTAGES]:
-            relaxed = replace(network, security=security.without_outages(np.arange(network.branch_count) == outage))
-            without = solve_central(replace(problem, network=relaxed), outages=limits[limits.outage != outage])
+        names, outages = ([one.outage_name(row, network) for row in range(len(one))] for one in (limits, priced))
+        costs: dict[str, float] = {}
+        for outage in list(dict.fromkeys(outages))[:_COSTED_OUTAGES]:
+            relaxed = replace(
+                network,
+                security=security.without_outages(np.array(network.branch_ids) == outage),
+                joint_outages=tuple(one for one in network.joint_outages if one.name != outage),
+            )
+            without = solve_central(replace(problem, network=relaxed), outages=limits[np.array(names) != outage])
             saved_per_h = max(0.0, optimum_micro_per_h - without.objective_micro_per_h) / MICRO
             costs[outage] = saved_per_h * interval.duration_s / SECONDS_PER_HOUR
         after_w, rated = priced.matrix(len(flow_w)) @ flow_w, security[priced.line]
@@ -110,6 +115,7 @@ class LineChecks:
                 from_fixed(np.abs(priced.shadow_price), PRICE_BITS) / MICRO,
             ]
         )
-        for line, outage, row in zip(priced.line.tolist(), priced.outage.tolist(), numbers.tolist(), strict=True):
-            names = network.branch_ids[outage], network.branch_ids[line]
-            self.outage_rows.append((interval.start_s * 1000, *names, *row, costs.pop(outage, None)))
+        for line, outage, row in zip(priced.line.tolist(), outages, numbers.tolist(), strict=True):
+            self.outage_rows.append(
+                (interval.start_s * 1000, outage, network.branch_ids[line], *row, costs.pop(outage, None))
+            )

@@ -349,7 +349,8 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
             np.where(foreign, -UNLIMITED_W, security.flow_min_w),
             np.where(foreign, UNLIMITED_W, security.flow_max_w),
         )
-        seen = replace(seen, security=Security(security.can_fail & ~foreign, low_w, high_w))
+        joints = tuple(one for one in network.joint_outages if not foreign[one.places(network.branch_ids)].any())
+        seen = replace(seen, security=Security(security.can_fail & ~foreign, low_w, high_w), joint_outages=joints)
     agreement, opened = ended.agreement, grid.branches_of(ended.ties_out)
     link_w, held = np.zeros(len(network.link_ids), dtype=np.int64), np.zeros(network.bus_count, dtype=np.int64)
     if agreement is not None:

@@ -111,6 +111,9 @@ def _prices_after_outages(outcome: PublicOutcome) -> Counter[tuple[int, str]]:
     for line, outage, factor, shadow_price in zip(*(column.tolist() for column in columns), strict=True):
         found[names[line]] += shadow_price
         found[names[outage]] += _times(factor, shadow_price)
+    for row in zip(limits.more.tolist(), limits.more_factor.tolist(), limits.shadow_price.tolist(), strict=True):
+        for outage, factor in zip(*row[:2], strict=True):
+            found[names[outage]] += _times(factor, row[2])
     return found
 
 

@@ -123,18 +123,22 @@ class Flowgate(_message.Message):
     def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ..., emergency_min_w: _Optional[int] = ..., emergency_max_w: _Optional[int] = ..., outage_susceptance_fine: _Optional[int] = ..., splits_grid: _Optional[bool] = ...) -> None: ...
 
 class OutageLimit(_message.Message):
-    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor")
+    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor", "more", "more_factor")
     LINE_OWNER_FIELD_NUMBER: _ClassVar[int]
     LINE_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_OWNER_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_FIELD_NUMBER: _ClassVar[int]
     FACTOR_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    MORE_FACTOR_FIELD_NUMBER: _ClassVar[int]
     line_owner: int
     line: str
     outage_owner: int
     outage: str
     factor: int
-    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ...) -> None: ...
+    more: _containers.RepeatedScalarFieldContainer[str]
+    more_factor: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ..., more: _Optional[_Iterable[str]] = ..., more_factor: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class LossRow(_message.Message):
     __slots__ = ("zone", "row_fine", "tie_line", "tie_slope", "limit_w", "range_w")

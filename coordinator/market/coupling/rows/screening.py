@@ -6,11 +6,13 @@ line's owner. So if either line is public, the owner of the other line checks th
 If both are private, a bound replaces the factor. Each region publishes the reach of its private outages: the most power
 that any of them moves at each of its boundary buses. A line that survives every such movement is safe, and stays
 private. Any other line becomes a flowgate, so that the other regions can check it exactly in the next round.
+
+If several lines of a region fail together, only this region knows the factors. Such an outage always counts as private.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import numpy as np
 
@@ -20,7 +22,7 @@ from coordinator.market.coupling.rows.table import ActiveRows, LineKey
 from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import dot
-from coordinator.market.outages import OutageFactors, OutageLimits
+from coordinator.market.outages import OutageFactors, OutageLimits, joints_on
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import Security, splitting_lines
@@ -59,21 +61,22 @@ class Screen:
         assert ties.tie_security is not None, "the regions agree on security"
         self._region, self._reduction, self._public, self._tolerance_w = region, reduction, public, tolerance_w
         self._block, self._own = ties.boundary_of(region.index), network.branch_count
-        self.splits = self._splitting_lines()
+        ends = self._line_ends()
+        self.splits = splitting_lines(*ends)[: self._own]
         """True for each own line whose outage would split the whole grid."""
+        self._joints = joints_on(network.joint_outages, network.branch_ids, ends)
         self._security = network.security.without_outages(self.splits)
         self._own_rows = reduction.boundary_rows(np.arange(self._own))
         self._factor = self._own_rows @ public.impedance.matrix[self._block]
         self._seen: _Seen | None = None
         self._moved = self._moved_per_w(from_fine(lines.outage_susceptance_fine))
 
-    def _splitting_lines(self) -> BoolArray:
-        """Each connected part of another region counts as one node."""
+    def _line_ends(self) -> tuple[IntArray, IntArray]:
+        """Return the ends of own lines and tie-lines. Each connected part of another region counts as one node."""
         network, ties = self._region.network, self._public.interconnection
         node = network.bus_count + self._public.part_of_boundary
         node[self._block] = self._region.boundary
-        starts, ends = np.append(network.from_bus, node[ties.tie_from]), np.append(network.to_bus, node[ties.tie_to])
-        return splitting_lines(starts, ends)[: self._own]
+        return np.append(network.from_bus, node[ties.tie_from]), np.append(network.to_bus, node[ties.tie_to])
 
     def _moved_per_w(self, outage_susceptance: FloatArray) -> FloatArray:
         """Return the injections at the boundary that replace each own outage, per W of the failing line's flow."""
@@ -122,8 +125,10 @@ class Screen:
             np.append(self._security.flow_max_w, of_others("emergency_max_w")),
         )
         normal_w = (np.append(getattr(network, name), of_others(name)) for name in ("flow_min_w", "flow_max_w"))
-        susceptance = np.append(network.susceptance_w_per_rad, susceptance)
-        return OutageFactors(response, susceptance, security, security.is_tighter_than(*normal_w))
+        of_gates = susceptance[len(ties.tie_ids) :]
+        susceptance = np.concatenate([network.susceptance_w_per_rad, ties.tie_susceptance_w_per_rad, of_gates])
+        joints = [*self._joints, *(one._replace(lines=own + one.lines) for one in public.tie_joints)]
+        return OutageFactors(response, susceptance, security, security.is_tighter_than(*normal_w), joints)
 
     def add_findings(
         self,
@@ -146,13 +151,18 @@ class Screen:
         is_public = np.zeros(len(all_w), dtype=np.bool_)
         is_public[seen.line_of_gate[seen.line_of_gate >= 0]] = True
         own_w, was_private = all_w[: self._own], ~is_public[: self._own]
-        is_public[limits.line] = is_public[limits.outage] = True
+        is_public[limits.terms.line] = True
         reach_w = rows.reach_w[self._block]
         moved_w = self._moved * np.abs(own_w)[:, None]
-        is_within = bool((moved_w[was_private].max(axis=0, initial=0.0) <= reach_w + 1).all())
+        jointly_w = np.zeros(len(reach_w))
+        for joint, (_, lines) in enumerate(self._joints):
+            jointly_w = np.maximum(
+                jointly_w, np.abs(seen.factors.of_joint(joint)[0] @ own_w[lines] @ self._own_rows[lines])
+            )
+        is_within = bool((np.maximum(jointly_w, moved_w[was_private].max(axis=0, initial=0.0)) <= reach_w + 1).all())
         threat_w = self._threat_w(rows.reach_w) - overload_w
         is_public[: self._own] |= self._is_threatened(own_w, threat_w, margin)
-        needed_w = moved_w[~is_public[: self._own]].max(axis=0, initial=0.0)
+        needed_w = np.maximum(jointly_w, moved_w[~is_public[: self._own]].max(axis=0, initial=0.0))
         is_safe = not (self._is_threatened(own_w, threat_w, 0.0) & was_private).any()
         vote.accept &= is_within and is_safe and not overloaded.any()
         vote.outage_limits.extend(self._message(seen, limits, place) for place in range(len(limits)))
@@ -177,8 +187,9 @@ class Screen:
         return dot(outage_price[lines], miss_w)
 
     def _as_seen(self, rows: ActiveRows) -> OutageLimits:
-        line_of_gate = self._see(rows).line_of_gate
-        return replace(rows.outages, line=line_of_gate[rows.outages.line], outage=line_of_gate[rows.outages.outage])
+        """Return the active limits between the lines that the region sees, except for others' joint outages."""
+        limits = rows.outages.renumbered(self._see(rows).line_of_gate)
+        return limits[~limits.is_joint | (limits.outage < self._own + len(self._public.interconnection.tie_ids))]
 
     def _threat_w(self, reach_w: IntArray) -> FloatArray:
         """Return the most that a private outage in another region can change the flow of each own line.
@@ -199,8 +210,16 @@ class Screen:
     @staticmethod
     def _message(seen: _Seen, limits: OutageLimits, place: int) -> pb.OutageLimit:
         (line_owner, line), (outage_owner, outage) = seen.keys[limits.line[place]], seen.keys[limits.outage[place]]
-        factor = int(limits.factor[place])
-        return pb.OutageLimit(line_owner=line_owner, line=line, outage_owner=outage_owner, outage=outage, factor=factor)
+        more = [seen.keys[one][1] for one in limits.failing(place)[1:]]
+        return pb.OutageLimit(
+            line_owner=line_owner,
+            line=line,
+            outage_owner=outage_owner,
+            outage=outage,
+            factor=int(limits.factor[place]),
+            more=more,
+            more_factor=limits.more_factor[place, : len(more)].tolist(),
+        )
 
 
 def _raised(reach_w: IntArray, needed_w: FloatArray) -> IntArray:

@@ -1,7 +1,7 @@
 """The table of the constraints that the hub enforces. The hub and each region derive it from the hub's openings.
 
 The flowgates come first: one for each zone with losses, one for each public sum of flows, and then the published lines.
-Regions state their factors and their loading for these. The limits after outages follow. Each combines two flowgates,
+Regions state their factors and their loading for these. The limits after outages follow. Each combines some flowgates,
 so it needs no more data.
 """
 
@@ -15,20 +15,20 @@ import numpy as np
 
 from coordinator.market.coupling.public import TIE, ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, integers
-from coordinator.market.fixed_point import FACTOR_BITS, multiply
+from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, multiply
 from coordinator.market.outages import FACTOR_TOLERANCE, NO_OUTAGE_LIMITS, OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
-from topology.dc import UNLIMITED_W, Security
+from topology.dc import MOST_FAILING, UNLIMITED_W, Security
 
 LineKey = tuple[int, str]
 """A line's owner and its id."""
 _FACTOR_LIMIT = 1 << (FACTOR_BITS + 10)
 
 
-def line_keys(limit: pb.OutageLimit) -> tuple[LineKey, LineKey]:
-    """Return the limited line and the failing line."""
-    return (limit.line_owner, limit.line), (limit.outage_owner, limit.outage)
+def line_keys(limit: pb.OutageLimit) -> tuple[LineKey, ...]:
+    """Return the limited line and the failing lines."""
+    return (limit.line_owner, limit.line), *((limit.outage_owner, line) for line in (limit.outage, *limit.more))
 
 
 @dataclass(frozen=True)
@@ -66,8 +66,14 @@ class ActiveRows:
     @cached_property
     def names(self) -> list[str]:
         """The name of each row."""
-        gates, pairs = self.gates, zip(self.outages.line.tolist(), self.outages.outage.tolist(), strict=True)
-        return [gate.name for gate in gates] + [f"{gates[line].name}/outage/{gates[out].branch}" for line, out in pairs]
+        after = (f"{line.name}/outage/{'+'.join(one.branch for one in out)}" for line, *out in self.outage_gates)
+        return [*(gate.name for gate in self.gates), *after]
+
+    @cached_property
+    def outage_gates(self) -> list[list[ActiveFlowgate]]:
+        """For each limit after an outage, the limited line and then the failing ones."""
+        places = np.c_[self.outages.line, self.outages.outage, self.outages.more].tolist()
+        return [[self.gates[place] for place in row if place >= 0] for row in places]
 
     @cached_property
     def security(self) -> Security:
@@ -137,22 +143,25 @@ class ActiveRows:
         return replace(self, outages=self.outages + self.limits_of(messages, HUB)) if messages else self
 
     def limits_of(self, messages: Iterable[pb.OutageLimit], sender: int) -> OutageLimits:
-        """Decode limits after outages. Raises ProtocolError unless both lines are flowgates."""
+        """Decode limits after outages. Raises ProtocolError unless all their lines are flowgates."""
         found = []
         for message in messages:
             keys, name = line_keys(message), _label(message)
             expect(all(key in self.position for key in keys), sender, f"{name}: publish both lines as flowgates")
-            line, outage = (self.position[key] for key in keys)
-            expect(
-                line != outage and bool(self.security.can_fail[outage]), sender, f"{name} is no limit of this market"
-            )
-            expect(abs(message.factor) < _FACTOR_LIMIT, sender, f"{name}: its factor is out of range")
-            found.append((line, outage, message.factor))
-        return OutageLimits.of(*np.array(found, dtype=np.int64).reshape(-1, 3).T)
+            (line, *failing), factors = (self.position[key] for key in keys), [message.factor, *message.more_factor]
+            counts = len(failing) <= MOST_FAILING if message.more else bool(self.security.can_fail[failing[0]])
+            is_limit = counts and line not in failing and len(factors) == len(failing)
+            expect(is_limit, sender, f"{name} is no limit of this market")
+            expect(max(map(abs, factors)) < _FACTOR_LIMIT, sender, f"{name}: its factor is out of range")
+            found.append((line, failing, factors))
+        return OutageLimits.of_rows(found)
 
     def check_factors(self, limits: OutageLimits, sender: int) -> None:
         """Raise ProtocolError for a wrong factor. Only its region knows a factor between two of its own lines."""
-        for line, outage, stated in zip(limits.line, limits.outage, limits.factor.tolist(), strict=True):
+        for limit in np.flatnonzero(limits.is_joint).tolist():
+            self._check_joint(limits, limit, sender)
+        single = limits[~limits.is_joint]
+        for line, outage, stated in zip(single.line, single.outage, single.factor.tolist(), strict=True):
             limited, failing = self.gates[line], self.gates[outage]
             name = f"{limited.name} after the outage of {failing.branch}"
             if limited.owner == failing.owner != TIE:
@@ -162,6 +171,24 @@ class ActiveRows:
             rest = failing.outage_susceptance_fine / (1 << FINE_BITS) - float(failing.row @ sent)
             miss = abs(float(limited.row @ sent) - stated / (1 << FACTOR_BITS) * rest)
             expect(miss < FACTOR_TOLERANCE * abs(rest), sender, f"{name}: its factor does not follow from the two rows")
+
+    def _check_joint(self, limits: OutageLimits, limit: int, sender: int) -> None:
+        """Check a limit after an outage of several lines. Only their region knows the factors of its own lines."""
+        limited, failing = (
+            self.gates[limits.line[limit]],
+            [self.gates[at] for at in dict.fromkeys(limits.failing(limit))],
+        )
+        name, ties = f"{limited.name} after the outage of {failing[0].branch}", self.public.interconnection
+        if failing[0].owner != TIE:
+            expect(sender == failing[0].owner, sender, f"{name} is a limit of another region")
+            return
+        known = [one.lines.tolist() for one in self.public.tie_joints]
+        expect([one.line for one in failing] in known, sender, f"{name} is no limit of this market")
+        sent, rows = np.array([*map(self.public.angle_row, failing)]).T, np.array([one.row for one in failing])
+        rest = np.diag(ties.tie_susceptance_w_per_rad[[one.line for one in failing]]) - rows @ sent
+        stated = from_fixed(np.append(limits.factor[limit], limits.more_factor[limit]), FACTOR_BITS)
+        miss = stated - np.pad(limited.row @ sent @ np.linalg.inv(rest), (0, len(stated) - len(failing)))
+        expect(np.abs(miss).max() < FACTOR_TOLERANCE, sender, f"{name}: its factors do not follow from the rows")
 
 
 def tie_loss_price(gate: ActiveFlowgate, shadow_price: int) -> IntArray:
@@ -175,10 +202,7 @@ def proposed_rows(rows: ActiveRows, votes: Iterable[pb.IntervalVote], opening: p
     Two regions may find the same limit; the first one counts. Raises ProtocolError, which names the region.
     """
     public, reach_w = rows.public, rows.reach_w.copy()
-    known = {
-        ((rows.gates[line].owner, rows.gates[line].branch), (rows.gates[out].owner, rows.gates[out].branch))
-        for line, out in zip(rows.outages.line.tolist(), rows.outages.outage.tolist(), strict=True)
-    }
+    known = {tuple((gate.owner, gate.branch) for gate in gates) for gates in rows.outage_gates}
     active = {branch for owner, branch in rows.position if owner == TIE}
     ties = {name: tie for tie, name in enumerate(public.interconnection.tie_ids) if name not in active}
     for region, vote in enumerate(votes):
