@@ -120,7 +120,7 @@ def _as_before(case: Case, *, has_resistances: bool = True) -> Case:
     )
     units = tuple(replace(one, saved_mw=None, slack=False) for one in case.grid.resources)
     links = tuple(replace(one, saved_mw=None) for one in case.grid.links)
-    grid = replace(case.grid, branches=branches, resources=units, links=links, interfaces=())
+    grid = replace(case.grid, branches=branches, resources=units, links=links, interfaces=(), named_outages=())
     return replace(case, grid=grid, costs_assumed=False)
 
 

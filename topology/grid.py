@@ -239,6 +239,12 @@ class NamedOutage:
     links: tuple[str, ...] = ()
     units: tuple[str, ...] = ()
 
+    @property
+    def elements(self) -> list[tuple[str, str]]:
+        """The kind and the id of everything that fails."""
+        kinds = {"branch": self.branches, "link": self.links, "unit": self.units}
+        return [(kind, name) for kind, names in kinds.items() for name in names]
+
 
 @dataclass(frozen=True)
 class Grid:

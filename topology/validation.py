@@ -23,13 +23,14 @@ from topology.grid import (
     Converter,
     Grid,
     Interface,
+    NamedOutage,
     Ratings,
     Resource,
     StoreRow,
 )
 from topology.units import LARGEST_WEIGHT
 
-Element = Bus | Branch | Resource | ControllableLink | Converter | Interface
+Element = Bus | Branch | Resource | ControllableLink | Converter | Interface | NamedOutage
 
 _TEXTS: Mapping[type, tuple[str, ...]] = {
     Bus: ("id", "area", "name", "carrier"),
@@ -38,6 +39,7 @@ _TEXTS: Mapping[type, tuple[str, ...]] = {
     ControllableLink: ("id", "owner"),
     Converter: ("id",),
     Interface: ("id",),
+    NamedOutage: ("id",),
 }
 _MAY_BE_EMPTY = frozenset({"name", "owner"})
 _NUMBERS: Mapping[type, tuple[str, ...]] = {
@@ -47,6 +49,7 @@ _NUMBERS: Mapping[type, tuple[str, ...]] = {
     ControllableLink: ("min_mw", "max_mw"),
     Converter: (),
     Interface: ("min_mw", "max_mw"),
+    NamedOutage: (),
 }
 
 
@@ -103,6 +106,8 @@ def label(element: Element) -> str:
             return f"converter {element.id}"
         case Interface():
             return f"interface {element.id}"
+        case NamedOutage():
+            return f"outage {element.id}"
 
 
 def _problems(grid: Grid, any_converter: bool) -> Iterator[_Problem]:
@@ -119,6 +124,7 @@ def _problems(grid: Grid, any_converter: bool) -> Iterator[_Problem]:
         grid.converters,
         grid.resources,
         grid.interfaces,
+        grid.named_outages,
     )
     for elements in collections:
         yield from _text_problems(elements)
@@ -135,6 +141,7 @@ def _problems(grid: Grid, any_converter: bool) -> Iterator[_Problem]:
     for branch in grid.branches:
         yield from _branch_problems(branch)
     yield from _interface_problems(grid)
+    yield from _outage_problems(grid) if grid.named_outages else ()
     limited: tuple[Resource | ControllableLink, ...] = (*grid.resources, *grid.links)
     for element in limited:
         # Published cases keep stale limits on units that are out of service.
@@ -160,6 +167,23 @@ def _interface_problems(grid: Grid) -> Iterator[_Problem]:
             seen.add(branch)
         if low_mw is not None and high_mw is not None and low_mw > high_mw:
             yield _Problem(where, f"min_mw {low_mw:g} is above max_mw {high_mw:g}", "swap or correct the two limits")
+
+
+def _outage_problems(grid: Grid) -> Iterator[_Problem]:
+    electric = {bus.id for bus in grid.buses if bus.carrier == ELECTRICITY}
+    known = {
+        "branch": {one.id for one in grid.branches if one.from_bus in electric},
+        "link": {one.id for one in grid.links if one.from_bus in electric},
+        "unit": {one.id for one in grid.resources if one.bus in electric},
+    }
+    taken = {"n-1", *(name for one in grid.branches for name in (one.id, one.outage_group))}
+    for outage in grid.named_outages:
+        if outage.id in taken:
+            yield _Problem(label(outage), "`security` already gives this name a meaning", "choose another id")
+        for kind, name in outage.elements:
+            if name not in known[kind]:
+                problem = f"there is no electric {kind} {name}{suggestion(name, known[kind])}"
+                yield _Problem(label(outage), problem, "correct the element or its kind")
 
 
 def _text_problems(elements: Iterable[Element]) -> Iterator[_Problem]:

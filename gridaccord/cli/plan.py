@@ -58,13 +58,14 @@ def plan(
     ] = None,
     as_json: AsJson = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    allow_unread: Annotated[bool, typer.Option("--allow-unread", help="Go on without unreadable records.")] = False,
 ) -> None:
     """Register your units for a day. As a region's operator, also decide with the other regions which units run.
 
     The operators of all regions run this command at about the same time, with the same --from and --hours.
     If it is interrupted, run it again.
     """
-    opened, case = Home(home), read_case(forecast)
+    opened, case = Home(home), read_case(forecast, allow_unread=allow_unread)
     region = _region(opened, chain)
     intervals = _intervals(case, str(forecast), start, hours)
     operator = _Operator(opened, region, intervals, (lambda _: None) if quiet else partial(typer.echo, err=True))

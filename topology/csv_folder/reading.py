@@ -34,6 +34,7 @@ from topology.grid import (
     Grid,
     Interface,
     Measure,
+    NamedOutage,
     Output,
     Ratings,
     Resource,
@@ -74,6 +75,7 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     links = [(row, mixed) for row in tables["links.csv"] for mixed in _link_parts(row, bus_of)]
     mixes = [*_converters(tables["converters.csv"], bus_of), *(([row], mixed) for row, mixed in links if mixed.units)]
     interfaces = _interfaces(tables["interfaces.csv"], {row.text("id") for row in (*branch_rows, *pipe_rows)})
+    outages = _outages(tables["outages.csv"])
     grid = Grid(
         name=system["name"].text("name") if "name" in system else path.resolve().name,
         base_mva=system["base_mva"].number("base_mva"),
@@ -85,13 +87,14 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
         measures=measures,
         convention=_choice(system, "convention", get_args(Convention)) or "pglib",
         interfaces=tuple(interfaces),
+        named_outages=tuple(outages),
     )
     converter_rows = [row for rows, _ in mixes for row in rows]
     unit_rows = (*tables["units.csv"], *converter_rows)
     rows = (*tables["buses.csv"], *branch_rows, *pipe_rows, *unit_rows, *converter_rows, *(row for row, _ in links))
     elements: tuple[Element, ...] = (*buses, *grid.branches, *grid.resources, *grid.converters, *grid.links)
     places = {label(element): row.place for element, row in zip(elements, rows, strict=True)}
-    places |= {label(interface): row.place for interface, row in interfaces.items()}
+    places |= {label(one): row.place for found in (interfaces, outages) for one, row in found.items()}
     places |= {"": (str(path / "buses.csv"), ""), "base_mva": (str(path / "system.csv"), "")}
     problems = validate_source(grid, places, any_converter=_choice(system, "converters", ("usual", "any")) == "any")
     costs = read_costs(grid, tables["costs.csv"], tables["cost_polynomials.csv"])
@@ -116,6 +119,18 @@ def _interfaces(rows: Iterable[Row], branches: Container[str]) -> dict[Interface
     for name, own in rows_of.items():
         weights = tuple((row.known("branch", branches), row.number("weight", 1.0)) for row in own)
         found[Interface(name, weights, _shared_limit(own, "min_mw"), _shared_limit(own, "max_mw"))] = own[0]
+    return found
+
+
+def _outages(rows: Iterable[Row]) -> dict[NamedOutage, Row]:
+    """Return each outage with its first row. It has a row for each element that fails."""
+    rows_of: dict[str, list[Row]] = {}
+    for row in rows:
+        rows_of.setdefault(row.text("id"), []).append(row)
+    kinds, found = ("branch", "link", "unit"), {}
+    for name, own in rows_of.items():
+        failing = (tuple(row.text("element") for row in own if row.choice("kind", kinds) == kind) for kind in kinds)
+        found[NamedOutage(name, *failing)] = own[0]
     return found
 
 

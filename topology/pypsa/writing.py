@@ -228,5 +228,7 @@ def _warnings(case: Case, models: _Models) -> Iterator[str]:
         yield "reactive power and voltages are left out"
     if grid.interfaces:
         yield counted("interfaces left out", [one.id for one in grid.interfaces])
+    if grid.named_outages:
+        yield counted("named outages left out", [one.id for one in grid.named_outages])
     if grid.measures:
         yield counted("carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures])
