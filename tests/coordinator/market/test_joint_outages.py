@@ -127,6 +127,7 @@ def test_the_hub_checks_the_factors_of_tie_lines_that_fail_together(monkeypatch)
 
 
 @pytest.mark.parametrize("regions", ["ABCAA", "AABAA"])
+@pytest.mark.slow
 def test_chains_and_their_files_keep_joint_outages(regions):
     market = transformers(regions)
     cut, net = market.cut(), flat_net(market)

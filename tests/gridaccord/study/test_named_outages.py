@@ -40,7 +40,7 @@ def test_branches_of_a_group_fail_together(tmp_path):
 
 def test_a_series_survives_a_named_outage(tmp_path):
     assert coupled(corridor(tmp_path), "--security", "tower")["objective"] == pytest.approx(2 * COST, abs=0.01)
-    result = ga.Study(tmp_path).simulate(security=["tower"])
+    result = ga.Study(tmp_path, security=["tower"]).simulate()
     assert result.dispatch.filter(like="coal").iloc[:, 0].tolist() == pytest.approx([100, 100], abs=1e-3)
 
 

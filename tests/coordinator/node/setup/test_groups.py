@@ -117,7 +117,6 @@ def test_init_refuses_what_a_tree_cannot_do(tmp_path, arguments, problem):
         ({"groups": ["north", ["south", "wets"]]}, "there is no region wets"),
         ({"groups": ["north", ["south"]]}, "region west is listed 0 times"),
         ({"groups": ["north", [], "south", "west"]}, "[] is not a group"),
-        ({"groups": 2, "losses": True}, "do not support losses"),
         ({"groups": 2, "market": {"fallback": "held"}}, "do not support `fallback: held`"),
         ({"groups": 2, "faults": [{"kind": "islanded", "interval": 1, "region": "west"}]}, "do not support islanded"),
         (
