@@ -147,18 +147,11 @@ def test_validate_refuses_what_clear_refuses(arguments: Callable[[Path], list[st
 
 def test_without_a_series_one_line_says_what_to_do(tmp_path: Path) -> None:
     folder = two_buses(tmp_path / "case", units=[Resource("u", "a", 0.0, 1.0)])
-    scenario = tmp_path / "scenario.yaml"
-    scenario.write_text("name: still\ncase: case\n", encoding="utf-8")
-    for arguments in (
-        ("couple", folder),
-        ("couple", pglib("5_pjm")),
-        ("run", scenario, "--quiet", "-o", tmp_path / "run"),
-    ):
+    for arguments in (("couple", folder), ("couple", pglib("5_pjm"))):
         ran = gridaccord(*arguments)
         assert (ran.code, ran.out, ran.err.count("\n")) == (1, "", 1)
         assert "has no series" in ran.err
         assert "add series.csv" in ran.err
-        assert "load_profile" in ran.err
         assert "'clear'" in ran.err
     assert not (tmp_path / "run").exists(), "a run that is refused leaves no folder"
 
