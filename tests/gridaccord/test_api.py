@@ -62,7 +62,7 @@ def test_every_example_is_listed():
 def test_a_copied_example_has_all_that_its_command_reads(name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     _, command, file, *options = shlex.split(gridaccord("example", name, "-o", "my grids", "--json").json["command"])
-    if command == "init":
+    if command in ("init", "invoice"):
         assert gridaccord(command, file, *options).code == 0
     elif command == "sweep":
         assert read_sweep(Path(file)).combinations
