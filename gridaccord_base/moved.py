@@ -218,6 +218,7 @@ MODULES = {
     "gridaccord.results.verdict": "gridaccord.results.checks.verdict",
     "gridaccord.results.verification": "gridaccord.results.checks.verification",
     "gridaccord.runner.market": "gridaccord.scenario.market",
+    "gridaccord.scenario.price_caps": "gridaccord.scenario.units",
     "gridaccord.simulation.program": "coordinator.market.direct.program",
     "gridaccord.study.area_price": "actors.fleet.area_price",
     "gridaccord.study.market": "gridaccord.simulation.market",

@@ -8,8 +8,8 @@ groups      the tree of groups that a scenario's regions form
 cases       the intervals of a case, with the demand and the offers in each
 horizon     fits the intervals of a case to devices and to chains
 grid_changes  the network of each interval, and the changes that regions announce in a run
-price_caps  costs beyond the market's usual price cap
-units       the offers of units, with the steps of quadratic costs
+saved       the operating point that a file has saved, as a market for the smallest redispatch
+units       the offers of units, with the steps of quadratic costs, and within the price cap
 forecast    the prices that stores can expect
 day_ahead/  the day-ahead stage of a case: its inputs, and its plans
 case_plan   derives each region's devices and their offers from the case

@@ -39,10 +39,10 @@ from gridaccord.scenario.horizon import (
     without_series,
 )
 from gridaccord.scenario.households import battery_sites, homes_of
-from gridaccord.scenario.price_caps import rules_for
+from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, Fault, FaultKind, Scenario
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
-from gridaccord.scenario.units import error_warnings, has_quadratic_costs
+from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
 from topology.case_files import choose_regions
 from topology.dc import DcNetwork, build_dc_network
 from topology.errors import suggestion
@@ -85,6 +85,8 @@ class ScenarioMarket:
     """The warnings about the case, and about what the market leaves out of it."""
     is_stored: bool = False
     """Whether a stored run has chosen the focus and the forecast."""
+    is_saved: bool = False
+    """Whether the units of `case` have the costs of leaving their saved dispatch."""
     reshapes: tuple[Reshape, ...] = ()
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -209,13 +211,15 @@ def market_of(
     _check_keys(scenario, on_chains)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses)
+    network, is_saved = build_dc_network(case.grid), keeps_saved(scenario, case)
+    if is_saved:
+        case, scenario = at_saved_point(case, network), scenario.model_copy(update={"minimums": "kept"})
     # The tables of a run also value the energy in stores that follow a plan, so chains need these as devices.
     of_devices = replace(case, stores=()) if scenario.commitment and not on_chains else case
     if on_chains:
         check_devices(case, scenario.shown_case)
     elif of_devices.stores and not scenario.idle_stores:
         check_store_series(case, scenario.shown_case)
-    network = build_dc_network(case.grid)
     chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)
     kept = choices.region_of_site if choices else {}
     region_of_site = case.grid.region_of_site([kept.get(bus, region) for bus, region in chosen])
@@ -233,6 +237,7 @@ def market_of(
         intervals = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
     if has_devices:
         check_gapless(intervals, scenario.shown_case)
+    intervals = with_saved_links(case.grid, network, intervals) if is_saved else intervals
     outages = announced_outages(case.grid, region_of_site, intervals, scenario.shown_case) if on_chains else ()
     parameters = replace(
         fleet_parameters(scenario, of_devices, intervals, network),
@@ -244,7 +249,9 @@ def market_of(
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
     notes = tuple(_notes(scenario, case, network, parameters.rules, len(regions)))
-    market = ScenarioMarket(case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices))
+    market = ScenarioMarket(
+        case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices), is_saved
+    )
     return (market if choices else market.focused()).with_fleets(parameters.stores) if with_plans else market
 
 
@@ -326,7 +333,7 @@ def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
 def relaxes_minimums(scenario: Scenario, case: Case) -> bool:
     """Return whether the units that no day-ahead stage plans may run below their minimum power."""
     if scenario.minimums is None:
-        return bool(case.series or scenario.load_profile or scenario.commitment)
+        return bool(case.series or scenario.load_profile or scenario.commitment) and not keeps_saved(scenario, case)
     return scenario.minimums == "relaxed"
 
 

@@ -257,6 +257,7 @@ STORE_KEYS = (
 MARKET_KEYS = (
     *("case", "allow_unread", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals"),
     "convention",
+    "saved",
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
     *STORE_KEYS,
     *("strategies", "households", "events", "devices.flexible_share", "market.round_limit", "market.window_per_mwh"),
@@ -357,6 +358,11 @@ class Scenario(Strict):
     """Whether stores, commitment, ramps and budgets of a PyPSA network follow PyPSA's results. A run refuses this."""
     allow_unread: bool = False
     """Whether the case is read even if a part of it that changes active power cannot be."""
+    saved: bool | None = None
+    """Whether units keep the dispatch that the case has saved, and change it as little as the limits demand.
+
+    Without this key, they do if the case has no costs, and no series `available` or `must_take`.
+    """
     idle_stores: bool = False
     """Whether the stores of the case make no offers. With `commitment`, they follow the day-ahead plan in any case."""
     pricing: Literal["nodal", "zonal", "pay-as-bid"] = "nodal"

@@ -19,7 +19,7 @@ from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import PricingRule, Zonal, pricing_rule
 from topology.errors import suggestion
-from topology.grid import Case
+from topology.grid import LINK_LOSSES, Case
 
 
 class Setting:
@@ -83,6 +83,9 @@ class Setting:
             np.array([one.startswith(kind) for one in names], bool) for kind in (STORES, LOAD)
         )
         self.bids_as_store = np.isin(names, [store.name for store in stores])
+        units = (one for one in market.case.grid.resources if one.in_service and one.kind != LINK_LOSSES)
+        saved_mw = {self.units[one.id]: one.saved_mw for one in units if market.is_saved}
+        self.saved_mw = np.array([saved_mw.get(name, np.nan) for name in names])
         fuel = {store.name: store.fuel_micro_per_mwh or 0 for store in stores}
         self.fuel_per_mwh = np.array([fuel.get(name, 0) / MICRO for name in names])
 

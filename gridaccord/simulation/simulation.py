@@ -197,6 +197,8 @@ class Simulation:
         start = datetime.fromtimestamp(timed.start_s, UTC)
         auction = Auction(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
         prices, extra, redispatch_mw = settled(self._rule, auction)
+        if setting.market.is_saved:
+            redispatch_mw = np.nan_to_num(power_mw - setting.saved_mw).round(6)
         price_paid, (cost_per_h, value_per_h, forgone_per_h) = auction.at_resources(prices), honest.money_per_h(power_w)
         # A strategy knows only its costs within the zonal plan.
         unknown_per_h = cost_per_h - self.honest_offers().cost_per_h(power_w) if plan else 0.0

@@ -6,6 +6,7 @@ day_ahead   the plans of the day-ahead stage, and what units cost and earn under
 summary     sums over all intervals
 output      the outcome as CSV files
 true_costs  adds the decimals of costs that offers cannot hold
+saved       the overloads at a saved operating point, and its redispatch
 study       turns the options into a scenario, and the outcomes of the loop into results
 display     the outcome on the screen, or as JSON
 command     the commands for a case, with their options

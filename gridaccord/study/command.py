@@ -102,6 +102,15 @@ GroupSize = Annotated[
 Segments = Annotated[
     int | None, typer.Option(min=1, help="Cut quadratic costs into this many equal steps, instead of refining them.")
 ]
+Saved = Annotated[
+    bool | None,
+    typer.Option(
+        "--saved/--no-saved",
+        show_default=False,
+        help="Keep the dispatch that the case has saved, and change it as little as the limits demand. "
+        "This is the default for a case without costs.",
+    ),
+]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
 Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
 Asset = Annotated[str, typer.Option(help="The currency.")]
@@ -164,6 +173,7 @@ def clear(
     commitment: DayAheadOption = False,
     group_size: GroupSize = None,
     allow_unread: AllowUnread = False,
+    saved: Saved = None,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -179,6 +189,7 @@ def clear(
         losses=losses,
         commitment=commitment,
         group_size=group_size,
+        saved=saved,
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
@@ -197,6 +208,7 @@ def clear(
         warnings=study.warnings,
         central=study.central(interval) if check else None,
         with_prices=prices,
+        saved=study.saved(result),
         tables=[name for name, wanted in (("dispatch", dispatch), ("flows", flows)) if wanted],
         plan=None
         if study.day_ahead is None
@@ -233,6 +245,7 @@ def couple(
         typer.Option("--idle-stores/--bidding-stores", help="Whether the stores of the case bid, as they do in a run."),
     ] = True,
     allow_unread: AllowUnread = False,
+    saved: Saved = None,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -249,6 +262,7 @@ def couple(
         losses=losses,
         commitment=commitment,
         group_size=group_size,
+        saved=saved,
     )
     scenarios = scenario_folders(case)
     if output is not None:
@@ -349,7 +363,7 @@ def _plans(plan: bool | None, settings: Settings) -> bool:
     if settings.commitment and (plan or settings.relax_minimum is not None):
         other = "--plan" if plan else "--relax-minimum" if settings.relax_minimum else "--keep-minimum"
         raise typer.BadParameter(f"--commitment and {other} both decide which units run; give only one")
-    return settings.relax_minimum is None and not settings.commitment if plan is None else plan
+    return settings.relax_minimum is None and not (settings.commitment or settings.saved) if plan is None else plan
 
 
 def _progress(line: str, quiet: bool) -> None:

@@ -15,14 +15,18 @@ from rich.table import Table
 from gridaccord.study.coupled import BranchFlow, CentralReference, IntervalResult, LimitFlow, NamedPower, OutageFlow
 from gridaccord.study.day_ahead import COMMITTED, DayAheadReport, PlanRow
 from gridaccord.study.output import records
+from gridaccord.study.saved import SavedReport
 from gridaccord.study.study import Settings
 from gridaccord.study.summary import RunSummary, commitment_note
 from gridaccord_base.release import release
 from topology.account import Entry, Use
 from topology.grid import INSIDE, Case, Grid, Measure
+from topology.validation import counted
 
 _WIDTH_OF_FILES = 140
 _TIME_WIDTH = 25
+_MOST_ROWS = 20
+_Record = Mapping[str, str | int | float | None]
 
 Json = dict[str, object]
 
@@ -41,6 +45,7 @@ class ClearReport:
     tables: Sequence[str] = ()
     """Names of the tables to print in full: dispatch, flows."""
     plan: Sequence[PlanRow] | None = None
+    saved: SavedReport | None = None
 
     @property
     def relative_difference(self) -> float | None:
@@ -84,6 +89,14 @@ def clear_json(report: ClearReport, case: str) -> Json:
         document["central"] = asdict(report.central) | {"relative_difference": report.relative_difference}
     if report.plan is not None:
         document["plan"] = [row._asdict() for row in report.plan]
+    if (saved := report.saved) is not None:
+        document["saved"] = {
+            "flows": dict(saved.flows_mw),
+            "overloads": _overload_records(saved),
+            "left_out": list(saved.left_out),
+            "by_region": _region_records(saved),
+            "redispatch": [one._asdict() for one in saved.redispatch],
+        }
     if report.with_prices:
         document["prices"] = [asdict(price) for price in result.prices]
     return document
@@ -216,6 +229,8 @@ def show_case(facts: Json, warnings: Sequence[str]) -> None:
 def show_clear(report: ClearReport, case: str) -> None:
     """Print one interval as tables."""
     console, result, asset = _console(), report.result, report.settings.asset
+    if report.saved is not None:
+        _show_saved(console, report.saved, is_secure=bool(report.settings.security))
     pairs = {
         "case": f"{case} {result.interval.time}".rstrip(),
         "objective": f"{result.objective:,.2f} {asset}/h",
@@ -263,6 +278,39 @@ def show_clear(report: ClearReport, case: str) -> None:
     _show_warnings(console, report.warnings)
 
 
+def _overload_records(saved: SavedReport) -> list[_Record]:
+    return [
+        {"branch": one.branch, "outage": one.outage or None}
+        | {"flow_mw": one.flow_mw, "limit_mw": one.limit_mw, "excess_mw": one.excess_mw}
+        for one in saved.overloads
+    ]
+
+
+def _region_records(saved: SavedReport) -> list[_Record]:
+    return [{"region": name, "up_mw": up, "down_mw": down} for name, (up, down) in saved.by_region.items()]
+
+
+def _show_saved(console: Console, saved: SavedReport, *, is_secure: bool) -> None:
+    """Print the worst overloads at the saved point, and the redispatch that the market has found."""
+
+    def show(heading: str, rows: Sequence[_Record]) -> None:
+        more = f"; the first {_MOST_ROWS} follow, and --json has all" if len(rows) > _MOST_ROWS else ""
+        _line(console, f"{heading}: {len(rows) or 'none'}{more}")
+        _show_records(console, rows[:_MOST_ROWS])
+        console.print()
+
+    records = _overload_records(saved)
+    show("overloads at the saved point", [one for one in records if not one["outage"]])
+    show("overloads after an outage", after_outage := [one for one in records if one["outage"]])
+    if saved.left_out:
+        _line(console, counted("outages that would split the grid, and are left out", saved.left_out) + "\n")
+    if after_outage and not is_secure:
+        _line(console, "the redispatch ignores outages; add --security n-1 to remove their overloads too\n")
+    show("regions with redispatch", _region_records(saved))
+    if saved.redispatch:
+        show("units with redispatch", [one._asdict() for one in saved.redispatch])
+
+
 def _per_unit(price_per_mwh: float | None, measure: Measure) -> str:
     return _money(None if price_per_mwh is None else price_per_mwh * measure.mwh_per_unit)
 
@@ -302,7 +350,7 @@ def _show_prices(console: Console, result: IntervalResult, asset: str) -> None:
     console.print(table)
 
 
-def _show_records(console: Console, rows: Sequence[Mapping[str, str | int | float | None]]) -> None:
+def _show_records(console: Console, rows: Sequence[_Record]) -> None:
     if not rows:
         return
     table = _table(*(column.replace("_mw", " MW").replace("_", " ") for column in rows[0]))

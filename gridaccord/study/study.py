@@ -13,13 +13,14 @@ from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, buil
 from coordinator.market.refinement import focused, refined, true_optimum
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.market import relaxes_minimums
-from gridaccord.scenario.price_caps import rules_for
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, Devices, Market, Scenario
+from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
 from gridaccord.study.day_ahead import COMMITTED, DayAhead, shown_names
 from gridaccord.study.reading import CoupledInterval, read_outcome
+from gridaccord.study.saved import SavedReport, saved_report
 from gridaccord.study.summary import commitment_note
 from gridaccord.study.true_costs import at_true_costs, lost_centrally, lost_decimals
 from topology.case_files import BY_AREA
@@ -45,12 +46,13 @@ class Settings:
     commitment: bool = False
     group_size: int | None = None
     idle_stores: bool = True
+    saved: bool | None = None
 
     def scenario(self, name: str) -> Scenario:
         """Return the scenario of a case with these settings. The commands have checked their values."""
         market = {"window_per_mwh": self.window_per_mwh, "round_limit": self.round_limit, "asset": self.asset}
-        same = ("regions", "convention", "segments", "seed", "security", "losses", "commitment", "idle_stores")
-        keys = {key: getattr(self, key) for key in same} | {
+        same = ("regions", "convention", "segments", "seed", "security", "losses", "commitment")
+        keys = {key: getattr(self, key) for key in (*same, "idle_stores", "saved")} | {
             "minimums": {None: None, True: "relaxed", False: "kept"}[None if self.commitment else self.relax_minimum],
             "groups": self.group_size,
             "market": Market().model_copy(update=market),
@@ -77,7 +79,8 @@ class Study:
 
     def __init__(self, case: Case, settings: Settings, intervals: Sequence[MarketInterval] = ()) -> None:
         self._scenario, self._names = settings.scenario(case.grid.name), shown_names(case)
-        self._begin(case, intervals or market_intervals(case, case.grid.name))
+        self._given = case
+        self._begin(intervals or market_intervals(case, case.grid.name))
         setting = self._simulation.setting
         self.case = setting.market.case
         self.settings = replace(settings, convention=self.case.grid.convention)
@@ -86,11 +89,12 @@ class Study:
         results = self._simulation.accounts.results
         self.day_ahead = DayAhead(self.case, setting.plans, results) if settings.commitment else None
 
-    def _begin(self, case: Case, intervals: Sequence[MarketInterval]) -> None:
-        setting = Setting(self._scenario, case, intervals=[*map(_dated, intervals)])
+    def _begin(self, intervals: Sequence[MarketInterval]) -> None:
+        setting = Setting(self._scenario, self._given, intervals=(dated := [*map(_dated, intervals)]))
         self._simulation = Simulation(setting, coupled=True)
         self.intervals = setting.market.intervals
         self._number_at = {one.start_s: number for number, one in enumerate(self.intervals)}
+        self._given_at = {one.start_s: one for one in dated}
 
     @property
     def region_names(self) -> tuple[str, ...]:
@@ -136,7 +140,8 @@ class Study:
         """
         number = self._number(interval)
         market, demand_w = self._simulation.setting.market, interval_demand_w(self.case.grid, interval)
-        network, rules = market.network_of(varied_grid(self.case.grid, interval.changes)), market.parameters.rules
+        grid = varied_grid(self.case.grid, self.intervals[number].changes)
+        network, rules = market.network_of(grid), market.parameters.rules
         offers = refined(network, self._shown(market.offers(number)), demand_w, rules).offers
         losses = self._simulation.markets.latest.losses if interval is self._coupled else None
         solution = true_optimum(network, offers, demand_w, rules, losses)
@@ -144,14 +149,20 @@ class Study:
         more = lost_centrally(network, _book(self.case, interval, offers, rules), rules, lost) if lost.any() else 0.0
         return CentralReference(solution.objective_micro_per_h / MICRO + more, solution.seconds)
 
+    def saved(self, result: IntervalResult) -> SavedReport | None:
+        """Return the overloads at the saved point and the redispatch of a result, if the market keeps that point."""
+        market = self._simulation.setting.market
+        return saved_report(market, result) if market.is_saved else None
+
     def _number(self, interval: MarketInterval) -> int:
         """Return the number of an interval. One that the simulation does not have gets a simulation of its own."""
-        number = self._number_at.get(_dated(interval).start_s)
-        if number is not None and self.intervals[number] == _dated(interval):
+        dated = _dated(interval)
+        number = self._number_at.get(dated.start_s)
+        if number is not None and dated in (self.intervals[number], self._given_at.get(dated.start_s)):
             return number
         if self.settings.commitment:
             raise CommitmentError(f"no day has this interval at {interval.time}; give an interval of the case")
-        self._begin(self.case, [interval])
+        self._begin([interval])
         return 0
 
     def _shown(self, offers: Iterable[Offer]) -> list[Offer]:

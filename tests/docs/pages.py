@@ -40,6 +40,7 @@ QUICK_WALKS = [
 LONG_WALKS = [
     ["tutorial", "guides/compare-variants", "guides/python", "guides/repeat"],
     ["guides/own-grid"],
+    ["guides/saved-point"],
     ["guides/carriers"],
     ["guides/ac-check"],
     ["guides/faults"],

@@ -22,8 +22,8 @@ from coordinator.commitment.model import (
 from coordinator.market.costs import DEFAULT_SEGMENTS, offer_from_cost
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, is_committable
-from gridaccord.scenario.price_caps import within_limits
 from gridaccord.scenario.stores import CaseStore
+from gridaccord.scenario.units import within_limits
 from topology.grid import ELECTRICITY, MINIMUM, RESERVE, Case, CostRow, Resource, StoreRow, UnitRules
 from topology.units import watts
 from topology.varying import is_off, varied

@@ -49,6 +49,7 @@ CHANGES = {
     "minimums": ("kept", {}),
     "segments": (3, {"case": "curved"}),
     "plan": (True, {"case": "stored.nc"}),
+    "saved": (True, {}),
     "idle_stores": (True, {"case": "stored"}),
     "groups": (2, {}),
     "pricing": ("pay-as-bid", {}),
@@ -75,7 +76,13 @@ REFUSED_BY_RUNS = {"plan", "pricing", "market.window_per_mwh"}
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
     "allow_unread": "allow_unread",
-    **{"commitment": "commitment", "idle_stores": "idle_stores", "relax_minimum": "minimums", "group_size": "groups"},
+    **{
+        "commitment": "commitment",
+        "idle_stores": "idle_stores",
+        "saved": "saved",
+        "relax_minimum": "minimums",
+        "group_size": "groups",
+    },
     **{"time": "start", "hours": "intervals", "asset": "market.asset"},
     **{"window": "market.window_per_mwh", "round_limit": "market.round_limit"},
 }
@@ -90,7 +97,7 @@ def cases(tmp_path_factory):
         Branch(near + far, near, far, r, 0.1, ratings=Ratings(45))
         for near, far, r in (("a", "b", 0.03), ("b", "c", 0), ("a", "c", 0))
     ]
-    units = (Resource("wind", "a", 0, 100), Resource("gas", "c", 35, 100))
+    units = (Resource("wind", "a", 0, 100, saved_mw=20), Resource("gas", "c", 35, 100, slack=True))
     values = (("demand", "c", (50, 90)), ("marginal_cost", "wind", (10, 12)))
     series = [SeriesRow(hour(number), element, name, own[number]) for element, name, own in values for number in (0, 1)]
     wind = CostRow("wind", (0, 5))
@@ -236,7 +243,12 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
     assert set(KEY_OF_OPTION.values()) <= {*MARKET_KEYS, "market.asset"}
     texts = {"convention": "matpower", "security": "n-1", "time": hour(1), "asset": "USD", "hours": "1"}
     flags = {"losses": "--losses", "commitment": "--commitment", "relax_minimum": "--keep-minimum"}
-    flags |= {"idle_stores": "--bidding-stores", "plan": "--no-plan", "allow_unread": "--allow-unread"}
+    flags |= {
+        "idle_stores": "--bidding-stores",
+        "plan": "--no-plan",
+        "saved": "--saved",
+        "allow_unread": "--allow-unread",
+    }
     seen = []
 
     def read(path, *, reader=command.read_case, **options):
