@@ -186,7 +186,7 @@ class Folder:
         account, lines = Account(), [f"line {line}" for line in table.lines.tolist()] if others else []
         given = {name: [line for row, line in enumerate(lines) if table.row(row)[at]] for name, at in others.items()}
         account.add_table(name := Path(table.source).name, (), given, Known())
-        self.entries += (Entry(name, "", Use.USED, len(table.lines)), *account.entries)
+        self.entries += (one for one in (Entry(name, "", Use.USED, len(table.lines)), *account.entries) if one.records)
         self.warnings += reported(account.entries)
         return found
 

@@ -145,14 +145,11 @@ def test_an_unknown_record_with_power_is_refused_unless_allowed(tmp_path, text):
 
 def test_validate_shows_the_account(tmp_path):
     file = saved(tmp_path / "a.raw", raw({"GNE": "'A','model',1,2,0,0,0", "ZONE": "1,'NORTH'"}))
-    refused = gridaccord("validate", file)
-    assert refused.code != 0
-    assert {"bus: used: 3 in all", "GNE device: not used, changes active power: 1 in all"} <= {
-        *refused.out.splitlines()
-    }
+    shown = gridaccord("validate", file, "--allow-unread")
+    assert {"bus: used: 3 in all", "GNE device: not used, changes active power: 1 in all"} <= {*shown.out.splitlines()}
     account = gridaccord("validate", file, "--allow-unread", "--json").json["account"]
     assert Entry("zone", "NAME", Use.NO_EFFECT, 1)[:4] in [tuple(entry.values())[:4] for entry in account]
-    for command in (("clear", file), ("convert", file, tmp_path / "folder")):
+    for command in (("validate", file), ("clear", file), ("convert", file, tmp_path / "folder")):
         assert (gridaccord(*command).code != 0, gridaccord(*command, "--allow-unread").code) == (True, 0)
 
 
