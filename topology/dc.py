@@ -179,6 +179,8 @@ class DcNetwork:
     sums: tuple[FlowSum, ...] = ()
     joint_outages: tuple[JointOutage, ...] = ()
     """The outages of several branches that a dispatch must survive, besides those in `security`."""
+    secures_groups: bool = False
+    """Whether every outage counts, although some branches fail only with their group, and not in `security`."""
 
     def __post_init__(self) -> None:
         if not self.carriers:
@@ -266,6 +268,7 @@ class DcNetwork:
             resistance=None if self.resistance is None else self.resistance[branches],
             sums=self.sums,
             joint_outages=self.joint_outages,
+            secures_groups=self.secures_groups,
         )
 
     def without_branches(self, branches: IntArray) -> DcNetwork:
@@ -438,6 +441,7 @@ def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetw
         resistance=_integers(_resistance(grid, branch) for branch in branches) if grid.losses else None,
         sums=tuple(map(_interface, grid.interfaces)),
         joint_outages=tuple(found for one in outages if len(one.branches) > 1 and (found := joint_outage(grid, one))),
+        secures_groups=grid.security == "n-1" and any(one.outage_group for one in branches),
     )
 
 

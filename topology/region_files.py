@@ -238,6 +238,7 @@ def encode_region(region: RegionGrid) -> bytes:
         **_optional_columns("", network.security, network.resistance),
         **_sum_columns(network.sums),
         **_joint_columns(network.joint_outages),
+        **({"secures_groups": 1} if network.secures_groups else {}),
     }
     conversions = network.conversions
     if set(network.carriers) != {ELECTRICITY}:
@@ -321,6 +322,7 @@ def _network(fields: _Fields) -> DcNetwork:
         resistance=_resistance(fields, "resistance", lines),
         sums=_sums(fields),
         joint_outages=_joint_outages(fields),
+        secures_groups=fields.has("secures_groups") and bool(fields.integer("secures_groups", 1, 1)),
     )
     fields.expect_range("flow_max_w", network.flow_min_w, network.flow_max_w)
     return network

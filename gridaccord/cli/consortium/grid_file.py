@@ -121,6 +121,7 @@ class ChangeFile(Strict):
             return replace(model, from_bus=old.model.from_bus, to_bus=old.model.to_bus, can_fail=old.model.can_fail)
         is_electric = [network.carriers[bus] == ELECTRICITY for bus in network.from_bus]
         can_fail = network.security is not None and bool(network.security.can_fail[is_electric].all())
+        can_fail |= network.secures_groups
         return replace(model, from_bus=entry.from_bus or "a", to_bus=entry.to_bus or "b", can_fail=can_fail)
 
 

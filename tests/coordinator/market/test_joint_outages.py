@@ -6,6 +6,7 @@ from random import Random
 import numpy as np
 import pytest
 
+from coordinator.interval.party.changed_grid import changed_grid
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import limits_of
 from coordinator.market.coupling.congestion_rent import settle
@@ -13,6 +14,7 @@ from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.direct.overloads import Overload, overloads
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.offers import MICRO
+from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.results.checks.transfer_rules import transfers_micro
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.interval.test_full_lines import flat_net, offer
@@ -75,6 +77,7 @@ def check_named_outages(seed):
     return public.outages.shadow_price[public.outages.is_joint].any()
 
 
+@pytest.mark.slow
 def test_named_outages_give_the_optimum_of_the_grids_without_their_branches():
     assert check_named_outages(0)
 
@@ -137,6 +140,16 @@ def test_chains_and_their_files_keep_joint_outages(regions):
     )
     net.run(offer(net, market, 0))
     assert net.agreements()[0].objective_micro_per_h == (123 * 10 + 7 * 50) * MICRO
+
+
+def test_a_new_branch_can_fail_beside_transformers_that_fail_as_a_whole():
+    cut = transformers("AAAAA").cut()
+    region, public = decode_region(encode_region(cut.regions[0]), ""), cut.interconnection
+    ends = dict(zip(("from_bus", "to_bus"), region.network.bus_ids, strict=False))
+    given = ChangeFile(
+        name="x", branches=[{"id": "new", "resistance_pu": 0, "reactance_pu": 0.1, "rating_a_mw": 9, **ends}]
+    )
+    assert given.branch_changes(changed_grid(region, public, ()), public)[0].model.can_fail
 
 
 def triangle(*named):
