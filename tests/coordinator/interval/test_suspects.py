@@ -194,19 +194,19 @@ def test_a_silent_meter_does_not_spare_a_suspect(feeder_wh: int, added_wh: int) 
 
 
 @pytest.mark.parametrize(
-    ("device", "holder"),
+    ("device", "holders"),
     [
-        ("load.withdrawn.7", "bob"),
-        ("load.feeder", "alice"),
-        ("load.withdrawn.check", "carol"),
-        ("tie-1.injected", "alice"),
-        ("planned.injected", ""),
+        ("load.withdrawn.7", ["alice", "bob"]),  # The grid's operator may deliver the readings of a connection.
+        ("load.feeder", ["alice"]),
+        ("load.withdrawn.check", ["carol"]),
+        ("tie-1.injected", ["alice"]),
+        ("planned.injected", []),
     ],
 )
-def test_nobody_can_take_the_name_of_anothers_meter(device: str, holder: str) -> None:
+@pytest.mark.parametrize("signer", ["alice", "bob", "carol"])
+def test_nobody_can_take_the_name_of_anothers_meter(device: str, holders: list[str], signer: str) -> None:
     chain = region(suspects=RULES, operator="alice", ties=[{"name": "tie-1", "owner": "alice"}])
-    for signer in sorted(("alice", "bob", "carol"), key=lambda name: name == holder):
-        claim = KeyClaim(Holder.DEVICE, device, signer, signer)
-        possession = prove_possession(chain.signer(device), chain.chain_id, claim)
-        content = NewDevice(device=device, public_key=chain.key(device), possession=possession).SerializeToString()
-        assert chain.block(("register_device", content), signer=signer) == ["" if signer == holder else "not_owner"]
+    claim = KeyClaim(Holder.DEVICE, device, signer, signer)
+    possession = prove_possession(chain.signer(device), chain.chain_id, claim)
+    content = NewDevice(device=device, public_key=chain.key(device), possession=possession).SerializeToString()
+    assert chain.block(("register_device", content), signer=signer) == ["" if signer in holders else "not_owner"]
