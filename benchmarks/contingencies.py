@@ -11,12 +11,12 @@ from __future__ import annotations
 import time
 from collections import Counter
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
-import pypowsybl
 import typer
 from scipy.io import savemat
 
@@ -32,6 +32,7 @@ from topology.grid import Case, Grid, Ratings
 from topology.matpower.reading import read_tables
 from topology.units import W_PER_MW, watts
 
+pypowsybl: Any = import_module("pypowsybl")  # Its type hints omit its public functions.
 _CASES = "5_pjm,14_ieee,24_ieee_rts,30_ieee,39_epri,57_ieee,89_pegase,118_ieee,162_ieee_dtc,300_ieee,2869_pegase"
 _HEADROOM, _SAME_MW = 1.05, 1e-3
 _COLUMNS = (
