@@ -12,11 +12,12 @@ import shutil
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Any
 
 import numpy as np
-import pypowsybl
 import typer
 
 from gridaccord.scenario.cases import MarketInterval
@@ -27,6 +28,7 @@ from topology.case_files import read_case
 from topology.grid import Case
 
 MOST_DIFFERENCE_MW = 0.01
+pypowsybl: Any = import_module("pypowsybl")
 
 
 def their_flows_mw(path: Path, case: Case) -> dict[str, float]:

@@ -154,7 +154,7 @@ def prepared(given, _, folder):
 
 
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
-@pytest.mark.parametrize("way", [simulated, swept, prepared])
+@pytest.mark.parametrize("way", [simulated, *(pytest.param(way, marks=pytest.mark.slow) for way in (swept, prepared))])
 @pytest.mark.parametrize(
     "key", [pytest.param(key, marks=[pytest.mark.slow] * (key == "plan")) for key in CHANGES if key != "allow_unread"]
 )

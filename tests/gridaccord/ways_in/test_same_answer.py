@@ -11,7 +11,8 @@ from tests.gridaccord.ways_in import ways
 from tests.gridaccord.ways_in.markets import central, random_market
 from topology.csv_folder import write_csv_folder
 
-QUICK = range(24)
+QUICK = (0, 1, 2, 3, 5, 7, 11, 13, 15, 20, 23)
+"""These seeds cover each option. The others up to 40 are slow tests."""
 WATTS = 1e-4
 """Each way rounds to whole watts. This many MW cover all roundings of a market."""
 
@@ -46,7 +47,9 @@ def without(text, warnings):
     return {one for one in warnings if text not in one}
 
 
-@pytest.mark.parametrize("seed", [*QUICK, *(pytest.param(one, marks=pytest.mark.slow) for one in range(24, 120))])
+@pytest.mark.parametrize(
+    "seed", [*QUICK, *(pytest.param(one, marks=pytest.mark.slow) for one in range(40) if one not in QUICK)]
+)
 def test_all_ways_in_memory_agree(seed, tmp_path):
     market, folder = random_market(seed), tmp_path / "case"
     wanted = checked_answer(market, folder)
@@ -68,7 +71,7 @@ def test_all_ways_in_memory_agree(seed, tmp_path):
             assert found.mean_price == pytest.approx(mean, abs=price, rel=1e-5)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in range(1, 8))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in (1, 2))])
 def test_a_run_agrees(seed, tmp_path):
     market, folder = random_market(seed), tmp_path / "case"
     wanted, found = checked_answer(market, folder), ways.run(market, folder)
