@@ -21,7 +21,6 @@ from gridaccord.study.day_ahead import PaymentRow, PlanRow
 from gridaccord.study.output import ResultFolder, claim_folder
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
-from topology.account import check_account
 from topology.case_files import BY_AREA, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
@@ -129,17 +128,14 @@ def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False, allo
         if documents and not as_json:
             typer.echo()
         _progress(f"reading {path}", quiet)
-        content = read_case(path, allow_unread=True)
-        if not as_json:
-            display.show_account(content.account)
-        if not allow_unread:
-            check_account(content.account, str(path))
+        content = read_case(path, allow_unread=allow_unread)
         intervals = market_intervals(content, str(path))
         extremes = extreme_intervals(content.table.completed(str(path))) if content.series else [0]
         check_case(content, [intervals[number] for number in extremes])
         facts = display.case_facts(content, len(intervals) if content.series else 0)
         warnings = [*content.warnings, *convention_warnings(content.grid)]
         if not as_json:
+            display.show_account(content.account)
             display.show_case(facts, warnings)
         documents.append(
             {"valid": True, **facts, "warnings": warnings, "account": [entry._asdict() for entry in content.account]}
