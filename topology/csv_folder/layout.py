@@ -40,7 +40,7 @@ LAYOUTS: Mapping[str, Layout] = {
         "id from_bus to_bus min_mw max_mw owner in_service efficiency", "id from_bus to_bus min_mw max_mw", "saved_mw"
     ),
     "interfaces.csv": _layout("id branch weight min_mw max_mw", "id branch"),
-    "outages.csv": _layout("id kind element", "id kind element"),
+    "contingencies.csv": _layout("id kind element", "id kind element"),
     "units.csv": _layout(
         "id bus carrier kind min_mw max_mw ramp_mw_per_h in_service",
         "id bus min_mw max_mw",

@@ -77,8 +77,8 @@ def write_csv_folder(case: Case, path: Path) -> None:
         tables["interfaces.csv"] = [
             (one.id, *term, one.min_mw, one.max_mw) for one in grid.interfaces for term in one.weights
         ]
-    if grid.named_outages or (path / "outages.csv").exists():
-        tables["outages.csv"] = [(one.id, *element) for one in grid.named_outages for element in one.elements]
+    if grid.named_outages or (path / "contingencies.csv").exists():
+        tables["contingencies.csv"] = [(one.id, *element) for one in grid.named_outages for element in one.elements]
     path.mkdir(parents=True, exist_ok=True)
     for name, rows in tables.items():
         _write(path / name, *_without_blank_columns(LAYOUTS[name], rows))

@@ -23,7 +23,7 @@ def corridor(path, outages=TOWER, group=""):
         f"a,n,s,0,0.1,100,{group}\nb,n,s,0,0.1,100,{group}\nc,n,s,0,0.1,100,\n",
         units=UNITS + "coal,n,0,300\ngas,s,0,300\n",
         cost_polynomials="unit,c0,c1\ncoal,0,20\ngas,0,50\n",
-        outages="id,kind,element\n" + outages,
+        contingencies="id,kind,element\n" + outages,
         series=hourly("demand:s", 150, 150),
     )
 
@@ -72,5 +72,5 @@ def test_named_outages_are_written_and_read_back(tmp_path):
     ],
 )
 def test_a_wrong_outage_is_refused_with_its_place(tmp_path, row, problem):
-    with pytest.raises(GridError, match=f"outages.csv.*line 2.*{problem}"):
+    with pytest.raises(GridError, match=f"contingencies.csv.*line 2.*{problem}"):
         read_case(corridor(tmp_path, row + "\n"))
