@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-from importlib.metadata import version
 from pathlib import Path
 
 import pytest
 
+from gridaccord_base.release import release
 from tests.gridaccord.support import JANUARY, ROOT, gridaccord, pglib, two_buses
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
@@ -202,7 +202,7 @@ def test_validate_takes_a_folder_and_a_folder_of_folders() -> None:
 
 
 def test_version() -> None:
-    assert gridaccord("--version").out == f"gridaccord {version('gridaccord')}\n"
+    assert gridaccord("--version").out == f"gridaccord {release()}\n"
 
 
 def test_costs_given_as_points_and_as_a_polynomial_clear_alike(tmp_path: Path) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import hashlib
 import json
 from functools import cache
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from gridaccord_base.release import release
 from tests.gridaccord.support import EXAMPLE, JANUARY, ROOT, gridaccord, hour, rows, two_buses
 from topology.grid import CostRow, Resource, SeriesRow
 
@@ -180,7 +180,7 @@ def test_the_manifest_says_what_was_run(tmp_path: Path) -> None:
     out = tmp_path / "results"
     assert gridaccord("couple", JANUARY, "--hours", "1", "--seed", "5", "--output", out).code == 0
     manifest = json.loads((out / "manifest.json").read_text(encoding="utf-8"))
-    assert manifest["gridaccord"] == version("gridaccord")
+    assert manifest["gridaccord"] == release()
     assert manifest["solver"].startswith("highspy ")
     assert (manifest["seed"], manifest["options"]["hours"], manifest["options"]["regions"]) == (5, 1, "area")
     assert manifest["started"] <= manifest["finished"]
