@@ -24,6 +24,7 @@ PACKAGES = {
     "pgrep": "procps",
     "promtool": "prometheus",
     "rsync": "rsync",
+    "setpriv": "util-linux",
     "sshd": "openssh-server",
     "strace": "strace",
     "systemd-analyze": "systemd",

@@ -14,6 +14,7 @@ import pytest
 from coordinator.ledger.storage.database import create_database
 from coordinator.ledger.storage.journal_file import JournalFile
 from gridaccord_base.errors import GridAccordError
+from tests.support.programs import program
 
 READ = """
 import os, pathlib, sys
@@ -24,7 +25,6 @@ copy_database(ledger, copy)
 for path in ledger, copy:
     print(*open_database(path, read_only=True).execute("SELECT count(*) FROM state").fetchone())
 """
-OBEYING_MODES = ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-all"] if os.getuid() == 0 else []
 
 
 @pytest.mark.parametrize("left", [(), ("-wal",), ("-wal", "-shm")], ids=["stopped", "copied", "killed"])
@@ -40,7 +40,8 @@ def test_every_commit_is_read_from_a_read_only_folder(tmp_path, left):
         for end in ("", *left):
             os.chmod(shutil.copy(tmp_path / f"ledger{end}", folder), 0o400)
     folder.chmod(0o500)
-    command = [*OBEYING_MODES, sys.executable, "-c", READ, folder / "ledger", tmp_path / "copy"]
+    obeying_modes = [program("setpriv"), "--bounding-set=-dac_override", "--inh-caps=-all"] if os.getuid() == 0 else []
+    command = [*obeying_modes, sys.executable, "-c", READ, folder / "ledger", tmp_path / "copy"]
     assert subprocess.check_output(command, text=True).split() == ["1", "1"]
 
 
