@@ -1,8 +1,8 @@
 """Settings of all tests. Property tests draw the same examples on every machine, and print the failing one.
 
 Files run in parallel on all cores, and the tests of a file one after another. Tests with the mark `slow` run with
-`make test ALL=1` only, and first. The option `--part 2/5` runs one of five parts of them, besides all quick tests and
-all checks of earlier releases.
+`make test ALL=1` only, and first. The option `--part 2/5` runs one of five parts of them, besides all quick tests,
+all checks of earlier releases, and the tests in `_IN_EVERY_PART`.
 """
 
 from __future__ import annotations
@@ -88,7 +88,31 @@ _SLOW = (
     "coordinator/simulation/test_seeds.py",
 )
 """Paths of slow tests, the longest first, so that no core waits for them at the end."""
-assert all((_ROOT / path).exists() for path in _SLOW), "a path of a marker is gone"
+_IN_EVERY_PART = (
+    "gridaccord/results/test_verification.py",
+    "gridaccord/results/test_completeness.py",
+    "gridaccord/test_report.py",
+    "gridaccord/test_simulate.py",
+    "gridaccord/test_prove.py",
+    "gridaccord/test_users_files.py",
+    "coordinator/node/test_cluster.py",
+    "coordinator/node/test_intervals.py",
+    "coordinator/node/network/test_attacks.py",
+    "coordinator/node/network/test_refusals.py",
+    "coordinator/node/between/test_following_over_the_wire.py",
+    "coordinator/market/test_coupling_equals_central.py",
+    "coordinator/market/test_open_ties.py",
+    "coordinator/interval/test_congestion_rent.py",
+    "coordinator/interval/tree/test_failures.py",
+    "coordinator/interval/tree/test_agreement.py",
+    "coordinator/consensus/test_network.py",
+    "coordinator/simulation/test_determinism.py",
+    "actors/fleet/test_devices.py::test_households_share_a_bus_s_demand_to_the_watt_hour",
+    "docs/test_site.py::test_the_site_builds",
+    "docs/test_pages.py::test_a_reader_gets_what_the_page_shows",
+)
+"""Tests that do not fit into the eight minutes of `make test`, but that CI runs for every commit."""
+assert all((_ROOT / one.partition("::")[0]).exists() for one in (*_SLOW, *_IN_EVERY_PART)), "a listed path is gone"
 _SKIPPED = "gridaccord/skipped"
 """Under this key, pytest's cache lists the tests that lacked a program the last time."""
 
@@ -97,7 +121,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Mark slow tests, and run them first. Leave out those of other parts than the wanted one."""
     places = {item: _place(item) for item in items}
     for item, place in places.items():
-        if place < len(_SLOW):
+        if place < len(_SLOW) or _is_in(item, _IN_EVERY_PART):
             item.add_marker(pytest.mark.slow)
     part, parts = map(int, config.getoption("--part").split("/"))
     skipped = set(config.cache.get(_SKIPPED, [])) if config.getoption("--skipped") else None
@@ -105,10 +129,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     def is_wanted(item: pytest.Item) -> bool:
         if item.get_closest_marker("slow") is None:
             return skipped is None or item.nodeid in skipped
-        return item.path.is_relative_to(_ROOT / "releases") or crc32(_unit(item)) % parts == part
+        return _is_in(item, ("releases/", *_IN_EVERY_PART)) or crc32(_unit(item)) % parts == part
 
     config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
     items[:] = sorted(filter(is_wanted, items), key=lambda item: (places[item], not item.get_closest_marker("slow")))
+
+
+def _is_in(item: pytest.Item, beginnings: tuple[str, ...]) -> bool:
+    return f"{item.path.relative_to(_ROOT).as_posix()}::{item.name}".startswith(beginnings)
 
 
 def _place(item: pytest.Item) -> int:
