@@ -454,6 +454,12 @@ class ReactiveData:
     warnings: list[str] = field(default_factory=list, compare=False)
     error: str = ""
     """Why the data could not be read, if that is so."""
+    conductance_pu: dict[str, float] = field(default_factory=dict)
+    """The conductance of a branch to the ground, such as the iron loss of a transformer."""
+
+    def shunt_pu(self, branch: str) -> complex:
+        """Return the admittance of a branch to the ground. Each end has half of it."""
+        return complex(self.conductance_pu.get(branch, 0.0), self.charging_pu.get(branch, 0.0))
 
     def bus(self, name: str) -> BusData:
         return self.buses.get(name, BusData())

@@ -61,16 +61,26 @@ def _nodes(grid: Grid, data: ReactiveData, dispatch: Dispatch) -> dict[str, Node
     for bus in grid.buses:
         if bus.carrier == ELECTRICITY:
             load_mw = supply_mw[bus.id] - dispatch.injection_mw.get(bus.id, 0.0)
-            load_mva = complex(load_mw, _demand_mvar(bus, data, dispatch.demand_mw.get(bus.id, 0.0)))
+            load_mva = complex(load_mw, demand_mvar(bus, data, dispatch.demand_mw.get(bus.id, 0.0)))
             nodes[bus.id] = Node(supply_mw[bus.id], load_mva, shunt_mvar[bus.id], _together(controls[bus.id]))
     return nodes
 
 
-def _demand_mvar(bus: Bus, data: ReactiveData, demand_mw: float) -> float:
+def demand_mvar(bus: Bus, data: ReactiveData, demand_mw: float) -> float:
+    """Return the reactive power of a bus's load while it takes `demand_mw`."""
     given_mvar = data.bus(bus.id).demand_mvar
     if given_mvar is None:
         return max(0.0, demand_mw) * _MVAR_PER_MW
     return given_mvar * demand_mw / bus.demand_mw if bus.demand_mw else given_mvar
+
+
+def controls(grid: Grid, data: ReactiveData) -> dict[str, UnitData]:
+    """Return the units with data at each bus, joined into one. If that does not regulate, its Mvar are fixed."""
+    units: dict[str, list[UnitData]] = {}
+    for unit in grid.resources:
+        if unit.in_service and unit.id in data.units:
+            units.setdefault(unit.bus, []).append(data.units[unit.id])
+    return {bus: joined for bus, own in units.items() if (joined := _together(own))}
 
 
 def _together(units: Sequence[UnitData]) -> UnitData | None:

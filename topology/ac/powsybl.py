@@ -12,6 +12,7 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 from gridaccord_base.errors import GridAccordError
+from topology.ac.newton import NoSolutionError as NoSolutionError
 from topology.ac.reactive import VOLTAGE_RANGE_PU, UnitData
 from topology.grid import Branch
 from topology.imports.powsybl import import_powsybl
@@ -32,10 +33,6 @@ _SETTINGS = {
     "minPlausibleTargetVoltage": VOLTAGE_RANGE_PU[0],
     "maxPlausibleTargetVoltage": VOLTAGE_RANGE_PU[1],
 }
-
-
-class NoSolutionError(GridAccordError):
-    """The AC power flow did not converge."""
 
 
 class Node(NamedTuple):

@@ -1,0 +1,190 @@
+"""Solves the AC power flow of a circuit by Newton's method, and gives the slopes of the solution.
+
+The unknowns are each bus's angle, each bus's voltage, and the power that balances the circuit. The equations are each
+bus's active power, its reactive power or else its set point, and an angle of 0 at one bus (Tinney and Hart, "Power flow
+solution by Newton's method", 1967). The libraries for this task do not give the slopes that a market needs.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+import numpy as np
+import scipy.sparse as sp
+import scipy.sparse.linalg as spl
+
+from gridaccord_base.errors import GridAccordError
+from topology.ac.circuit import Circuit
+from topology.arrays import BoolArray, ComplexArray, FloatArray, IntArray
+from topology.grid import UnitData
+
+_MOST_STEPS = 30
+_LAST_STEP = 1e-7
+"""A step of this size, in radians or per unit, leaves an error of about its square."""
+_LONGEST_STEP = 0.5
+_MOST_RETURNS = 2
+"""How often a unit may return from a reactive limit to its set point. Without a bound, units can take turns forever."""
+_TOLERANCE = 1e-6
+"""Reactive power may exceed a limit by this share of all power."""
+
+
+class NoSolutionError(GridAccordError):
+    """The AC power flow did not converge."""
+
+
+@dataclass(frozen=True, eq=False)
+class Solution:
+    """A solved power flow. `held_mvar` is what the units that can hold a voltage supply at each bus.
+
+    A slope has a column for each bus. Its real part is the change for 1 MW more at that bus, and its imaginary part the
+    change for 1 Mvar more. Units that are at a reactive limit stay there.
+    """
+
+    circuit: Circuit
+    voltage_pu: ComplexArray
+    balance_mw: float
+    held_mvar: FloatArray
+    is_held: BoolArray
+    _factors: spl.SuperLU[np.float64]
+
+    @cached_property
+    def current_mva(self) -> ComplexArray:
+        """The current into each branch: at its tail in row 0, and at its head in row 1."""
+        return self.circuit.currents_mva(self.voltage_pu)
+
+    def voltage_slopes(self, buses: IntArray) -> ComplexArray:
+        """Return a row of slopes for the size of the voltage at each of these buses."""
+        return self._slopes_of_unknowns(len(self.voltage_pu) + np.asarray(buses, dtype=np.int64))
+
+    def balance_slopes(self) -> ComplexArray:
+        """Return the slopes of `balance_mw`. Without losses, each real part is -1."""
+        return self._slopes_of_unknowns(np.array([2 * len(self.voltage_pu)])).ravel()
+
+    def current_slopes(self, ends: IntArray, branches: IntArray) -> ComplexArray:
+        """Return a row of slopes for the size of the current at each of these ends: 0 is a tail, and 1 a head."""
+        size, rows = len(self.voltage_pu), np.arange(len(branches))
+        facing = np.exp(-1j * np.angle(self.current_mva[ends, branches]))
+        gradients = np.zeros((len(rows), 2 * size + 1))
+        for side, buses in enumerate(self.circuit.ends[:, branches]):
+            part_mva = facing * self.circuit.two_ports_mva[ends, side, branches] * self.voltage_pu[buses]
+            gradients[rows, buses] -= part_mva.imag
+            gradients[rows, size + buses] += part_mva.real / np.abs(self.voltage_pu[buses])
+        return self._slopes(gradients)
+
+    def _slopes_of_unknowns(self, unknowns: IntArray) -> ComplexArray:
+        return self._slopes((unknowns[:, None] == np.arange(2 * len(self.voltage_pu) + 1)).astype(float))
+
+    def _slopes(self, gradients: FloatArray) -> ComplexArray:
+        """Return the slopes of functions that have these gradients by the unknowns."""
+        by_mw, by_mvar = np.split(self._factors.solve(gradients.T, "T")[:-1], 2)
+        return np.asarray(by_mw.T + 1j * by_mvar.T * ~self.is_held, dtype=complex)
+
+
+def solve(
+    circuit: Circuit,
+    power_mva: ComplexArray,
+    holds: Mapping[int, UnitData],
+    shares: FloatArray | None = None,
+    start: Solution | None = None,
+) -> Solution:
+    """Return the solution for these net injections. Raises NoSolutionError.
+
+    At each bus in `holds`, units add the reactive power that holds their set point, within their limits. The buses
+    supply the losses and any imbalance in proportion to `shares`; by default, the first of `holds` does so alone.
+    `start` is a solution for the same buses and similar injections, which saves steps.
+    """
+    size, first = len(circuit.bus_ids), next(iter(holds))
+    shares = (np.arange(size) == first).astype(float) if shares is None else shares / shares.sum()
+    set_pu, low_mvar, high_mvar = np.zeros((3, size))
+    set_pu[list(holds)], low_mvar[list(holds)], high_mvar[list(holds)] = np.array(list(holds.values())).T
+    voltage_pu = start.voltage_pu if start else _first_guess(circuit, power_mva.real, shares, first)
+    tolerance_mvar = _TOLERANCE * max(np.abs(power_mva).sum(), _TOLERANCE)
+    is_held, fixed_mvar, returns = set_pu > 0, np.zeros(size), Counter[int]()
+    while True:
+        voltage_pu = np.where(is_held, set_pu * voltage_pu / np.abs(voltage_pu), voltage_pu)
+        voltage_pu, balance_mw, factors = _converged(circuit, power_mva + 1j * fixed_mvar, is_held, shares, voltage_pu)
+        held_mvar = np.where(is_held, (circuit.power_mva(voltage_pu) - power_mva).imag, fixed_mvar)
+        within_mvar = held_mvar.clip(low_mvar, high_mvar)
+        excess_mvar, above_pu = np.abs(held_mvar - within_mvar), np.abs(voltage_pu) - set_pu
+        is_eased = ~is_held & (low_mvar < high_mvar) & (np.where(fixed_mvar == high_mvar, 1, -1) * above_pu > 0)
+        eased = [bus for bus in np.flatnonzero(is_eased).tolist() if returns[bus] < _MOST_RETURNS]
+        is_spent = excess_mvar > tolerance_mvar
+        if not eased and not is_spent.any():
+            return Solution(circuit, voltage_pu, balance_mw, held_mvar, is_held, factors)
+        if not eased and np.array_equal(is_spent, is_held):
+            last = int(np.where(is_held, excess_mvar, np.inf).argmin())
+            if is_held.sum() == 1:
+                problem = f"would need {held_mvar[last]:.4g} Mvar, which is outside their limits"
+                raise NoSolutionError(f"The units at bus {circuit.bus_ids[last]} {problem}")
+            is_spent[last] = False
+        returns.update(eased)
+        is_held = is_held & ~is_spent
+        is_held[eased] = True
+        fixed_mvar = np.where(is_held, 0.0, within_mvar)
+
+
+def _first_guess(circuit: Circuit, power_mw: FloatArray, shares: FloatArray, reference: int) -> ComplexArray:
+    """Return voltages of 1 per unit, at the angles of a DC power flow. Those include the shifts of transformers."""
+    size, count = len(power_mw), len(circuit.tails)
+    entries = np.repeat([1.0, -1.0], count), (np.tile(np.arange(count), 2), circuit.ends.ravel())
+    incidence = sp.csr_array(entries, (count, size))
+    weight_mw = np.abs(circuit.series_mva) * np.where(circuit.series_mva.imag > 0, -1, 1)
+    grounded = sp.diags_array((np.arange(size) == reference) * np.abs(weight_mw).max(initial=1.0))
+    matrix = sp.csc_array(incidence.T @ sp.diags_array(weight_mw) @ incidence + grounded)
+    shifted_mw = incidence.T @ (weight_mw * np.angle(circuit.ratio))
+    return np.exp(1j * _factored(matrix).solve(power_mw - shares * power_mw.sum() + shifted_mw))
+
+
+def _converged(
+    circuit: Circuit, power_mva: ComplexArray, is_held: BoolArray, shares: FloatArray, voltage_pu: ComplexArray
+) -> tuple[ComplexArray, float, spl.SuperLU[np.float64]]:
+    """Return the voltages, the balancing power and the Jacobian's factors. Held voltages keep their size."""
+    balance_mw = 0.0
+    for _ in range(_MOST_STEPS):
+        needed_mva = circuit.power_mva(voltage_pu)
+        missing_mva = power_mva + shares * balance_mw - needed_mva
+        factors = _factored(_jacobian(circuit, voltage_pu, needed_mva, is_held, shares))
+        step = factors.solve(np.concatenate([missing_mva.real, missing_mva.imag * ~is_held, [0.0]]))
+        longest = np.abs(step[:-1]).max()
+        step *= _LONGEST_STEP / max(longest, _LONGEST_STEP)
+        turn_rad, rise_pu = np.split(step[:-1], 2)
+        size_pu = np.abs(voltage_pu) + rise_pu
+        if not (size_pu > 0).all():
+            break
+        voltage_pu, balance_mw = size_pu * np.exp(1j * (np.angle(voltage_pu) + turn_rad)), balance_mw + float(step[-1])
+        if longest < _LAST_STEP:
+            return voltage_pu, balance_mw, factors
+    raise NoSolutionError(f"The voltage collapses near bus {circuit.bus_ids[int(np.abs(voltage_pu).argmin())]}")
+
+
+def _jacobian(
+    circuit: Circuit, voltage_pu: ComplexArray, power_mva: ComplexArray, is_held: BoolArray, shares: FloatArray
+) -> sp.csc_array[np.float64]:
+    size, matrix = len(voltage_pu), circuit.admittance_mva
+    buses, held, sharing = np.arange(size), np.flatnonzero(is_held), np.flatnonzero(shares)
+    rows, columns = np.append(matrix.row, buses), np.append(matrix.col, buses)
+    terms_mva = voltage_pu[matrix.row] * (matrix.data * voltage_pu[matrix.col]).conj()
+    by_angle = 1j * np.append(-terms_mva, power_mva)
+    by_size = np.append(terms_mva, power_mva) / np.abs(voltage_pu[columns])
+    is_free = ~is_held[rows]
+    blocks = [
+        (by_angle.real, rows, columns),
+        (by_size.real, rows, size + columns),
+        (by_angle.imag[is_free], size + rows[is_free], columns[is_free]),
+        (by_size.imag[is_free], size + rows[is_free], size + columns[is_free]),
+        (np.ones(len(held)), size + held, size + held),
+        (-shares[sharing], sharing, np.full(len(sharing), 2 * size)),
+        (np.ones(1), np.array([2 * size]), held[:1]),
+    ]
+    values, at_row, at_column = map(np.concatenate, zip(*blocks, strict=True))
+    return sp.csc_array((values, (at_row, at_column)), (2 * size + 1, 2 * size + 1))
+
+
+def _factored(matrix: sp.csc_array[np.float64]) -> spl.SuperLU[np.float64]:
+    try:
+        return spl.splu(matrix)
+    except RuntimeError:
+        raise NoSolutionError("The equations of the power flow are singular") from None
