@@ -82,6 +82,17 @@ class LoadProfile(Strict):
     """Length of an interval in minutes."""
 
 
+class ForecastErrors(Strict):
+    """A model of what happens in real time: each series of the case, with a random error that follows `seed`."""
+
+    available: Annotated[float, Field(ge=0, le=2)] = 0.0
+    """Standard deviation of the error of each series `available`, as a share of the forecast."""
+    demand: Annotated[float, Field(ge=0, le=2)] = 0.0
+    """Standard deviation of the error of demand, as a share of the forecast. The buses of an area err alike."""
+    hours: Annotated[float, Field(ge=0, le=8784)] = 6.0
+    """How long an error lasts: errors that are this far apart have a correlation of 0.37."""
+
+
 class Strategy(OwnClass):
     """A class of your own that decides what some units offer."""
 
@@ -258,6 +269,7 @@ MARKET_KEYS = (
     *("case", "allow_unread", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals"),
     "convention",
     "saved",
+    *("day_ahead", "forecast_errors", "real_time_minutes"),
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
     *STORE_KEYS,
     *("strategies", "households", "events", "devices.flexible_share", "market.round_limit", "market.window_per_mwh"),
@@ -340,6 +352,12 @@ class Scenario(Strict):
     """Whether the market produces the losses of lines, and includes them in prices."""
     commitment: bool = False
     """Whether a day-ahead stage decides which units run, within their minimums, ramps and minimum times."""
+    day_ahead: bool = False
+    """Whether energy and reserve are sold a day ahead, and deviations in real time. It sets `commitment`."""
+    forecast_errors: ForecastErrors | None = None
+    """With `day_ahead`, draws what happens in real time. Without this key, the case's `actual.csv` says it."""
+    real_time_minutes: Annotated[int, Field(ge=5, le=1440)] | None = None
+    """With `day_ahead`, the length of an interval in real time. Without this key, it is that of the actual values."""
     groups: Annotated[int, Field(ge=2)] | Annotated[list[JsonValue], Field(min_length=1)] | None = None
     """Joins the regions in a tree of groups, each with a chain of its own.
 
@@ -370,10 +388,18 @@ class Scenario(Strict):
     _held: _HeldCase | None = PrivateAttr(None)
 
     @model_validator(mode="after")
+    def _day_ahead_commits_units(self) -> Scenario:
+        for key in ("forecast_errors", "real_time_minutes"):
+            if getattr(self, key) is not None and not self.day_ahead:
+                raise ValueError(f"`{key}` needs a market in two stages; add `day_ahead: true`")
+        vars(self)["commitment"] |= self.day_ahead
+        return self
+
+    @model_validator(mode="after")
     def _one_key_decides_which_units_run(self) -> Scenario:
         if self.commitment and (self.plan or self.minimums):
-            other = "plan" if self.plan else "minimums"
-            raise ValueError(f"`commitment` and `{other}` both decide which units run; give only one")
+            key, other = "day_ahead" if self.day_ahead else "commitment", "plan" if self.plan else "minimums"
+            raise ValueError(f"`{key}` and `{other}` both decide which units run; give only one")
         return self
 
     @model_validator(mode="after")

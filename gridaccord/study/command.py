@@ -95,6 +95,17 @@ DayAheadOption = Annotated[
         "--commitment", help="Decide a day ahead which units run, within their minimums, ramps and minimum times."
     ),
 ]
+TwoStages = Annotated[
+    bool,
+    typer.Option(
+        "--day-ahead",
+        help="Commit units, sell energy and reserve a day ahead, and settle what differs (actual.csv) in real time.",
+    ),
+]
+RealTimeMinutes = Annotated[
+    int | None,
+    typer.Option(min=5, max=1440, help="The length of an interval in real time; default: that of the actual values."),
+]
 GroupSize = Annotated[
     int | None, typer.Option(min=2, help="Couple very many regions in a tree of groups with at most this many members.")
 ]
@@ -170,6 +181,8 @@ def clear(
     group_size: GroupSize = None,
     allow_unread: AllowUnread = False,
     saved: Saved = None,
+    day_ahead: TwoStages = False,
+    real_time_minutes: RealTimeMinutes = None,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -183,17 +196,19 @@ def clear(
         asset,
         security=outage_list(security),
         losses=losses,
-        commitment=commitment,
+        commitment=commitment or day_ahead,
         group_size=group_size,
         saved=saved,
+        day_ahead=day_ahead,
+        real_time_minutes=real_time_minutes,
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
     intervals = market_intervals(content, str(case))
     interval = interval_at(intervals, time, str(case))
-    if commitment:
+    if settings.commitment:
         _progress(_COMMITTING, quiet)
-    study = Study(content, settings, intervals if commitment else [interval])
+    study = Study(content, settings, intervals if settings.commitment else [interval])
     _progress(f"coupling {len(study.region_names)} regions", quiet)
     result = study.couple(interval)
     report = display.ClearReport(
@@ -242,6 +257,8 @@ def couple(
     ] = True,
     allow_unread: AllowUnread = False,
     saved: Saved = None,
+    day_ahead: TwoStages = False,
+    real_time_minutes: RealTimeMinutes = None,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -256,9 +273,11 @@ def couple(
         asset=asset,
         security=outage_list(security),
         losses=losses,
-        commitment=commitment,
+        commitment=commitment or day_ahead,
         group_size=group_size,
         saved=saved,
+        day_ahead=day_ahead,
+        real_time_minutes=real_time_minutes,
     )
     scenarios = scenario_folders(case)
     if output is not None:
@@ -358,7 +377,10 @@ def convert(
 def _plans(plan: bool | None, settings: Settings) -> bool:
     if settings.commitment and (plan or settings.relax_minimum is not None):
         other = "--plan" if plan else "--relax-minimum" if settings.relax_minimum else "--keep-minimum"
-        raise typer.BadParameter(f"--commitment and {other} both decide which units run; give only one")
+        option = "--day-ahead" if settings.day_ahead else "--commitment"
+        raise typer.BadParameter(f"{option} and {other} both decide which units run; give only one")
+    if settings.real_time_minutes and not settings.day_ahead:
+        raise typer.BadParameter("--real-time-minutes needs a market in two stages; add --day-ahead")
     return settings.relax_minimum is None and not (settings.commitment or settings.saved) if plan is None else plan
 
 

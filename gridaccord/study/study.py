@@ -47,12 +47,14 @@ class Settings:
     group_size: int | None = None
     idle_stores: bool = True
     saved: bool | None = None
+    day_ahead: bool = False
+    real_time_minutes: int | None = None
 
     def scenario(self, name: str) -> Scenario:
         """Return the scenario of a case with these settings. The commands have checked their values."""
         market = {"window_per_mwh": self.window_per_mwh, "round_limit": self.round_limit, "asset": self.asset}
-        same = ("regions", "convention", "segments", "seed", "security", "losses", "commitment")
-        keys = {key: getattr(self, key) for key in (*same, "idle_stores", "saved")} | {
+        same = ("regions", "convention", "segments", "seed", "security", "losses", "commitment", "day_ahead")
+        keys = {key: getattr(self, key) for key in (*same, "real_time_minutes", "idle_stores", "saved")} | {
             "minimums": {None: None, True: "relaxed", False: "kept"}[None if self.commitment else self.relax_minimum],
             "groups": self.group_size,
             "market": Market().model_copy(update=market),

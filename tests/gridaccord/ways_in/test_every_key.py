@@ -46,6 +46,9 @@ CHANGES = {
     "security": ("n-1", {}),
     "losses": (True, {}),
     "commitment": (True, {}),
+    "day_ahead": (True, {}),
+    "forecast_errors": ({"demand": 0.1}, {"day_ahead": True}),
+    "real_time_minutes": (30, {"day_ahead": True}),
     "minimums": ("kept", {}),
     "segments": (3, {"case": "curved"}),
     "plan": (True, {"case": "stored.nc"}),
@@ -75,7 +78,7 @@ CHANGES = {
 REFUSED_BY_RUNS = {"plan", "pricing", "market.window_per_mwh"}
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
-    "allow_unread": "allow_unread",
+    **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes")},
     **{
         "commitment": "commitment",
         "idle_stores": "idle_stores",
@@ -248,6 +251,7 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
         "plan": "--no-plan",
         "saved": "--saved",
         "allow_unread": "--allow-unread",
+        "day_ahead": "--day-ahead",
     }
     seen = []
 
@@ -264,6 +268,7 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
     monkeypatch.setattr(study, "Setting", setting)
     for option in (None, *sorted(options - {"case"})):
         words = [flags[option]] if option in flags else [f"--{option}".replace("_", "-"), texts.get(option, "2")]
+        words = [words[0], "30", "--day-ahead"] if option == "real_time_minutes" else words
         with suppress(_ReachedError):
             gridaccord(name, cases[0] / "usual", *words if option else ())
         assert option is None or seen[-1][KEY_OF_OPTION[option]] != seen[0][KEY_OF_OPTION[option]], option
