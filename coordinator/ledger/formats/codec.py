@@ -24,6 +24,9 @@ tuple[X, Y]                 X, then Y
 X | None                    one byte: 0 for None, or 1 and then X
 
 `Annotated[X, Size(least, most)]` limits the length of a text, of bytes, or of a tuple.
+
+A released record can gain fields with defaults at its end, and counts them in `ADDED`. Old values keep their bytes,
+because the last fields are left out while they have their defaults. A record that uses added fields begins with a mark.
 """
 
 from __future__ import annotations
@@ -42,6 +45,8 @@ from coordinator.consensus.errors import DecodeError
 INT64_MAX = 2**63 - 1
 INT64_MIN = -(2**63)
 BYTES_MAX = 2**16 - 1
+_WITH_ADDED = b"\xff\xff\xffadded"
+"""No text and no list begins with these bytes, so earlier releases refuse them."""
 
 
 class Reader:
@@ -91,11 +96,17 @@ class Record:
     __pydantic_config__: ClassVar[dict[str, object]] = {"extra": "forbid", "strict": True, "val_json_bytes": "hex"}
     """Lets pydantic read records from JSON, with bytes in hexadecimal."""
     MAGIC: ClassVar[bytes] = b""
+    ADDED: ClassVar[int] = 0
+    """How many of the last fields came after the record's first release."""
 
     def encode(self) -> bytes:
         """Return the record's only valid encoding. Raises DecodeError for a value that its field cannot hold."""
-        parts = [self.MAGIC]
-        for name, form in _forms(type(self)):
+        parts, forms = [self.MAGIC], _forms(type(self))
+        if self.ADDED:
+            used = _added_in_use(self)
+            parts.append(_WITH_ADDED + bytes((used,)) if used else b"")
+            forms = forms[: len(forms) - self.ADDED + used]
+        for name, form in forms:
             value = getattr(self, name)
             try:
                 parts.append(form.write(value))
@@ -122,7 +133,7 @@ class Record:
         """Return the record that comes next. Raises DecodeError."""
         if cls.MAGIC and reader.take(len(cls.MAGIC)) != cls.MAGIC:
             raise DecodeError(f"the first bytes are not {cls.MAGIC!r}")
-        record = cls(*[form.read(reader) for _, form in _forms(cls)])
+        record = _read_with_added(cls, reader) if cls.ADDED else cls(*[form.read(reader) for _, form in _forms(cls)])
         record.check()
         return record
 
@@ -131,6 +142,30 @@ class Record:
 
 
 _T = TypeVar("_T")
+_R = TypeVar("_R", bound=Record)
+
+
+def _added_in_use(record: Any) -> int:
+    """Return the number of added fields up to the last one that does not have its default."""
+    added = enumerate(fields(record)[-record.ADDED :], start=1)
+    return max((count for count, field in added if getattr(record, field.name) != field.default), default=0)
+
+
+def _read_with_added(kind: type[_R], reader: Reader) -> _R:
+    forms, is_marked = _forms(kind), reader.peek(len(_WITH_ADDED)) == _WITH_ADDED
+    used = reader.take(len(_WITH_ADDED) + 1)[-1] if is_marked else 0
+    record = kind(*[form.read(reader) for _, form in forms[: len(forms) - kind.ADDED + used]])
+    if is_marked and not 0 < used == _added_in_use(record):
+        raise DecodeError(f"it announces {used} added fields, but this version finds {_added_in_use(record)} in use")
+    return record
+
+
+def has_additions(value: object) -> bool:
+    """Return whether a record, or any record in it, uses an added field. Earlier releases cannot decode it then."""
+    if isinstance(value, Record):
+        parts = (getattr(value, name) for name, _ in _forms(type(value)))
+        return bool(value.ADDED and _added_in_use(value)) or any(map(has_additions, parts))
+    return isinstance(value, tuple) and any(map(has_additions, value))
 
 
 def _decoded(kind: Any, data: bytes) -> Any:

@@ -5,7 +5,7 @@ The version is part of the state. Handlers, validators that draft a statement, a
 
 A quorum can raise the version between any two blocks, and each chain does so at its own moment. It follows that:
 
-- A record keeps its encoding. New facts go under new keys.
+- A record keeps its encoding. New facts go under new keys, or into `ADDED` fields, which `refuse_additions` guards.
 - Work that spans blocks, such as an interval, may begin under one version and end under the next. If a new rule needs
   a fact from an earlier step, that step stores the fact, and the rule applies where the fact exists.
 - What one chain tells another must be valid under both versions.
@@ -13,6 +13,8 @@ A quorum can raise the version between any two blocks, and each chain does so at
 
 from __future__ import annotations
 
+from coordinator.consensus.errors import DecodeError
+from coordinator.ledger.formats.codec import Record, has_additions
 from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.view import View
 
@@ -25,3 +27,9 @@ NEWEST_VERSION = SUPPORTED_VERSIONS[-1]
 def in_force(view: View, version: int) -> bool:
     """Return whether the rules that came with `version` apply: in the block being executed, or else in the next."""
     return protocol(view).version >= version
+
+
+def refuse_additions(view: View, record: Record) -> None:
+    """Raise DecodeError, as earlier releases do, if a record uses added fields before their version is in force."""
+    if not in_force(view, VERSION_3) and has_additions(record):
+        raise DecodeError(f"this {type(record).__name__} needs protocol version {VERSION_3}; raise the chain's version")
