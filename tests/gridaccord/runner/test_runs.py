@@ -114,7 +114,7 @@ def test_a_region_is_an_island_for_an_interval_and_still_coupled(tmp_path: Path)
 
 
 def _check_costs(folder: Path) -> None:
-    """Check that production cost is that of the two units, and that stored energy has the value of the cheap one."""
+    """Check that production cost is that of the two units, and that stored energy has the price of its bus."""
     cheap, expensive, one_way = 10.0, 40.0, 0.949
     tables = read_tables(folder / FOLDER)
     power: dict[object, dict[str, float]] = {}
@@ -125,7 +125,7 @@ def _check_costs(folder: Path) -> None:
         assert row["production_cost_eur_per_h"] == pytest.approx(cheap * mw["unit-G"] + expensive * mw["unit-H"])
         stored = mw["battery-hill"]
         gained_mw = -stored * one_way if stored < 0 else -stored / one_way
-        assert row["stored_value_eur_per_h"] == pytest.approx(gained_mw * cheap * one_way, abs=1e-3)
+        assert row["stored_value_eur_per_h"] == pytest.approx(gained_mw * expensive * one_way, abs=1e-3)
     assert any(mw["battery-hill"] for mw in power.values()), "the battery was never used"
 
 
