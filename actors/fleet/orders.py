@@ -10,13 +10,15 @@ within the device's offer.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import TypeVar
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Scheme
 from coordinator.interval.chain.region import DISPATCH_EVENT
+from coordinator.interval.statements.connection_limits import LimitOrder
 from coordinator.interval.statements.schedules import Dispatch, Scheduled, Setpoint, setpoints
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import InvalidProof, OpeningError
@@ -26,6 +28,8 @@ from coordinator.ledger.machine.boundary import decode_boundary, follow
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.verification.proofs import decode_event_proof, verify_event
 from gridaccord_base.errors import GridAccordError
+
+_Leaf = TypeVar("_Leaf", Setpoint, LimitOrder)
 
 
 class Reason(StrEnum):
@@ -102,33 +106,55 @@ def make_order(
     secret: bytes,
 ) -> DispatchOrder:
     """Build the dispatch order for the given resources. `rows` must be the whole schedule, as it was signed."""
-    leaves = setpoints(interval, rows, secret)
-    tree = MerkleTree([leaf_hash(leaf) for leaf in leaves])
     place_of = {row.resource: place for place, row in enumerate(rows)}
+    return order_of_leaves(proof, boundaries, setpoints(interval, rows, secret), place_of, resources)
+
+
+def order_of_leaves(
+    proof: bytes,
+    boundaries: Sequence[bytes],
+    leaves: Sequence[bytes],
+    place_of: Mapping[str, int],
+    resources: Iterable[str],
+) -> DispatchOrder:
+    """Build the order for those of the resources that have a place among the leaves of an event's tree."""
+    tree = MerkleTree([leaf_hash(leaf) for leaf in leaves])
     chosen = [(name, place_of[name]) for name in resources if name in place_of]
     found = (Instruction(name, place, leaves[place], tuple(tree.open([place]))) for name, place in chosen)
     return DispatchOrder(proof, tuple(boundaries), tuple(found))
 
 
-def verified_dispatch(order: DispatchOrder, genesis: Genesis, scheme: Scheme) -> Dispatch:
+def verified_dispatch(order: DispatchOrder, genesis: Genesis, scheme: Scheme, kind: str = DISPATCH_EVENT) -> Dispatch:
     """Verify the order's proof against the genesis, and return the dispatch event. Raises InstructionRefused."""
     try:
         client = follow(genesis, map(decode_boundary, order.boundaries), scheme)
         event = verify_event(decode_event_proof(order.proof), client.validators, scheme).event
-        if event.kind != DISPATCH_EVENT:
-            raise InvalidProof(f"event {event.kind!r} is not a dispatch event")
+        if event.kind != kind:
+            raise InvalidProof(f"event {event.kind!r} is not a {kind} event")
         return Dispatch.decode(event.payload)
     except (InvalidProof, DecodeError) as error:
         raise InstructionRefused(Reason.NOT_FINAL, str(error)) from None
 
 
-def verified_setpoint(instruction: Instruction, dispatch: Dispatch) -> Setpoint:
-    """Return the content of an instruction. Raises InstructionRefused if it is not in the event's Merkle tree."""
+def _verified_leaf(kind: type[_Leaf], instruction: Instruction, dispatch: Dispatch) -> _Leaf:
     try:
         verify_inclusion(dispatch.root, dispatch.count, instruction.place, instruction.leaf, instruction.path)
-        setpoint = Setpoint.decode(instruction.leaf)
+        return kind.decode(instruction.leaf)
     except (OpeningError, DecodeError) as error:
         raise InstructionRefused(Reason.NOT_IN_ROOT, str(error)) from None
+
+
+def verified_limits(instruction: Instruction, event: Dispatch) -> LimitOrder:
+    """Return the limits of a resource's connection. Raises InstructionRefused if they are not in the event's tree."""
+    order = _verified_leaf(LimitOrder, instruction, event)
+    if instruction.resource not in order.limit.resources:
+        raise InstructionRefused(Reason.NOT_IN_ROOT, f"the limits are for {order.limit.name}")
+    return order
+
+
+def verified_setpoint(instruction: Instruction, dispatch: Dispatch) -> Setpoint:
+    """Return the content of an instruction. Raises InstructionRefused if it is not in the event's Merkle tree."""
+    setpoint = _verified_leaf(Setpoint, instruction, dispatch)
     if setpoint.interval != dispatch.interval or setpoint.resource != instruction.resource:
         other = f"{setpoint.resource} at {setpoint.interval.start_s} s"
         raise InstructionRefused(Reason.NOT_IN_ROOT, f"the instruction is for {other}")

@@ -7,7 +7,8 @@ store      saves readings, offers and instructions, so that nothing is lost if t
 meter_keys  the keys of meters that cannot sign
 metering   reads the meters at the end of each interval, and delivers the readings
 offering   submits offers for coming intervals
-dispatch   verifies dispatch instructions, and sets the devices' power
+limiting   keeps the devices behind a connection within its limits
+dispatch   verifies instructions and limits, and sets the devices' power
 plan       checks the configuration against the chain
 gateway    runs these parts side by side
 command    the command `gridaccord gateway`

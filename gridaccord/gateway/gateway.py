@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from coordinator.interval.statements.connection_limits import ConnectionLimit, LimitRules
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
@@ -19,8 +20,9 @@ from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed, ConfigurationError, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.dispatch import Controlled, Dispatching, order_of
+from gridaccord.gateway.dispatch import Controlled, Dispatching, limits_of, order_of
 from gridaccord.gateway.ledger import RegionLedger
+from gridaccord.gateway.limiting import Site
 from gridaccord.gateway.meter_keys import key_transaction, meter_key, meter_secret
 from gridaccord.gateway.metering import READERS, Meter, Metering, SigningMeter
 from gridaccord.gateway.offering import Offering
@@ -29,6 +31,26 @@ from gridaccord.gateway.store import STORE_FILE, Store
 
 _PAUSE_S = 1.0
 _Part = Callable[[Log], Awaitable[None]]
+
+
+def controlled_devices(
+    settings: GatewaySettings, folder: Path, rules: LimitRules | None
+) -> tuple[dict[str, Controlled], dict[str, Site]]:
+    """Connect everything that the gateway sets, and say which of it belongs to each listed connection."""
+    controls = {name: device.control for name, device in settings.devices.items() if device.control}
+    sites = {}
+    for name, own in settings.connections.items():
+        assert rules is not None, "the plan refuses connections on a chain without limits"
+        controls |= {f"{name}: {key}": one for key, one in own.devices.items()}
+        controls |= {f"{name}/{key}": one.control for key, one in own.outputs.items()}
+        sites[name] = Site(
+            ConnectionLimit((name,), rules.export_floor_w, rules.import_floor_w),
+            tuple(f"{name}: {key}" for key in own.devices),
+            {key: f"{name}/{key}" for key in own.outputs},
+            own.meter.sunspec.connect(folder) if own.meter else None,
+            -1 if own.meter and own.meter.positive == "import" else 1,
+        )
+    return {name: Controlled(one, one.connect(folder)) for name, one in controls.items()}, sites
 
 
 class Gateway:
@@ -59,12 +81,8 @@ class Gateway:
         maker = BatchMaker(home, settings.chain)
         self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls, maker)
         self._offering = Offering(devices, folder, self._ledger, self._store, self._calls)
-        controlled = {
-            name: Controlled(device.control, device.control.connect(folder))
-            for name, device in devices.items()
-            if device.control
-        }
-        self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store)
+        controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
+        self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store, sites)
 
     def _meter(self, device: str, connection: MeterConnection, folder: Path) -> Meter | SigningMeter:
         if connection.public_key is not None:
@@ -128,8 +146,10 @@ class Gateway:
             if statement.topic.step is Step.GATE:
                 await self._offering.open(statement.topic.interval, log)
             else:
-                order = order_of(statement, proof, self._dispatching.resources, self._calls.genesis.secret)
-                if order is not None:
+                schedule = statement, proof, self._dispatching.resources, self._calls.genesis.secret
+                if limits := limits_of(*schedule):
+                    self._dispatching.accept_limits(limits, log)
+                if order := order_of(*schedule):
                     self._dispatching.accept(order, log)
             self._store.set_height(found_at)
 

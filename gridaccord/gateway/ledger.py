@@ -9,6 +9,7 @@ from coordinator.economy.supply.books import SupplyBooks
 from coordinator.interval.chain.region import RegionIntervals, check_meter_name
 from coordinator.interval.chain.region.ceilings import MarketMeters
 from coordinator.interval.chain.region_records import Parameters, Resource
+from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.column import Reading
@@ -41,6 +42,12 @@ class RegionLedger:
         """The current parameters of market intervals."""
         with open_view(self._path) as view:
             return RegionIntervals.of(view).parameters
+
+    @property
+    def limit_rules(self) -> LimitRules | None:
+        """The current rules for the limits of connections, if the chain has any."""
+        with open_view(self._path) as view:
+            return RegionIntervals.of(view).limit_rules
 
     def resources(self) -> Mapping[str, Resource]:
         """Return the region's resources by name."""

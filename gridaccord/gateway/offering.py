@@ -90,13 +90,13 @@ def next_open(parameters: Parameters, time_s: float) -> Interval:
     return interval_at(parameters, max(earliest_s, parameters.opens_s))
 
 
-def own_resource(name: str, resources: Mapping[str, Resource], organization: str) -> Resource:
+def own_resource(name: str, resources: Mapping[str, Resource], organization: str, key: str = "devices") -> Resource:
     """Return a resource for which an organization may make offers. Raises ConfigurationError."""
     own = [other for other, resource in resources.items() if resource.obeys(organization)]
     if name not in own:
         owner = f"belongs to {resources[name].owner}" if name in resources else "does not exist"
         choice = ", ".join(own) or "none"
-        raise ConfigurationError(f"devices.{name}: this resource {owner}; resources of {organization}: {choice}")
+        raise ConfigurationError(f"{key}.{name}: this resource {owner}; resources of {organization}: {choice}")
     return resources[name]
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
@@ -28,9 +29,41 @@ def plan(settings: GatewaySettings, folder: Path) -> list[str]:
             found += _describe(name, device, resource, interval, folder)
         _check_keys(name, device, ledger, home)
         lines += [f"{name}  {line}" for line in found]
+    for name in settings.connections:
+        own_resource(name, resources, home.settings.organization, "connections")
+        lines += [f"{name}  {line}" for line in _describe_connection(name, settings, resources, ledger.limit_rules)]
     meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
     ledger.check_meter_names(meters, home.settings.organization)
     return lines
+
+
+def _describe_connection(
+    name: str, settings: GatewaySettings, resources: Mapping[str, Resource], rules: LimitRules | None
+) -> Iterator[str]:
+    own, place, here = settings.connections[name], f"connections.{name}", resources[name]
+    if rules is None:
+        raise ConfigurationError(f"{place}: the chain gives no limits; its validators must set `connection_limits`")
+    sharing = [other for other, one in resources.items() if (one.bus, one.owner) == (here.bus, here.owner)]
+    for other in sorted(settings.connections.keys() & sharing - {name}):
+        raise ConfigurationError(f"{place}: {other} has the same owner and bus, and so the same limits; join the two")
+    scheduled = {one: control for one in sharing if (control := settings.devices.get(one, DeviceSettings()).control)}
+    controls = [*scheduled.values(), *own.devices.values()]
+    if not controls and not own.outputs:
+        raise ConfigurationError(f"{place}: nothing gets the limits; give `devices`, `export_limit` or `import_limit`")
+    if own.meter and not (controls and all(one.sunspec for one in controls)):
+        remedy = "control all its devices by sunspec, or leave the meter out"
+        raise ConfigurationError(f"{place}.meter: the gateway must also read the power of each device; {remedy}")
+    for sign, floor_w, word in ((1, rules.export_floor_w, "export"), (-1, rules.import_floor_w, "import")):
+        if (safe_w := sum(max(sign * one.safe_w, 0) for one in controls)) > floor_w:
+            problem = f"in their safe states, its devices {word} {safe_w:,} W, but the floor is {floor_w:,} W"
+            raise ConfigurationError(f"{place}: {problem}; bring `safe_w` closer to 0")
+    yield f"has one export and one import limit for {', '.join(sharing)}"
+    yield from (f"passes on the {key.removesuffix('_w')} limit" for key in own.outputs)
+    if controls:
+        measured = "at the meter" if own.meter else "without a meter, so other loads and generators come on top"
+        yield f"keeps {', '.join([*scheduled, *own.devices])} within the limits, {measured}"
+    floors = f"{rules.export_floor_w:,} W of export and {rules.import_floor_w:,} W of import"
+    yield f"falls back to {floors} if a schedule is {rules.hold_s} s late"
 
 
 def _describe_meter(register: str, connection: MeterConnection, interval: Interval) -> str:

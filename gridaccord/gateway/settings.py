@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Literal, Self
 
 from pydantic import Field, field_validator, model_validator
 
 from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
+from coordinator.interval.statements.connection_limits import LIMIT_MAX_W
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, Step
@@ -139,9 +140,64 @@ class DeviceSettings(Strict):
         return {register: connection.of_register(register) for register, connection in meters.items()}
 
 
+class PowerMeter(Strict):
+    """The meter that measures the net power at a connection."""
+
+    sunspec: SunSpecSettings
+    positive: Literal["export", "import"]
+    """The flow that the meter shows as a positive power. Makers differ in this."""
+
+
+class LimitOutput(Connection):
+    """The receiver of a limit, such as an energy manager. It gets a number of W that is never negative."""
+
+    @model_validator(mode="after")
+    def _check_receiver(self) -> Self:
+        if self.sunspec is not None:
+            raise ValueError("SunSpec limits a device, not a connection; list the inverter under `devices`")
+        if self.mqtt is not None and len(self.mqtt.field) > 1:
+            raise ValueError("a limit is one number; give one field")
+        return self
+
+    @property
+    def control(self) -> Control:
+        """The receiver as a device whose power is the limit."""
+        return Control(csv=self.csv, mqtt=self.mqtt, lowest_w=0, highest_w=LIMIT_MAX_W, safe_w=0)
+
+
+class ConnectionSettings(Strict):
+    """The ways in which the limits of a connection take effect."""
+
+    export_limit: LimitOutput | None = None
+    import_limit: LimitOutput | None = None
+    devices: dict[Name, Control] = Field(default_factory=dict)
+    """Devices without a schedule of their own. Each may use its full power, as far as the limits allow."""
+    meter: PowerMeter | None = None
+
+    @field_validator("devices")
+    @classmethod
+    def _check_directions(cls, devices: dict[str, Control]) -> dict[str, Control]:
+        for name in (name for name, one in devices.items() if one.lowest_w < 0 < one.highest_w):
+            raise ValueError(f"{name} can inject and withdraw, so it needs a schedule; make it a resource's `control`")
+        return devices
+
+    @property
+    def outputs(self) -> dict[str, LimitOutput]:
+        """The receivers, by the field of the limits that they get."""
+        return {key: one for key, one in (("export_w", self.export_limit), ("import_w", self.import_limit)) if one}
+
+
 class GatewaySettings(Strict):
     """The content of a configuration file."""
 
     home: File
     chain: ChainName
-    devices: Annotated[dict[Name, DeviceSettings], Field(min_length=1)]
+    devices: dict[Name, DeviceSettings] = Field(default_factory=dict)
+    connections: dict[Name, ConnectionSettings] = Field(default_factory=dict)
+    """Each key is one of the resources at the connection."""
+
+    @model_validator(mode="after")
+    def _check_work(self) -> Self:
+        if not self.devices and not self.connections:
+            raise ValueError("the gateway has nothing to do; list a resource under `devices` or `connections`")
+        return self

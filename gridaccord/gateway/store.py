@@ -4,6 +4,7 @@ Table         Content
 readings      signed readings and their delivery status
 offers        offers that the gateway has sealed, with their salt
 instructions  the verified set point of each resource in each interval
+limits        the verified limits of each resource's connection in each interval
 progress      height up to which the gateway has processed the chain's statements
 
 The field `refusal` holds the status of a reading. It is '' while the reading waits for delivery, and NULL once the
@@ -18,6 +19,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from coordinator.interval.statements.connection_limits import LimitOrder
 from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.column import Column, SignedColumn
@@ -31,6 +33,7 @@ _TABLES = (
     " PRIMARY KEY (device, start_s)) WITHOUT ROWID",
     "offers (start_s INTEGER PRIMARY KEY, opened BLOB NOT NULL)",
     "instructions (start_s INTEGER, resource TEXT, power_w INTEGER NOT NULL, PRIMARY KEY (start_s, resource))",
+    "limits (resource TEXT, start_s INTEGER, leaf BLOB NOT NULL, PRIMARY KEY (resource, start_s))",
     "progress (one INTEGER PRIMARY KEY CHECK (one = 1), height INTEGER NOT NULL)",
 )
 _WAITING = ""
@@ -130,6 +133,17 @@ class Store:
     def instructions(self, interval: Interval) -> dict[str, int]:
         """Return the set points for an interval, by resource."""
         return dict(self._rows("SELECT resource, power_w FROM instructions WHERE start_s = ?", interval.start_s))
+
+    def add_limits(self, interval: Interval, orders: Mapping[str, LimitOrder]) -> None:
+        """Store the limits of an interval, by resource."""
+        rows = [(resource, interval.start_s, order.encode()) for resource, order in orders.items()]
+        self._change("INSERT OR IGNORE INTO limits VALUES (?, ?, ?)", rows)
+        self._change("DELETE FROM limits WHERE start_s < ?", [(interval.start_s - _KEPT_S,)])
+
+    def limits(self, resource: str, time_s: float) -> LimitOrder | None:
+        """Return a resource's last limits that have begun by this time. They may have ended."""
+        query = "SELECT leaf FROM limits WHERE resource = ? AND start_s <= ? ORDER BY start_s DESC LIMIT 1"
+        return next((LimitOrder.decode(leaf) for (leaf,) in self._rows(query, resource, time_s)), None)
 
     @property
     def height(self) -> int | None:

@@ -23,7 +23,7 @@ _KEY_SIZE = 32
 class Client(Strict):
     """A client. It sees the price at its `bus`, or average prices if `bus` is empty.
 
-    It also sees the demand response events for its `resources`.
+    It also sees the demand response events and the limits for its `resources`.
     """
 
     secret: str

@@ -119,7 +119,7 @@ class Program:
                 {"objectType": "EVENT_PAYLOAD_DESCRIPTOR", "payloadType": kind, **units} for kind, _, units in payloads
             ],
             "reportDescriptors": [{"payloadType": USAGE, "units": _UNITS}],
-            "intervalPeriod": {"start": _time(terms.from_s), "duration": f"PT{contract.until_s - terms.from_s}S"},
+            "intervalPeriod": {"start": timestamp(terms.from_s), "duration": f"PT{contract.until_s - terms.from_s}S"},
             "intervals": [{"id": 0, "payloads": [{"type": kind, "values": [value]} for kind, value, _ in payloads]}],
         }
 
@@ -140,18 +140,19 @@ class Program:
             "eventName": f"price at bus {bus}" if bus else f"average price of {self.ledger.parent.name}",
             "payloadDescriptors": [_price_descriptor(parameters.asset)],
             "reportDescriptors": [{"payloadType": USAGE, "units": _UNITS}],
-            "intervalPeriod": {"start": _time(start_s), "duration": f"PT{parameters.duration_s}S"},
+            "intervalPeriod": {"start": timestamp(start_s), "duration": f"PT{parameters.duration_s}S"},
             "intervals": [{"id": 0, "payloads": [{"type": "PRICE", "values": values}]}],
         }
 
 
 def metadata(name: str, kind: str, changed_s: float) -> Json:
     """Return the fields that every OpenADR object has. `changed_s` is in seconds since 1970."""
-    changed = _time(changed_s)
+    changed = timestamp(changed_s)
     return {"id": name, "createdDateTime": changed, "modificationDateTime": changed, "objectType": kind}
 
 
-def _time(seconds: float) -> str:
+def timestamp(seconds: float) -> str:
+    """Return seconds since 1970 as OpenADR writes a time."""
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from threading import Lock
 
 from gridaccord.openadr.journal import DELETED, Journal
+from gridaccord.openadr.limits import limit_events
 from gridaccord.openadr.prices import Program, metadata
 from gridaccord.openadr.requests import REPORT_DESCRIPTOR, Json, Problem, Report, Resource, Sent, Ven
 
@@ -28,7 +29,7 @@ class Request:
     """A client's request.
 
     The client sees the prices for `bus`, or the programs of all regions if `bus` is empty. The client also sees the
-    demand response events for `resources`.
+    demand response events and the limits for `resources`.
     """
 
     client: str
@@ -115,7 +116,9 @@ class Vtn:
         return [one for one in self.programs if one.has(request.bus)]
 
     def _calls(self, request: Request, after_s: float = 0) -> Iterator[Json]:
-        return (event for one in self.programs for event in one.calls(request.resources, after_s, request.setpoints))
+        for program in self.programs:
+            yield from program.calls(request.resources, after_s, request.setpoints)
+            yield from limit_events(program, request.resources, time.time())
 
     def _event(self, request: Request, name: str) -> Json:
         price = next(filter(None, (one.event(name, request.bus) for one in self.programs)), None)

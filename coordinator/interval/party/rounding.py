@@ -36,6 +36,8 @@ FLOW_UNITS = 1 << 13
 _FACTOR_UNITS = 1 << 12
 """Tolerance for the factor of an outage, in 2**-40. It is far below the tolerance of the later checks."""
 _SUSCEPTANCE_UNITS = 1 << 6
+_LIMIT_BITS = 14
+"""A connection's limits come from rounded slopes. If one of these rounds the other way, they move by about 2**-16."""
 _BLOCKS = 16
 """A validator still signs a bill if the proposer was up to this many blocks behind (see `Bill.readings_height`)."""
 Split = tuple[object, list[tuple[int, list[int]]]]
@@ -143,11 +145,17 @@ def _schedule(message: bytes) -> Split:
     schedule = Schedule.decode(message)
     rows = (*schedule.rows, *schedule.unoffered)
     choices = schedule.transfer, len(schedule.rows), [replace(row, price=0) for row in rows]
-    prices, losses = (UNITS, [row.price for row in rows]), schedule.losses
-    if losses is None:
-        return choices, [prices]
-    exact = replace(losses, surplus=0, shadow_price=())
-    return (choices, exact), [prices, (UNITS, [losses.surplus]), (UNITS, [*losses.shadow_price])]
+    exact: list[object] = [choices]
+    numbers = [(UNITS, [row.price for row in rows])]
+    if losses := schedule.losses:
+        exact.append(replace(losses, surplus=0, shadow_price=()))
+        numbers += [(UNITS, [losses.surplus]), (UNITS, [*losses.shadow_price])]
+    if limits := schedule.limits:
+        exact.append((limits.rules, [(row.resources, row.is_below_floor) for row in limits.rows]))
+        numbers += [
+            (UNITS + (max(pair) >> _LIMIT_BITS), pair) for pair in ([r.export_w, r.import_w] for r in limits.rows)
+        ]
+    return exact, numbers
 
 
 _SPLIT = {

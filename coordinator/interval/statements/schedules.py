@@ -13,6 +13,7 @@ from typing import Annotated, ClassVar
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
+from coordinator.interval.statements.connection_limits import ScheduledLimits
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import (
     Form,
@@ -146,21 +147,22 @@ class ScheduledLosses(Record):
 
 
 def _read_appendix(reader: Reader) -> tuple[Scheduled, ...]:
-    """No number of rows begins like `ScheduledLosses`."""
-    return () if reader.peek(2) in (b"", ScheduledLosses.MAGIC) else _Appendix.read(reader).rows
+    """No number of rows begins like the `MAGIC` of the later parts."""
+    return () if reader.peek(1) in (b"", b"\xff") else _Appendix.read(reader).rows
 
 
 _Appended = Annotated[
     tuple[Scheduled, ...], Form(lambda rows: _Appendix(rows).encode() if rows else b"", _read_appendix)
 ]
 """Rows that take no bytes if there are none. Schedules of protocol version 1 therefore keep their encoding."""
-_AppendedLosses = Annotated[
-    ScheduledLosses | None,
-    Form(
-        lambda losses: b"" if losses is None else losses.encode(),
-        lambda reader: ScheduledLosses.read(reader) if reader.peek(1) else None,
-    ),
-]
+
+
+def _if_marked(kind: type[Record]) -> Form:
+    """Return the form of an optional record that takes no bytes if it is absent. Its `MAGIC` announces it."""
+    return Form(
+        lambda record: b"" if record is None else record.encode(),
+        lambda reader: kind.read(reader) if reader.peek(len(kind.MAGIC)) == kind.MAGIC else None,
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +176,8 @@ class Schedule(Record):
     transfer: Int64
     rows: Annotated[tuple[Scheduled, ...], Size(0, ROWS_MAX)]
     unoffered: _Appended = ()
-    losses: _AppendedLosses = None
+    losses: Annotated[ScheduledLosses | None, _if_marked(ScheduledLosses)] = None
+    limits: Annotated[ScheduledLimits | None, _if_marked(ScheduledLimits)] = None
 
     def check(self) -> None:
         """Raise DecodeError unless resources are in ascending order."""
@@ -303,7 +306,10 @@ def setpoints(interval: Interval, rows: Iterable[Scheduled], secret: bytes) -> l
 
 @dataclass(frozen=True, slots=True)
 class Dispatch(Record):
-    """The event `dispatch` of a region's chain: the number of instructions for an interval, and their Merkle root."""
+    """The event `dispatch` of a region's chain: the number of instructions for an interval, and their Merkle root.
+
+    The event `limits` says the same about the interval's `LimitOrder`s.
+    """
 
     interval: Interval
     root: Hash

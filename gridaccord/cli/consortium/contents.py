@@ -17,6 +17,7 @@ from coordinator.economy.remittances import Allowance
 from coordinator.escrow.ledger.handlers import RegionChange
 from coordinator.interval.chain.region_records import Mandate, NamedResource
 from coordinator.interval.statements.changes import CouplingChange, IntervalChange, SealingChange
+from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.topics import Interval
@@ -59,6 +60,7 @@ _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "credit_limit": pb.CreditLimit,
     "interval_rules": IntervalChange,
     "sealing_rules": SealingChange,
+    "connection_limits": LimitRules,
     "coupling_rules": CouplingChange,
     "day_ahead_rules": BoardChange,
     "region": RegionChange,

@@ -94,6 +94,10 @@ class Inverter:
         """Return the device's energy counter in Wh."""
         return self._exchange(self._read)
 
+    def power_w(self) -> int:
+        """Return the present power, with the sign that the device gives it. An inverter's injection is positive."""
+        return self._exchange(lambda registers: int(self._measuring(registers).value("W")))
+
     def write(self, power_w: int) -> None:
         """Set or limit the power, rounded towards zero to the device's resolution."""
         self._exchange(lambda registers: self._write(registers, power_w))
@@ -123,13 +127,17 @@ class Inverter:
     def _lacks(self, what: str) -> DeviceError:
         return DeviceError(f"the device has no {what}; its models are {[place.model for place in self._places]}")
 
-    def _read(self, registers: Registers) -> int:
-        wanted, direction = self._settings.model, self._settings.direction or "injected"
+    def _measuring(self, registers: Registers) -> Model:
+        wanted = self._settings.model
         # No other model stands in for a counter that fails, because two counters never show the same total.
         models = (self._model(registers, number) for number in ([wanted] if wanted else _COUNTERS))
         model = next(filter(None, models), None)
         if model is None:
             raise self._lacks(f"model {wanted or 'with an energy counter'}")
+        return model
+
+    def _read(self, registers: Registers) -> int:
+        model, direction = self._measuring(registers), self._settings.direction or "injected"
         counter = _COUNTERS[model.number].get(direction)
         if counter is None:
             raise self._lacks(f"{direction} energy in model {model.number}, so give `model` or `direction`")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import cache
 
 from actors.fleet.fleet import Fleet
@@ -39,7 +39,7 @@ def plan(duration_s: int = 3600, households: int = 40, **changes: object) -> Fle
 class Region:
     """A region's chain with the resources of a plan, which all belong to alice."""
 
-    def __init__(self, made: FleetPlan, name: str = "A") -> None:
+    def __init__(self, made: FleetPlan, name: str = "A", connection_limits=None) -> None:
         escrow = {"region": name, "hub_chain_id": "11" * 32, "hub_epoch_length": 10, "hub_validators": ["22" * 32]}
         resources = [{"name": entry.name, "bus": "1", "owner": "alice", "kind": "load"} for entry in made.entries]
         section: dict[str, object] = {
@@ -53,6 +53,7 @@ class Region:
             "horizon": HOURS,
             "imbalance_spread": 0,
             "resources": resources,
+            **({"connection_limits": asdict(connection_limits)} if connection_limits else {}),
         }
         sections = {"escrow_region": {**escrow, "limits": {"EUR": CREDIT}}, "interval_region": section}
         modules = (CORE, ESCROW_REGION, INTERVAL_REGION)

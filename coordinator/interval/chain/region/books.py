@@ -8,6 +8,8 @@ target                           the interval whose gate the stepper wants to cl
 offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
+limit_rules                      LimitRules, if schedules give limits to connections
+limits/<interval><name>          LimitOrder of the connection with this first resource; kept like the schedule
 period/<interval>                Period; written at gate closure under protocol version 2, and kept like the schedule
 flows/<interval>                 `Flows.step_s` in 8 bytes, if the interval's bill has flows; kept like the schedule
 flows/<interval><name>           Flows with the one row of this resource
@@ -39,6 +41,7 @@ from coordinator.interval.chain.region_records import (
 from coordinator.interval.chain.region_ties import RegionTies
 from coordinator.interval.conduct.scores import RegionScores
 from coordinator.interval.conduct.suspects import RegionSuspects
+from coordinator.interval.statements.connection_limits import LimitOrder, LimitRules
 from coordinator.interval.statements.schedules import (
     BillTotals,
     Curve,
@@ -78,6 +81,7 @@ PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
 VERSION_3_KEY = b"version_3"
 FLOWS_KEY, WANTS_FLOWS_KEY = b"flows/", b"wants_flows/"
 LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
+CONNECTION_LIMITS, LIMIT_RULES_KEY, LIMITS_KEY, LIMITS_EVENT = "connection_limits", b"limit_rules", b"limits/", "limits"
 GATES_FOR_READINGS = "gates_for_readings"
 """A parameter of genesis, 1 or 2. With a stepper, a first bill waits for readings until this many more gates close."""
 IN_TREE = "in_tree_of_groups"
@@ -255,6 +259,20 @@ class RegionIntervals:
         """Return the schedules and bills of an interval, by resource."""
         prefix = SCHEDULE_KEY + interval.encode()
         return {key[len(prefix) :].decode(): Position.decode(value) for key, value in self.records.items(prefix)}
+
+    @property
+    def limit_rules(self) -> LimitRules | None:
+        """The rules for the limits of connections, or None if schedules have no such limits."""
+        return self.records.find(LIMIT_RULES_KEY, LimitRules)
+
+    def limits(self, interval: Interval) -> list[LimitOrder]:
+        """Return the limits of all connections in an interval."""
+        return [LimitOrder.decode(value) for _, value in self.records.items(LIMITS_KEY + interval.encode())]
+
+    @property
+    def oldest_limits(self) -> Interval | None:
+        """The first interval whose limits are still kept."""
+        return next((Interval.of_key(key[len(LIMITS_KEY) :]) for key, _ in self.records.items(LIMITS_KEY)), None)
 
     def bill_totals(self, interval: Interval) -> BillTotals | None:
         """Return the sums of an interval's bills, or None while a bill is missing."""

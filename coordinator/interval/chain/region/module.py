@@ -13,6 +13,7 @@ grid_change      the grid operator announces outages, ratings, new branches or n
 
 Events
 dispatch   an interval, the Merkle root of its instructions, and the number of instructions
+limits     the same for the limits of connections
 billed     an interval, the version of its bill, and the sum paid to resources
 exchanged  an interval, and the sum that the region receives for metered exchange over tie-lines
 new_owner  the name of a resource whose owner has changed
@@ -22,6 +23,7 @@ grid_changed  `Announced`: the number of a change, and the first interval that i
 
 Changes (they need a quorum of the validators)
 interval_rules  `IntervalChange`, such as a new time of gate closure or a new grid operator
+connection_limits  `LimitRules`: from now on, schedules give limits to the connections in feeders
 resource        `NamedResource`: a new resource, or changed data of an existing one
 
 Agreement
@@ -35,15 +37,19 @@ reproduce them.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import fields, replace
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.region.books import (
     CONNECTION,
+    CONNECTION_LIMITS,
     FLOWS_KEY,
     GATES_FOR_READINGS,
     GRID_CHANGE,
     GRID_EVENT,
     IN_TREE,
+    LIMIT_RULES_KEY,
+    LIMITS_KEY,
     MANDATE,
     NAME,
     NEW_RULES_EVENT,
@@ -77,6 +83,7 @@ from coordinator.interval.chain.region_records import (
 )
 from coordinator.interval.chain.region_ties import TIED_KEY
 from coordinator.interval.statements.changes import IntervalChange, changed
+from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.signed import STATEMENT
@@ -85,11 +92,12 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.errors import GenesisError, Rejected
 from coordinator.ledger.formats.records import VALIDATOR, Asset
+from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.misconduct import EVENT as MISCONDUCT_EVENT
 from coordinator.ledger.machine.misconduct import Conviction
 from coordinator.ledger.machine.registry import parameter, participant_of
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import VERSION_2
+from coordinator.ledger.machine.versions import VERSION_2, VERSION_3
 from coordinator.ledger.machine.view import Context
 
 _PAST_GRIDS = 8
@@ -143,6 +151,10 @@ def _change_rules(context: Context, content: bytes) -> None:
     context.emit(NEW_RULES_EVENT, NewRules(before, books.parameters).encode())
 
 
+def _change_limit_rules(context: Context, content: bytes) -> None:
+    RegionIntervals(context).records.put(LIMIT_RULES_KEY, LimitRules.decode(content).encode())
+
+
 def _on_new_rules(context: Context, payload: bytes) -> None:
     """Hand the grid operator's breakers and meters over to a new operator, and delete offers beyond the new horizon.
 
@@ -174,6 +186,12 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
         if books.resource(name) is not None:
             raise GenesisError(f"{NAME}: resource {name} is listed twice; remove one")
         put_resource(books, name, resource)
+    if isinstance(limits := section.get(CONNECTION_LIMITS), dict):
+        rules = LimitRules(*(number_of(limits, one.name, NAME, least=0) for one in fields(LimitRules)))
+        try:
+            _change_limit_rules(context, rules.encode())
+        except DecodeError as error:
+            raise GenesisError(f"{NAME}: {CONNECTION_LIMITS}: {error}") from None
 
 
 INTERVAL_REGION = Module(
@@ -187,11 +205,11 @@ INTERVAL_REGION = Module(
         STATEMENT: on_statement,
     },
     guards={"register_device": guard_device},
-    changes={RULES: _change_rules, RESOURCE: change_resource},
+    changes={RULES: _change_rules, RESOURCE: change_resource, CONNECTION_LIMITS: _change_limit_rules},
     agreements={CONNECTION: connect},
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
-    since={GRID_CHANGE: VERSION_2},
-    dated=(SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, TIED_KEY),
+    since={GRID_CHANGE: VERSION_2, CONNECTION_LIMITS: VERSION_3},
+    dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, TIED_KEY),
 )
 """The ledger module. It needs the escrow module of a region."""

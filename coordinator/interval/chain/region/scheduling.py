@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import (
     DISPATCH_EVENT,
     FLOWS_KEY,
+    LIMITS_EVENT,
+    LIMITS_KEY,
     LOSS_SURPLUS_KEY,
     OFFER_KEY,
     PERIOD_KEY,
@@ -23,6 +26,7 @@ from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
 from coordinator.interval.chain.region_records import (
     Position,
 )
+from coordinator.interval.statements.connection_limits import ScheduledLimits
 from coordinator.interval.statements.schedules import (
     Dispatch,
     Schedule,
@@ -44,6 +48,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
+    if schedule.limits is not None:
+        _check_limits(books, interval, schedule.limits)
     _add_unoffered(books, interval, schedule.unoffered)
     if [row.resource for row in schedule.rows] != list(offers):
         raise Rejected("other_resources", "a schedule must have one row for each resource with an offer, and no others")
@@ -69,7 +75,9 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
                 books, row.resource, offers.get(row.resource), period.from_s, period.from_s - 3 * period.reach_s
             )
     if schedule.rows or schedule.unoffered:
-        _dispatch(books, interval, schedule.rows)
+        _emit_root(books, DISPATCH_EVENT, interval, setpoints(interval, schedule.rows, books.context.view.tree.secret))
+    if schedule.limits is not None:
+        _set_limits(books, interval, schedule.limits)
     if schedule.losses is not None:
         keep_loss_surplus(books, interval, schedule.losses.surplus)
     _prune(books, interval)
@@ -86,19 +94,34 @@ def _add_unoffered(books: RegionIntervals, interval: Interval, rows: Sequence[Sc
         books.records.put(SCHEDULE_KEY + interval.encode() + row.resource.encode(), position.encode())
 
 
-def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled]) -> None:
-    """Emit the Merkle root over the instructions.
+def _check_limits(books: RegionIntervals, interval: Interval, limits: ScheduledLimits) -> None:
+    if books.limit_rules is None or not books.is_of_version_3(interval):
+        raise DecodeError("this chain gives no limits to connections")
+    for name in (name for row in limits.rows for name in row.resources if books.resource(name) is None):
+        raise Rejected("malformed", f"{name[:60]!r} has limits, but is not a resource")
+
+
+def _set_limits(books: RegionIntervals, interval: Interval, limits: ScheduledLimits) -> None:
+    leaves = {one.limit.resources[0]: one.encode() for one in limits.orders(interval, books.context.view.tree.secret)}
+    for name, leaf in leaves.items():
+        books.records.put(LIMITS_KEY + interval.encode() + name.encode(), leaf)
+    _emit_root(books, LIMITS_EVENT, interval, [*leaves.values()])
+
+
+def _emit_root(books: RegionIntervals, kind: str, interval: Interval, leaves: Sequence[bytes]) -> None:
+    """Emit the Merkle root over instructions or limits.
 
     A device obeys an instruction only with two proofs: a Merkle path to this root, and proof that the root is final.
     """
-    leaves = [leaf_hash(leaf) for leaf in setpoints(interval, rows, books.context.view.tree.secret)]
-    books.context.emit(DISPATCH_EVENT, Dispatch(interval, MerkleTree(leaves).root, len(leaves)).encode())
+    root = MerkleTree([leaf_hash(leaf) for leaf in leaves]).root
+    books.context.emit(kind, Dispatch(interval, root, len(leaves)).encode())
 
 
 def _prune(books: RegionIntervals, interval: Interval) -> None:
     """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
-    for prefix in (SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY, *(one.prefix for one in Reason)):
+    prefixes = SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY
+    for prefix in (*prefixes, *(one.prefix for one in Reason)):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break
