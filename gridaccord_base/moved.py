@@ -223,6 +223,7 @@ MODULES = {
     "gridaccord.study.area_price": "actors.fleet.area_price",
     "gridaccord.study.market": "gridaccord.simulation.market",
     "gridaccord.study.money": "gridaccord.simulation.money",
+    "topology.ac.powsybl": "topology.ac.power_flow",
     "topology.pypsa_export": "topology.pypsa.writing",
     "topology.pypsa_import": "topology.pypsa.reading",
 }
@@ -496,6 +497,7 @@ NAMES = {
     "gridaccord.study.reading": {"SMALLEST_SHADOW_PRICE": "gridaccord.study.coupled"},
     "gridaccord.study.summary": {"COMMITMENT_NOTE": "gridaccord.study.summary:RELAXED_COMMITMENT"},
     "gridaccord.sweep.command": {"sweep_command": "gridaccord.sweep.command:sweep"},
+    "topology.ac.power_flow": {"library": "topology.imports.powsybl:import_powsybl"},
     "topology.dc": {"W_PER_MW": "topology.units", "watts": "topology.units"},
     "topology.region_files": {"check_fits": "topology.region_files:check_same_cut"},
 }

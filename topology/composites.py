@@ -85,7 +85,8 @@ def with_single_circuits(case: Case) -> Case:
     if all(line.circuits == 1 for line in case.grid.branches):
         return case
     taken, branches = {line.id for line in case.grid.branches}, list[Branch]()
-    columns, charging_pu = dict(case.table.columns), dict(case.reactive.charging_pu)
+    columns = dict(case.table.columns)
+    charging_pu, conductance_pu = dict(case.reactive.charging_pu), dict(case.reactive.conductance_pu)
     for line in case.grid.branches:
         count = line.circuits
         for number in range(1, count + 1):
@@ -94,8 +95,9 @@ def with_single_circuits(case: Case) -> Case:
                 name += f":{number}"
             taken.add(name)
             branches.append(_circuit(line, name))
-            if line.id in charging_pu:
-                charging_pu[name] = case.reactive.charging_pu[line.id] / count
+            for own, whole in (charging_pu, case.reactive.charging_pu), (conductance_pu, case.reactive.conductance_pu):
+                if line.id in whole:
+                    own[name] = whole[line.id] / count
             for quantity, power in _POWER_OF_CIRCUITS.items():
                 if (quantity, line.id) in columns:
                     columns[quantity, name] = case.table.columns[quantity, line.id] * count**power
@@ -103,7 +105,7 @@ def with_single_circuits(case: Case) -> Case:
         case,
         grid=replace(case.grid, branches=tuple(branches)),
         series=Series(case.table.times, columns),
-        reactive=replace(case.reactive, charging_pu=charging_pu),
+        reactive=replace(case.reactive, charging_pu=charging_pu, conductance_pu=conductance_pu),
     )
 
 

@@ -264,6 +264,8 @@ class Grid:
     """Whether the market produces the losses of electric branches."""
     interfaces: tuple[Interface, ...] = ()
     named_outages: tuple[NamedOutage, ...] = ()
+    voltage: ReactiveData | None = field(default=None, hash=False)
+    """The data by which the market keeps feeders within their limits, or None if it ignores voltages."""
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:
@@ -456,6 +458,10 @@ class ReactiveData:
     """Why the data could not be read, if that is so."""
     conductance_pu: dict[str, float] = field(default_factory=dict)
     """The conductance of a branch to the ground, such as the iron loss of a transformer."""
+    demand_mw: Mapping[str, float] = field(default_factory=dict)
+    """The demand to which a bus's `demand_mvar` belongs, if that is not its usual one (see `topology.varying`)."""
+    without_limits: set[str] = field(default_factory=set, compare=False)
+    """The `buses` whose file lacks a limit of the voltage, so that they have the default."""
 
     def shunt_pu(self, branch: str) -> complex:
         """Return the admittance of a branch to the ground. Each end has half of it."""
@@ -466,25 +472,47 @@ class ReactiveData:
 
     def add(self, bus: str, demand_mvar: float | None = None, shunt_mvar: float = 0.0) -> None:
         old = self.bus(bus)
+        if bus not in self.buses:
+            self.without_limits.add(bus)
         total_mvar = old.demand_mvar if demand_mvar is None else (old.demand_mvar or 0.0) + demand_mvar
         self.buses[bus] = old._replace(demand_mvar=total_mvar, shunt_mvar=old.shunt_mvar + shunt_mvar)
 
-    def assumptions(self, grid: Grid) -> Iterator[str]:
-        """Yield a line for each kind of data that is missing."""
-        buses, usual = {bus.id for bus in grid.buses if bus.carrier == ELECTRICITY}, BusData()
-        units = [unit for unit in grid.resources if unit.in_service and unit.bus in buses]
+    def guesses(self, grid: Grid) -> Iterator[str]:
+        """Yield a line for each kind of missing data that a verdict on the limits would need."""
+        buses, usual = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY}, BusData()
         branches = [one for one in grid.branches if one.in_service and one.from_bus in buses]
-        band = f"{usual.min_voltage_pu} to {usual.max_voltage_pu} pu"
-        gaps = {
-            f"buses: a power factor of {POWER_FACTOR}, lagging": [self.bus(one).demand_mvar is None for one in buses],
-            f"buses: no capacitor or reactor, and limits of {band}": [one not in self.buses for one in buses],
-            "units: hold 1 pu while they produce, with any Mvar": [unit.id not in self.units for unit in units],
-            "branches: no charging": [one.id not in self.charging_pu for one in branches],
-            "branches: no resistance, so no losses": [not one.resistance_pu for one in branches],
-            "branches: no rating, so no overload": [one.ratings.normal_mw is None for one in branches],
-        }
-        yield from (f"{sum(lacks):,} of {len(lacks):,} {text}" for text, lacks in gaps.items() if any(lacks))
+        yield from _gaps(
+            {
+                f"buses: a power factor of {POWER_FACTOR}, lagging": [
+                    self.bus(one).demand_mvar is None for one in buses
+                ],
+                f"buses: limits of {usual.min_voltage_pu} to {usual.max_voltage_pu} pu": [
+                    one not in self.buses or one in self.without_limits for one in buses
+                ],
+                "units: hold 1 pu if they look like power stations, and have no Mvar otherwise": [
+                    unit.id not in self.units for unit in grid.resources if unit.in_service and unit.bus in buses
+                ],
+                "branches above 1 kV: no charging": [
+                    one.id not in self.charging_pu for one in branches if not 0 < buses[one.from_bus].base_kv <= 1
+                ],
+            }
+        )
+
+    def assumptions(self, grid: Grid) -> Iterator[str]:
+        """Yield the `guesses`, and a line for each kind of data that may be missing on purpose."""
+        branches = [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
+        yield from self.guesses(grid)
+        yield from _gaps(
+            {
+                "branches: no resistance, so no losses": [not one.resistance_pu for one in branches],
+                "branches: no rating, so no overload": [one.ratings.normal_mw is None for one in branches],
+            }
+        )
         yield from self.warnings
+
+
+def _gaps(lacking: Mapping[str, Sequence[bool]]) -> Iterator[str]:
+    return (f"{sum(lacks):,} of {len(lacks):,} {text}" for text, lacks in lacking.items() if any(lacks))
 
 
 @dataclass(frozen=True)
@@ -520,11 +548,12 @@ class Case:
         """Return the case with another convention. With None, the case keeps its own."""
         return self if convention is None else replace(self, grid=replace(self.grid, convention=convention))
 
-    def operated_with(self, security: Outages, losses: bool) -> Case:
-        """Return the case with a market that survives these outages, and that produces losses if `losses` is set."""
-        if (security, losses) == (self.grid.security, self.grid.losses):
+    def operated_with(self, security: Outages, losses: bool, voltage: bool = False) -> Case:
+        """Return the case with a market that survives these outages, and on request has losses and voltages."""
+        data = self.reactive if voltage else None
+        if (security, losses, data) == (self.grid.security, self.grid.losses, self.grid.voltage):
             return self
-        return replace(self, grid=replace(self.grid, security=security, losses=losses))
+        return replace(self, grid=replace(self.grid, security=security, losses=losses, voltage=data))
 
     @cached_property
     def table(self) -> Series:

@@ -26,6 +26,7 @@ from topology.grid import (
     Grid,
     Output,
     Ratings,
+    ReactiveData,
     Resource,
     StoreRow,
 )
@@ -52,8 +53,9 @@ COSTS = ("fixed_cost", "marginal_cost", "quadratic_cost")
 """The series that replace the coefficients c0, c1 and c2."""
 EFFICIENCIES = ("efficiency", *(f"efficiency_{output}" for output in range(2, 10)))
 """The series for the outputs of a converter, in their order."""
+REACTIVE_DEMAND = "demand_mvar"
 QUANTITIES: Mapping[str, Quantity] = {
-    "demand": Quantity("bus"),
+    **dict.fromkeys(("demand", REACTIVE_DEMAND), Quantity("bus")),
     **dict.fromkeys(("available", "must_take", *COSTS), Quantity("unit")),
     **dict.fromkeys(("committed", "unit_in_service"), Quantity("unit", is_switch=True)),
     **dict.fromkeys(("rating", "reverse_rating"), Quantity("branch", 0)),
@@ -176,6 +178,18 @@ def varied(case: Case, values: Values) -> Case:
     units = tuple(_unit(unit, values, arriving_mw.get(unit.bus, 0.0)) for unit in grid.resources)
     paid = tuple(cost for name, cost in costs.items() if not is_off(name, values))
     return replace(case, grid=replace(grid, resources=units), costs=paid)
+
+
+def varied_reactive(data: ReactiveData, values: Values, demand_mw: Mapping[str, float]) -> ReactiveData:
+    """Return the data with these values for the reactive demand. `demand_mw` has the series of the same interval."""
+    given = {name: mvar for (element, name), mvar in values.items() if element == REACTIVE_DEMAND}
+    buses = {name: data.bus(name)._replace(demand_mvar=mvar) for name, mvar in given.items()}
+    return replace(
+        data,
+        buses=data.buses | buses,
+        demand_mw={name: demand_mw[name] for name in given if name in demand_mw},
+        without_limits=data.without_limits | (buses.keys() - data.buses.keys()),
+    )
 
 
 def is_off(unit: str, values: Values) -> bool:

@@ -10,6 +10,8 @@ import pyarrow.compute as pc
 from gridaccord.report.figures import Tables
 from gridaccord.results.tables import FOLDER, read_tables
 
+_NO_VERDICT = "no verdict, because data is missing"
+
 
 def read_ac_summary(run: Path) -> dict[str, Any] | None:
     """Return the `ac_summary` of the run in this folder."""
@@ -42,8 +44,13 @@ def ac_summary(tables: Tables) -> dict[str, Any] | None:
         findings.append(f"loadings up to {100 * loading:.1f} %; above a rating in {overloaded} of {len(solved)}")
     if solved:
         findings.append(f"losses of {loss_mwh:z,.3f} MWh{' in the intervals that converged' if failed else ''}")
+    # Earlier releases did not tell guesses from other assumptions.
+    guesses = [row["assumption"] for row in tables["ac_assumptions"].to_pylist() if row.get("is_guess", True)]
+    is_clean = 0 < len(solved) == len(hours) and not outside and not overloaded
     return {
-        "within_limits": 0 < len(solved) == len(hours) and not outside and not overloaded,
+        "within_limits": is_clean and not guesses,
+        "verdict": _NO_VERDICT if is_clean and guesses else "within all limits" if is_clean else "NOT passed",
+        "guesses": guesses,
         "converged": len(solved),
         "not_converged": len(failed),
         "loss_mwh": loss_mwh,

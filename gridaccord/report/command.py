@@ -181,9 +181,11 @@ def show(verification: Verification, file: Path) -> None:
     if suspects:
         typer.echo(f"{'suspects':<16} meters at {len(set(suspects))} buses show too little; the report lists them")
     if ac := read_ac_summary(file.parent):
-        typer.echo(f"{'AC check':<16} {'within all limits' if ac['within_limits'] else 'NOT passed'}:")
-        for label, lines in (("found", ac["findings"]), ("assumed", ac["assumptions"])):
-            typer.echo("\n".join(f"  {label:<14} {line}" for line in lines))
+        typer.echo(f"{'AC check':<16} {ac['verdict']}:")
+        for line in ac["findings"]:
+            typer.echo(f"  {'found':<14} {line}")
+        for line in ac["assumptions"]:
+            typer.echo(f"  {'guessed' if line in ac['guesses'] else 'assumed':<14} {line}")
     failures = list(verification.failures)
     for failure in failures[:_FAILURES_SHOWN]:
         typer.echo(f"error: {failure}", err=True)

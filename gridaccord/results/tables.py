@@ -629,11 +629,18 @@ AC_TABLES = (
             Column("flow_mvar", _REAL, "Mvar", "reactive power that enters at from_bus"),
             Column("loss_mw", _REAL, "MW", "active power that the branch loses"),
             Column("apparent_mva", _REAL, "MVA", "apparent power at the end where it is higher"),
-            Column("loading", _REAL, "per unit", "apparent_mva over the normal rating; null if that is unlimited or 0"),
-            Column("violated", _FLAG, "", "whether apparent_mva is more than 0.01 % above the rating"),
+            Column("loading", _REAL, "per unit", "highest current over the rated one; null if that is unlimited or 0"),
+            Column("violated", _FLAG, "", "whether the current is more than 0.1 % above the rated one"),
         ),
     ),
-    Table("ac_assumptions", "assumption of the AC check", (Column("assumption", _TEXT, "", "what was assumed"),)),
+    Table(
+        "ac_assumptions",
+        "assumption of the AC check",
+        (
+            Column("assumption", _TEXT, "", "what was assumed"),
+            Column("is_guess", _FLAG, "", "whether it stands in for data that the verdict needs"),
+        ),
+    ),
 )
 """The tables that a run has only after an AC check."""
 DAY_AHEAD_TABLES = (

@@ -1,16 +1,21 @@
-"""The voltages and flows of a grid at a dispatch, with MATPOWER's model of a branch (MATPOWER manual, section 3.2)."""
+"""The voltages and flows of a grid at a dispatch: which units hold a voltage, and which supply the losses."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from topology.ac.powsybl import AcFlow, Node, NoSolutionError, solve_island
-from topology.ac.reactive import POWER_FACTOR, ReactiveData, UnitData
-from topology.grid import ELECTRICITY, Branch, Bus, Grid
+import numpy as np
+
+from topology.ac.circuit import Circuit
+from topology.ac.newton import NoSolutionError, solve
+from topology.grid import ELECTRICITY, POWER_FACTOR, Branch, Bus, Grid, ReactiveData, Resource, UnitData
 
 _MVAR_PER_MW = math.tan(math.acos(POWER_FACTOR))
+_TRANSMISSION_KV = 100
+_INVERTERS = ("solar", "pv", "wind")
+"""Parts of the kinds of units that usually feed in at a fixed power factor."""
 
 
 class Dispatch(NamedTuple):
@@ -21,81 +26,147 @@ class Dispatch(NamedTuple):
     unit_mw: Mapping[str, float]
 
 
-def ac_flow(grid: Grid, data: ReactiveData, dispatch: Dispatch) -> AcFlow:
-    """Solve each electric island that has branches and power. Raises NoSolutionError."""
-    nodes, whole = _nodes(grid, data, dispatch), AcFlow({}, {}, {})
+class Node(NamedTuple):
+    """All elements at a bus. The buses share the losses in proportion to `supply_mw`; the rest is in `load_mva`."""
+
+    supply_mw: float
+    load_mva: complex
+    shunt_mvar: float
+    control: UnitData | None
+
+
+class AcFlow(NamedTuple):
+    """A solution, by the ids of buses and branches. `entering_mva` has the power into a branch at both of its ends."""
+
+    voltage_pu: dict[str, complex]
+    supplied_mvar: dict[str, float]
+    entering_mva: dict[str, tuple[complex, complex]]
+
+
+def ac_flow(
+    grid: Grid, data: ReactiveData, dispatch: Dispatch, on_guess: Callable[[str], object] = lambda _: None
+) -> AcFlow:
+    """Solve each electric island that has branches and power. Raises NoSolutionError.
+
+    `on_guess` gets a line for each guess about who holds a voltage.
+    """
+    whole = AcFlow({}, {}, {})
     for island in grid.islands:
-        own = {name: node for name, node in nodes.items() if name in island}
-        branches = [one for one in grid.branches if one.in_service and one.from_bus in own]
-        if not branches or not any(node.supply_mw or node.load_mva.real for node in own.values()):
-            continue
-        flow = solve_island(_with_source(own), branches, grid.base_mva)
-        whole.voltage_pu.update(flow.voltage_pu)
-        whole.supplied_mvar.update(flow.supplied_mvar)
-        for one in branches:
-            ends = zip(flow.entering_mva[one.id], _charging_mvar(grid, data, one), strict=True)
-            near, far = (mva - 1j * mvar * abs(flow.voltage_pu[bus]) ** 2 for mva, (bus, mvar) in ends)
-            whole.entering_mva[one.id] = near, far
+        buses = [bus for bus in grid.buses if bus.id in island and bus.carrier == ELECTRICITY]
+        branches = [one for one in grid.branches if one.in_service and one.from_bus in island]
+        if branches and any(dispatch.injection_mw.get(bus.id) or dispatch.demand_mw.get(bus.id) for bus in buses):
+            units = [unit for unit in grid.resources if unit.bus in island and _runs(unit, dispatch)]
+            flow = solve_island(_nodes(buses, units, data, dispatch, on_guess), branches, grid.base_mva, data)
+            whole.voltage_pu.update(flow.voltage_pu)
+            whole.supplied_mvar.update(flow.supplied_mvar)
+            whole.entering_mva.update(flow.entering_mva)
     return whole
 
 
-def _charging_mvar(grid: Grid, data: ReactiveData, branch: Branch) -> list[tuple[str, float]]:
-    """Return the bus at each end, and the reactive power that the branch supplies there at 1 per unit."""
-    half_mvar = data.charging_pu.get(branch.id, 0.0) * grid.base_mva / 2 if branch.in_service else 0.0
-    return [(branch.from_bus, half_mvar / branch.tap**2), (branch.to_bus, half_mvar)]
-
-
-def _nodes(grid: Grid, data: ReactiveData, dispatch: Dispatch) -> dict[str, Node]:
-    shunt_mvar = {bus.id: data.bus(bus.id).shunt_mvar for bus in grid.buses}
-    for branch in grid.branches:
-        for end, mvar in _charging_mvar(grid, data, branch):
-            shunt_mvar[end] += mvar
-    supply_mw = dict.fromkeys(grid.site_position, 0.0)
-    controls: dict[str, list[UnitData]] = {site: [] for site in grid.site_position}
-    for unit in grid.resources:
-        power_mw = max(0.0, dispatch.unit_mw.get(unit.id, 0.0))
-        supply_mw[unit.bus] += power_mw
-        if power_mw or (unit.in_service and unit.id in data.units):
-            controls[unit.bus].append(data.units.get(unit.id, UnitData()))
-    nodes = {}
-    for bus in grid.buses:
-        if bus.carrier == ELECTRICITY:
-            load_mw = supply_mw[bus.id] - dispatch.injection_mw.get(bus.id, 0.0)
-            load_mva = complex(load_mw, demand_mvar(bus, data, dispatch.demand_mw.get(bus.id, 0.0)))
-            nodes[bus.id] = Node(supply_mw[bus.id], load_mva, shunt_mvar[bus.id], _together(controls[bus.id]))
-    return nodes
+def solve_island(
+    nodes: Mapping[str, Node], branches: Sequence[Branch], base_mva: float, data: ReactiveData | None = None
+) -> AcFlow:
+    """Solve an island. `data` gives the admittances of its branches to the ground. Raises NoSolutionError."""
+    of_branches = data or ReactiveData()
+    shunts = ReactiveData({}, {}, of_branches.charging_pu, conductance_pu=of_branches.conductance_pu)
+    for name, node in nodes.items():
+        shunts.add(name, shunt_mvar=node.shunt_mvar)
+    circuit = Circuit.of([*map(Bus, nodes)], branches, shunts, base_mva)
+    units = [node.control or UnitData.fixed(0.0) for node in nodes.values()]
+    holds = {place: unit for place, unit in enumerate(units) if unit.regulates}
+    if not holds:
+        raise NoSolutionError(f"Nothing holds the voltage in the island of bus {circuit.bus_ids[0]}")
+    fixed_mvar = np.array([0.0 if unit.regulates else unit.min_mvar for unit in units])
+    supply_mw = np.array([node.supply_mw for node in nodes.values()])
+    power_mva = supply_mw + 1j * fixed_mvar - np.array([node.load_mva for node in nodes.values()])
+    flow = solve(circuit, power_mva, holds, supply_mw)
+    entering_mva = flow.voltage_pu[circuit.ends] * flow.current_mva.conj()
+    return AcFlow(
+        dict(zip(nodes, flow.voltage_pu.tolist(), strict=True)),
+        dict(zip(nodes, (fixed_mvar + flow.held_mvar).tolist(), strict=True)),
+        {one.id: (near, far) for one, near, far in zip(branches, *entering_mva.tolist(), strict=True)},
+    )
 
 
 def demand_mvar(bus: Bus, data: ReactiveData, demand_mw: float) -> float:
     """Return the reactive power of a bus's load while it takes `demand_mw`."""
-    given_mvar = data.bus(bus.id).demand_mvar
+    given_mvar, given_mw = data.bus(bus.id).demand_mvar, data.demand_mw.get(bus.id, bus.demand_mw)
     if given_mvar is None:
         return max(0.0, demand_mw) * _MVAR_PER_MW
-    return given_mvar * demand_mw / bus.demand_mw if bus.demand_mw else given_mvar
+    return given_mvar * demand_mw / given_mw if given_mw else given_mvar
 
 
 def controls(grid: Grid, data: ReactiveData) -> dict[str, UnitData]:
     """Return the units with data at each bus, joined into one. If that does not regulate, its Mvar are fixed."""
-    units: dict[str, list[UnitData]] = {}
-    for unit in grid.resources:
-        if unit.in_service and unit.id in data.units:
-            units.setdefault(unit.bus, []).append(data.units[unit.id])
-    return {bus: joined for bus, own in units.items() if (joined := _together(own))}
+    return _joined(
+        (unit.bus, data.units[unit.id]) for unit in grid.resources if unit.in_service and unit.id in data.units
+    )
 
 
-def _together(units: Sequence[UnitData]) -> UnitData | None:
-    """Join the units of a bus. The first one that regulates sets the voltage; units without data come last."""
-    if not units:
-        return None
-    leading = max(units, key=lambda unit: (unit.regulates, unit != UnitData()))
-    return UnitData(leading.voltage_pu, sum(unit.min_mvar for unit in units), sum(unit.max_mvar for unit in units))
+def _joined(units: Iterable[tuple[str, UnitData]]) -> dict[str, UnitData]:
+    """Join the units of each bus. The first one that regulates sets the voltage."""
+    joined: dict[str, UnitData] = {}
+    for bus, unit in units:
+        old = joined.get(bus, UnitData.fixed(0.0))
+        voltage_pu = (old if old.regulates else unit).voltage_pu
+        joined[bus] = UnitData(voltage_pu, old.min_mvar + unit.min_mvar, old.max_mvar + unit.max_mvar)
+    return joined
 
 
-def _with_source(nodes: dict[str, Node]) -> dict[str, Node]:
-    """If no unit produces, the largest infeed of a link, store or converter holds the voltage and covers the losses."""
-    if any(node.supply_mw for node in nodes.values()):
-        return nodes
-    name, node = min(nodes.items(), key=lambda item: item[1].load_mva.real)
-    if node.load_mva.real >= 0:
+def _runs(unit: Resource, dispatch: Dispatch) -> bool:
+    """A unit that has a minimum is off at 0 MW. Any other can hold its voltage without power."""
+    power_mw = dispatch.unit_mw.get(unit.id)
+    return bool(power_mw) or (unit.in_service and (power_mw is None or unit.min_mw <= 0))
+
+
+def _is_power_station(unit: Resource, bus: Bus) -> bool:
+    return not 0 < bus.base_kv < _TRANSMISSION_KV and not any(part in unit.kind.lower() for part in _INVERTERS)
+
+
+def _nodes(
+    buses: Sequence[Bus],
+    units: Sequence[Resource],
+    data: ReactiveData,
+    dispatch: Dispatch,
+    on_guess: Callable[[str], object],
+) -> dict[str, Node]:
+    """Return the nodes of an island with these running units."""
+    bus_of, power_mw = {bus.id: bus for bus in buses}, {unit.id: dispatch.unit_mw.get(unit.id, 0.0) for unit in units}
+    known = {unit: data.units[unit.id] for unit in units if unit.id in data.units}
+    unknown = [unit for unit in units if unit.id not in data.units]
+    guessed = [unit for unit in unknown if power_mw[unit.id] > 0 and _is_power_station(unit, bus_of[unit.bus])]
+    known |= dict.fromkeys(guessed, UnitData())
+    held = _joined((unit.bus, one) for unit, one in known.items())
+    if holding := [unit for unit, one in known.items() if one.regulates]:
+        supply_mw = _shares_of_losses(holding, [unit for unit in units if unit.slack], power_mw)
+    else:
+        source = _stand_in(buses, unknown or units, dispatch)
+        on_guess(f"no unit is known to hold the voltage around bus {source}, so that bus holds 1 pu")
+        supply_mw, held[source] = {source: 1.0}, UnitData()
+    nodes = {}
+    for bus in buses:
+        load_mw = supply_mw.get(bus.id, 0.0) - dispatch.injection_mw.get(bus.id, 0.0)
+        load_mva = complex(load_mw, demand_mvar(bus, data, dispatch.demand_mw.get(bus.id, 0.0)))
+        nodes[bus.id] = Node(supply_mw.get(bus.id, 0.0), load_mva, data.bus(bus.id).shunt_mvar, held.get(bus.id))
+    return nodes
+
+
+def _shares_of_losses(
+    holding: Sequence[Resource], slacks: Sequence[Resource], power_mw: Mapping[str, float]
+) -> dict[str, float]:
+    """Return a weight for each bus. The slack units share equally, or else the units that hold a voltage by power."""
+    is_by_power = not slacks and any(power_mw[unit.id] for unit in holding)
+    weights: dict[str, float] = {}
+    for unit in slacks or holding:
+        weights[unit.bus] = weights.get(unit.bus, 0.0) + (abs(power_mw[unit.id]) if is_by_power else 1.0)
+    return weights
+
+
+def _stand_in(buses: Sequence[Bus], units: Sequence[Resource], dispatch: Dispatch) -> str:
+    """Return the bus of the slack or the largest unit, or else that with the largest infeed of a link or a store."""
+    if units:
+        return max(units, key=lambda unit: (unit.slack, unit.max_mw)).bus
+    name = max((bus.id for bus in buses), key=lambda name: dispatch.injection_mw.get(name, 0.0))
+    if dispatch.injection_mw.get(name, 0.0) < 0:
         raise NoSolutionError(f"Nothing supplies the island of bus {name}")
-    return nodes | {name: Node(-node.load_mva.real, 1j * node.load_mva.imag, node.shunt_mvar, UnitData())}
+    return name

@@ -15,7 +15,12 @@ from topology.grid import BusData, Case, Grid, ReactiveData, UnitData
 from topology.tables.text import Notation
 
 FOLDER = "ac"
-_COLUMNS = {"buses.csv": BusData._fields, "units.csv": UnitData._fields, "branches.csv": ("charging_pu",)}
+_COLUMNS = {
+    "buses.csv": BusData._fields,
+    "units.csv": UnitData._fields,
+    "branches.csv": ("charging_pu", "conductance_pu"),
+}
+_LIMITS = frozenset({"min_voltage_pu", "max_voltage_pu"})
 
 
 def with_reactive(case: Case, path: Path) -> Case:
@@ -43,8 +48,11 @@ def with_usable_reactive(case: Case) -> Case:
     for name in [name for name, one in units.items() if one.problem()]:
         account.add(Use.AC_ONLY, "impossible set point or limits of reactive power", "", [name])
         del units[name]
-    charging_pu = {one.id: data.charging_pu[one.id] for one in case.grid.branches if one.id in data.charging_pu}
-    usable = replace(data, buses=buses, units=units, charging_pu=charging_pu)
+    charging_pu, conductance_pu = (
+        {one.id: given[one.id] for one in case.grid.branches if one.id in given}
+        for given in (data.charging_pu, data.conductance_pu)
+    )
+    usable = replace(data, buses=buses, units=units, charging_pu=charging_pu, conductance_pu=conductance_pu)
     return replace(case, reactive=usable).with_account(account.entries)
 
 
@@ -53,9 +61,11 @@ def overlaid(given: ReactiveData, grid: Grid, path: Path) -> ReactiveData:
     folder = Folder(path / FOLDER, Notation())
     if unknown := folder.files.keys() - _COLUMNS.keys():
         raise GridError(str(folder.files[min(unknown)]), "", "this file is unknown", f"use {', '.join(_COLUMNS)}")
-    buses, units, charging_pu = dict(given.buses), dict(given.units), dict(given.charging_pu)
+    buses, units, without_limits = dict(given.buses), dict(given.units), set(given.without_limits)
+    charging_pu, conductance_pu = dict(given.charging_pu), dict(given.conductance_pu)
     for name, row in _rows(folder, "buses.csv", grid.bus_position):
-        buses[name] = BusData(**_numbers(row))
+        buses[name] = BusData(**(numbers := _numbers(row)))
+        (without_limits.discard if numbers.keys() >= _LIMITS else without_limits.add)(name)
         if problem := buses[name].problem():
             raise row.error(*problem)
     for name, row in _rows(folder, "units.csv", grid.resource_names):
@@ -64,7 +74,12 @@ def overlaid(given: ReactiveData, grid: Grid, path: Path) -> ReactiveData:
             raise row.error(*problem)
     for name, row in _rows(folder, "branches.csv", {branch.id for branch in grid.branches}):
         charging_pu[name] = row.number("charging_pu")
-    return ReactiveData(buses, units, charging_pu, [*given.warnings, *folder.warnings], given.error)
+        conductance_pu[name] = row.number("conductance_pu", 0.0)
+    warnings, conductance_pu = (
+        [*given.warnings, *folder.warnings],
+        {name: pu for name, pu in conductance_pu.items() if pu},
+    )
+    return ReactiveData(buses, units, charging_pu, warnings, given.error, conductance_pu, without_limits=without_limits)
 
 
 def _rows(folder: Folder, file: str, known: Container[str]) -> Iterator[tuple[str, Row]]:
@@ -86,9 +101,16 @@ def _numbers(row: Row) -> dict[str, float]:
 
 def reactive_tables(data: ReactiveData) -> Mapping[str, tuple[Sequence[str], Iterable[Sequence[str | float | None]]]]:
     """Return the columns and rows of each file."""
+    usual = BusData()
+
+    def of_bus(name: str, one: BusData) -> Sequence[float | None]:
+        """Leave the limits blank that the file lacks."""
+        pairs = zip(one[2:], usual[2:], strict=True)
+        return *one[:2], *(None if name in data.without_limits and pu == default else pu for pu, default in pairs)
+
     rows: dict[str, Iterable[Sequence[str | float | None]]] = {
-        "buses.csv": [(name, *one) for name, one in data.buses.items()],
+        "buses.csv": [(name, *of_bus(name, one)) for name, one in data.buses.items()],
         "units.csv": [(name, *(None if math.isinf(v) else v for v in one)) for name, one in data.units.items()],
-        "branches.csv": data.charging_pu.items(),
+        "branches.csv": [(name, pu, data.conductance_pu.get(name)) for name, pu in data.charging_pu.items()],
     }
     return {name: (("id", *columns), rows[name]) for name, columns in _COLUMNS.items()}

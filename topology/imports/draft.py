@@ -10,7 +10,18 @@ from pathlib import Path
 from topology.account import Account
 from topology.composites import lossy_link
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Case, ControllableLink, Converter, CostRow, Grid, ReactiveData, Resource
+from topology.grid import (
+    VOLTAGE_RANGE_PU,
+    Branch,
+    Bus,
+    Case,
+    ControllableLink,
+    Converter,
+    CostRow,
+    Grid,
+    ReactiveData,
+    Resource,
+)
 from topology.validation import counted, validate
 
 BASE_MVA = 100.0
@@ -63,8 +74,17 @@ class Draft:
         given = {"min_voltage_pu": low_pu, "max_voltage_pu": high_pu}
         limits = {name: round(value, 9) for name, value in given.items() if not math.isnan(value)}
         self.reactive.buses[bus] = self.reactive.buses[bus]._replace(**limits)
+        if limits.keys() == given.keys():
+            self.reactive.without_limits.discard(bus)
 
-    def add_branch(self, branch: Branch, charging_pu: float) -> None:
+    def add_star(self, bus: Bus) -> None:
+        """Add the star point of a transformer with three windings. Its voltage is no real one, and has no limits."""
+        self.add_bus(bus)
+        self.limit_voltage(bus.id, *VOLTAGE_RANGE_PU)
+
+    def add_branch(self, branch: Branch, charging_pu: float, conductance_pu: float = 0.0) -> None:
+        if conductance_pu:
+            self.reactive.conductance_pu[branch.id] = conductance_pu
         self.branches.append(branch)
         self.reactive.charging_pu[branch.id] = charging_pu
 

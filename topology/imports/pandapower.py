@@ -20,9 +20,10 @@ from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Ratings,
 from topology.imports.draft import BASE_MVA, Draft
 from topology.imports.pandapower_columns import OTHERS, TABLES
 from topology.imports.pandapower_tables import Element, read_elements, unwrapped
-from topology.imports.pandapower_transformers import SIDES, at_its_tap, core_mva, three_windings, two_windings
+from topology.imports.pandapower_transformers import SIDES, at_its_tap, three_windings, two_windings
 from topology.imports.simbench import Profiles
 from topology.series import Key, Series
+from topology.varying import REACTIVE_DEMAND
 
 _SIGNS = {"ext_grid": 1, "gen": 1, "sgen": 1, "load": -1, "storage": -1}
 """Turns the power of each kind of element into an injection."""
@@ -65,10 +66,14 @@ class _Net:
                 self._draft.note("buses out of service, left out with their elements", row.index)
         self._add_units()
         self._add_other_demand()
-        for row, branch in (*self._lines(), *self._transformers()):
-            is_open = (row.id, branch.from_bus) in self._open or (row.id, branch.to_bus) in self._open
-            in_service, circuits = row.in_service and not is_open, circuits_of(row.number("parallel", 1))
-            self._draft.add_branch(replace(branch, in_service=in_service, circuits=circuits), self._charging_pu(row))
+        for row, branch, shunt_pu in (*self._lines(), *self._transformers()):
+            closed = [bus for bus in (branch.from_bus, branch.to_bus) if (row.id, bus) not in self._open]
+            in_service, circuits = row.in_service and len(closed) == 2, circuits_of(row.number("parallel", 1))
+            self._draft.add_branch(
+                replace(branch, in_service=in_service, circuits=circuits), shunt_pu.imag, shunt_pu.real
+            )
+            if row.in_service and len(closed) == 1:  # A cable that is open at one end still charges from the other.
+                self._draft.add_reactive(closed[0], shunt_mvar=shunt_pu.imag * BASE_MVA)
         self._add_links()
         self._draft.limit_units()
         self._add_costs()
@@ -85,7 +90,6 @@ class _Net:
         for key, value in self._tables.others.items():
             if key == "profiles" and self._profiles.times:
                 account.add(Use.USED, key, "", value)
-                account.add(Use.AC_ONLY, key, "*_qload", value.keys() & {"load"})
             elif value and (use := OTHERS.use_of(key) or Use.UNUSED) is not Use.NO_EFFECT:
                 account.add(use, "entries of the network", "", [key])
 
@@ -94,20 +98,20 @@ class _Net:
         for bus in self._draft.buses.values():
             if ("demand", bus.id) in self._series:
                 self._series["demand", bus.id] += bus.demand_mw
+            if (REACTIVE_DEMAND, bus.id) in self._series:
+                self._series[REACTIVE_DEMAND, bus.id] += self._draft.reactive.bus(bus.id).demand_mvar or 0.0
         for unit in self._draft.units.values():
             if unit.min_mw == unit.max_mw > 0 and ("must_take", unit.id) not in self._series:
                 self._series["must_take", unit.id] = np.full(len(self._profiles.times), unit.min_mw)
         return Series(self._profiles.times, self._series)
 
-    def _charging_pu(self, row: Element) -> float:
-        """Return the susceptance of a line, or that of a transformer's core."""
-        if row.kind == "trafo":
-            return core_mva(row, row.number("sn_mva")).imag * row.number("parallel", 1) / BASE_MVA
-        if row.kind != "line":
-            return 0.0
-        farad = row.number("c_nf_per_km", 0) / 1e9 * row.number("length_km") * row.number("parallel", 1)
+    def _shunt_pu(self, line: Element, tail: Bus) -> complex:
+        """Return the admittance of a line to the ground."""
         hertz = unwrapped(given) if isinstance(given := self._tables.others.get("f_hz", 50), dict) else given
-        return math.tau * float(hertz) * farad * self._draft.buses[row.text("from_bus")].base_kv ** 2 / BASE_MVA
+        per_km = complex(
+            line.number("g_us_per_km", 0) / 1e6, math.tau * float(hertz) * line.number("c_nf_per_km", 0) / 1e9
+        )
+        return per_km * line.number("length_km") * line.number("parallel", 1) * tail.base_kv**2 / BASE_MVA
 
     def _rows(self, *kinds: str) -> list[Element]:
         return [row for kind in kinds for row in self._tables.get(kind, ())]
@@ -138,17 +142,22 @@ class _Net:
                 # The optimal power flow ignores the scaling of a fixed `gen`.
                 low_mw = high_mw = row.number("p_mw") * (1 if row.kind == "gen" else scaling)
                 if sign < 0:
-                    self._draft.add_demand(bus.id, low_mw)
-                    self._draft.add_reactive(bus.id, row.number("q_mvar", 0) * scaling)
-                    if factors is not None:
-                        key = "demand", bus.id
-                        self._series[key] = self._series.get(key, 0.0) + low_mw * (factors - 1)
+                    self._add_load(row, bus, complex(low_mw, row.number("q_mvar", 0) * scaling), factors)
                     continue
             limits_mw = (low_mw, high_mw) if sign > 0 else (-high_mw, -low_mw)
             is_slack = row.kind == "ext_grid" or bool(row.cells.get("slack"))
             unit = Resource(row.id, bus.id, *limits_mw, kind=row.kind, saved_mw=saved_mw, slack=is_slack)
             self._draft.add_unit(unit if factors is None else self._with_profile(unit, factors))
             self._draft.reactive.units[row.id] = _control(row)
+
+    def _add_load(self, row: Element, bus: Bus, load_mva: complex, factors: FloatArray | None) -> None:
+        self._draft.add_demand(bus.id, load_mva.real)
+        self._draft.add_reactive(bus.id, load_mva.imag)
+        if factors is not None:
+            changes = load_mva.real * (factors - 1), load_mva.imag * (self._profiles.reactive_factors(row) - 1)
+            for quantity, change in zip(("demand", REACTIVE_DEMAND), changes, strict=True):
+                if quantity == "demand" or load_mva.imag:
+                    self._series[quantity, bus.id] = self._series.get((quantity, bus.id), 0.0) + change
 
     def _with_profile(self, unit: Resource, factors: FloatArray) -> Resource:
         """A fixed unit follows its profile. A controllable producer can give up to that much."""
@@ -187,35 +196,35 @@ class _Net:
                 bus.id, shunt_mvar=-row.number("q_mvar", 0) * row.number("step", 1) * voltage_pu**2
             )
 
-    def _lines(self) -> Iterator[tuple[Element, Branch]]:
+    def _lines(self) -> Iterator[tuple[Element, Branch, complex]]:
         for row, tail, head in self._between(self._rows("line"), "from_bus", "to_bus"):
             scale = row.number("length_km") / row.positive("parallel", 1) * BASE_MVA / tail.base_kv**2
             impedance = row.number("r_ohm_per_km") * scale, row.number("x_ohm_per_km") * scale
             ratings = Ratings(row.rating_mw(math.sqrt(3) * tail.base_kv * row.number("max_i_ka", 0)))
             if "max_loading_percent" not in row.cells:
                 self._draft.note("lines whose max_i_ka is no limit, because they lack max_loading_percent", row.id)
-            yield row, Branch(row.id, tail.id, head.id, *impedance, ratings=ratings)
+            yield row, Branch(row.id, tail.id, head.id, *impedance, ratings=ratings), self._shunt_pu(row, tail)
         for row, tail, head in self._between(self._rows("impedance"), "from_bus", "to_bus"):
             scale = BASE_MVA / row.positive("sn_mva")
             impedance = row.number("rft_pu") * scale, row.number("xft_pu") * scale
-            yield row, Branch(row.id, tail.id, head.id, *impedance, ratings=Ratings(row.number("sn_mva")))
+            yield row, Branch(row.id, tail.id, head.id, *impedance, ratings=Ratings(row.number("sn_mva"))), 0j
         couplers = [row for row in self._rows("switch") if row.text("et") == "b" and row.cells.get("closed", True)]
         for row, tail, head in self._between(couplers, "bus", "element"):
             size_pu = row.number("z_ohm", 0) * BASE_MVA / tail.base_kv**2
             impedance = size_pu * math.cos(_SWITCH_ANGLE), size_pu * math.sin(_SWITCH_ANGLE)
-            yield row, Branch(row.id, tail.id, head.id, *impedance)
+            yield row, Branch(row.id, tail.id, head.id, *impedance), 0j
 
-    def _transformers(self) -> Iterator[tuple[Element, Branch]]:
+    def _transformers(self) -> Iterator[tuple[Element, Branch, complex]]:
         steps = self._rows("trafo_characteristic_table")
         for row, high, low in self._between(self._rows("trafo"), "hv_bus", "lv_bus"):
-            yield row, two_windings(at_its_tap(row, steps), high, low)
+            yield row, *two_windings(at_its_tap(row, steps), high, low)
         for row in self._rows("trafo3w"):
             buses = {side: bus for side in SIDES if (bus := self._bus(row, f"{side}_bus"))}
             if row.in_service and buses:
                 first = next(iter(buses.values()))
                 star_kv = first.base_kv if "hv" in buses else row.positive("vn_hv_kv")
-                self._draft.add_bus(star := Bus(f"{row.id}:star", area=first.area, base_kv=star_kv))
-                yield from ((row, branch) for branch in three_windings(at_its_tap(row, steps), buses, star))
+                self._draft.add_star(star := Bus(f"{row.id}:star", area=first.area, base_kv=star_kv))
+                yield from ((row, *winding) for winding in three_windings(at_its_tap(row, steps), buses, star))
 
     def _add_links(self) -> None:
         ample_mw = self._draft.ample_mw()

@@ -32,9 +32,8 @@ TABLES = {
     "xward": _known("bus in_service [pq][sz]_m*", "slack_weight", "r_ohm x_ohm vm_pu"),
     "shunt": _known("bus in_service p_mw q_mvar vn_kv step step_dependency_table", "max_step id_characteristic*"),
     "line": _known(
-        "*_bus in_service length_km [rx]_ohm_per_km c_nf_per_km max_i_ka df parallel max_loading_percent",
+        "*_bus in_service length_km [rx]_ohm_per_km c_nf_per_km g_us_per_km max_i_ka df parallel max_loading_percent",
         "alpha *temp* tdpf* q_mm2",
-        "g_us_per_km",
     ),
     "trafo": _TRANSFORMER,
     "trafo3w": _TRANSFORMER,

@@ -30,30 +30,34 @@ def at_its_tap(row: Element, characteristics: Iterable[Element]) -> Element:
     raise row.error("its tap position is not in trafo_characteristic_table", "add the step")
 
 
-def two_windings(row: Element, high: Bus, low: Bus) -> Branch:
+def two_windings(row: Element, high: Bus, low: Bus) -> tuple[Branch, complex]:
+    """Return the branch, and the admittance of its core per unit."""
     high_kv, low_kv = (row.positive(f"vn_{side}_kv") * _tap_factor(row, side) for side in ("hv", "lv"))
     rated_mva = row.positive("sn_mva")
     impedance = _with_core(row, _short_circuit(row, "") / rated_mva, rated_mva) / row.positive("parallel", 1)
     branch = _branch(row.id, (high, low), (high_kv, low_kv), impedance, row.number("shift_degree", 0))
-    return replace(branch, ratings=Ratings(row.rating_mw(rated_mva)))
+    core_pu = _core_mva(row, rated_mva) * row.number("parallel", 1) / BASE_MVA * abs(low.base_kv / low_kv) ** 2
+    return replace(branch, ratings=Ratings(row.rating_mw(rated_mva))), core_pu
 
 
-def three_windings(row: Element, buses: Mapping[str, Bus], star: Bus) -> Iterator[Branch]:
-    """Yield a branch between each of these sides and the star point."""
+def three_windings(row: Element, buses: Mapping[str, Bus], star: Bus) -> Iterator[tuple[Branch, complex]]:
+    """Yield a branch between each of these sides and the star point, and the admittance of its core per unit."""
     rated_mva = {side: row.positive(f"sn_{side}_mva") for side in SIDES}
     following = dict(zip(SIDES, (*SIDES[1:], SIDES[0]), strict=True))
     # Each short-circuit voltage is measured between a side and the following one, at the lower of their ratings.
     pairs = {one: _short_circuit(row, f"_{one}") / min(rated_mva[one], rated_mva[following[one]]) for one in SIDES}
     for side, bus in buses.items():
         impedance = sum(pairs.values()) / 2 - pairs[following[side]]
+        core_mva = 0j
         if side == row.text("loss_side", "hv"):
-            impedance = _with_core(row, impedance, rated_mva[side])
+            impedance, core_mva = _with_core(row, impedance, rated_mva[side]), _core_mva(row, rated_mva[side])
         factor, outer_kv, inner_kv = _tap_factor(row, side), row.positive(f"vn_{side}_kv"), row.positive("vn_hv_kv")
         is_inside = row.cells.get("tap_at_star_point")
         outer, inner = (outer_kv, inner_kv / factor) if is_inside else (outer_kv * factor, inner_kv)
         ends, voltages = ((bus, star), (outer, inner)) if side == "hv" else ((star, bus), (inner, outer))
         branch = _branch(f"{row.id}:{side}", ends, voltages, impedance, row.number(f"shift_{side}_degree", 0))
-        yield replace(branch, ratings=Ratings(row.rating_mw(rated_mva[side])), outage_group=row.id)
+        core_pu = core_mva / BASE_MVA * abs(ends[1].base_kv / voltages[1]) ** 2
+        yield replace(branch, ratings=Ratings(row.rating_mw(rated_mva[side])), outage_group=row.id), core_pu
 
 
 def _short_circuit(row: Element, side: str) -> complex:
@@ -63,7 +67,7 @@ def _short_circuit(row: Element, side: str) -> complex:
     return complex(real, math.copysign(math.sqrt(whole**2 - real**2), whole))
 
 
-def core_mva(row: Element, rated_mva: float) -> complex:
+def _core_mva(row: Element, rated_mva: float) -> complex:
     """Return the admittance of a transformer's core, on a base of 1 MVA."""
     loss_mw, idle_mva = row.number("pfe_kw", 0) / 1000, row.number("i0_percent", 0) / 100 * rated_mva
     return complex(loss_mw, -math.sqrt(max(idle_mva**2 - loss_mw**2, 0)))
@@ -71,7 +75,7 @@ def core_mva(row: Element, rated_mva: float) -> complex:
 
 def _with_core(row: Element, impedance: complex, rated_mva: float) -> complex:
     """Return the series impedance of the pi circuit that equals the transformer's T circuit, on a base of 1 MVA."""
-    admittance = core_mva(row, rated_mva)
+    admittance = _core_mva(row, rated_mva)
     shares = [row.number(f"leakage_{part}_ratio_hv", 0.5) for part in ("resistance", "reactance")]
     before = complex(impedance.real * shares[0], impedance.imag * shares[1])
     return impedance + before * (impedance - before) * admittance

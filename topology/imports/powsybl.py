@@ -37,7 +37,9 @@ def import_powsybl() -> Any:
     # Without a handler, the library's notes about its own optional features would go to the terminal.
     if not (logger := logging.getLogger("powsybl")).handlers:
         logger.addHandler(logging.NullHandler())
-    return import_module("pypowsybl")
+    library = import_module("pypowsybl")
+    library.set_config_read(False)  # Otherwise, ~/.itools/config.yml could change what a file means.
+    return library
 
 
 def load_network(content: bytes, suffix: str, path: Path, remedy: str) -> Any:
@@ -195,7 +197,7 @@ class _Conversion:
                 self._draft.note(LEFT_OUT, _name(row))
                 continue
             star = Bus(f"{_name(row)}:star", area=legs[min(legs)].area, base_kv=row["rated_u0"])
-            self._draft.add_bus(star)
+            self._draft.add_star(star)
             for leg, bus in legs.items():
                 self._add_winding(row, str(leg), bus, star, self._ratings(row, {_SIDES[leg]: bus}))
 
@@ -205,7 +207,8 @@ class _Conversion:
         tap, shift_deg = head.base_kv / tail.base_kv / row[f"rho{leg}"], 0.0 - row[f"alpha{leg}"]
         name = f"{_name(row)}:{leg}" if leg else _name(row)
         branch = Branch(name, tail.id, head.id, resistance_pu, reactance_pu, tap, shift_deg, ratings, transformer=True)
-        self._draft.add_branch(replace(branch, outage_group=_name(row) if leg else ""), charging_pu=0.0)
+        conductance_pu = _or_zero(row[f"g{leg}_at_current_tap"]) * head.base_kv**2 / BASE_MVA
+        self._draft.add_branch(replace(branch, outage_group=_name(row) if leg else ""), 0.0, conductance_pu)
         self._draft.add_reactive(tail.id, shunt_mvar=row[f"b{leg}_at_current_tap"] * (head.base_kv / tap) ** 2)
 
     def add_boundaries(self) -> None:

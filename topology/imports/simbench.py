@@ -1,4 +1,4 @@
-"""Reads the profiles that SimBench adds to a pandapower network. Each is a factor on the `p_mw` of its elements."""
+"""Reads the profiles that SimBench adds to a pandapower network. Each is a factor on the power of its elements."""
 
 from __future__ import annotations
 
@@ -39,7 +39,15 @@ class Profiles:
         """Return the factor of an element at each time, or None if it has no profile."""
         if not (self.times and row.text("profile")):
             return None
-        name = row.text("profile") + ("_pload" if row.kind == "load" else "")
+        return self._column(row, row.text("profile") + ("_pload" if row.kind == "load" else ""))
+
+    def reactive_factors(self, row: Element) -> FloatArray:
+        """Return the factors on the `q_mvar` of an element with a profile. Without its own, it has those of `p_mw`."""
+        name = row.text("profile")
+        names = (f"{name}_qload", f"{name}_pload") if row.kind == "load" else (name,)
+        return self._column(row, next((one for one in names if one in self._factors), name))
+
+    def _column(self, row: Element, name: str) -> FloatArray:
         if name not in self._factors or not np.isfinite(self._factors[name]).all():
             raise row.error(f"its profile {name} is missing or has gaps", _REMEDY)
         return self._factors[name]

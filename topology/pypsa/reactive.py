@@ -5,14 +5,25 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
+import numpy as np
+
 from topology.grid import BusData, ReactiveData, UnitData
 from topology.pypsa.elements import Element, Elements
+from topology.pypsa.snapshots import Snapshots
+from topology.varying import REACTIVE_DEMAND
 
 
 def reactive_of(
-    elements: Elements, units: Mapping[str, Element], branches: Mapping[str, Element], base_mva: float
+    elements: Elements,
+    snapshots: Snapshots,
+    units: Mapping[str, Element],
+    branches: Mapping[str, Element],
+    base_mva: float,
 ) -> ReactiveData:
-    """Return the data of the buses, and of these units and branches by their ids. Series count with their mean."""
+    """Return the data of the buses, and of these units and branches by their ids. Add the series of reactive demand.
+
+    Other series count with their mean.
+    """
     data = ReactiveData()
     for name, bus in elements.buses.items():
         low, high = bus.row["v_mag_pu_min"], bus.row["v_mag_pu_max"]
@@ -20,8 +31,14 @@ def reactive_of(
             usual = BusData()
             data.buses[name] = BusData(None, 0.0, float(low), float(high if high < math.inf else usual.max_voltage_pu))
     loads = elements.of("loads")
-    for load in loads if any(_mean(one, "q_set") for one in loads) else ():
-        data.add(load.text("bus"), demand_mvar=-_mean(load, "sign") * _mean(load, "q_set"))
+    if any(one.result("q_set").any() for one in loads):
+        demand_mvar = {name: np.zeros(1) for name in elements.buses}
+        for load in loads:
+            bus = load.text("bus")
+            demand_mvar[bus] = demand_mvar[bus] - load["sign"] * load.result("q_set") * load.active
+            snapshots.add(REACTIVE_DEMAND, bus, demand_mvar[bus])
+        for bus, values in demand_mvar.items():
+            data.add(bus, float(values.mean()))
     for shunt in elements.of("shunt_impedances"):
         data.add(shunt.text("bus"), shunt_mvar=_mean(shunt, "b_pu"))
     for name, unit in units.items():

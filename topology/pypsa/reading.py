@@ -149,7 +149,8 @@ class _Reader:
         )
         found, stores = validate(grid, any_converter=True), self._bidding_stores(bidding, grid)
         warnings = (*self._snapshots.notes, *self._warnings, *(counted(*one) for one in self._named.items()), *found)
-        series, reactive = self._snapshots.series(), reactive_of(self._elements, self._at_buses, branches, BASE_MVA)
+        reactive = reactive_of(self._elements, self._snapshots, self._at_buses, branches, BASE_MVA)
+        series = self._snapshots.series()
         return Case(grid, tuple(self._costs), series, warnings, stores, self._commitment.found, reactive)
 
     def _demand_mw(self) -> dict[str, FloatArray]:

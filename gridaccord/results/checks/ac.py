@@ -1,12 +1,14 @@
 """The AC check: the voltages, loadings and losses that the schedules of a run would cause.
 
-The market promises limits in its DC model only, so this check is no part of the verdict.
+The check looks at the whole grid, beyond the limits that the market promises. So it is no part of the run's verdict.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,18 +23,20 @@ from gridaccord.scenario.cases import MarketInterval, market_intervals
 from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord_base.errors import GridAccordError
-from topology.ac.power_flow import Dispatch, ac_flow
-from topology.ac.powsybl import AcFlow, NoSolutionError, library
+from topology.ac.newton import NoSolutionError
+from topology.ac.power_flow import AcFlow, Dispatch, ac_flow
 from topology.account import Use, reported
 from topology.case_files import read_case
 from topology.grid import Case, Grid, ReactiveData
 from topology.units import W_PER_MW
-from topology.varying import varied_grid
+from topology.varying import is_off, varied_grid, varied_reactive
 
-_TOLERANCE = 1e-4
-"""A voltage or a loading may exceed its limit by this much, per unit."""
+_TOLERANCE, _CURRENT_TOLERANCE = 1e-4, 1e-3
+"""A voltage and a loading may exceed their limits by this much, per unit."""
 _INTERVALS_PER_LINE = 24
-_METHOD = "ratings count as MVA, taps stay fixed, and units share the losses in proportion to their power"
+_METHOD = "ratings limit the current, taps stay fixed, and the slack or the units that hold a voltage supply the losses"
+_BESIDE_METHOD = ("autoTap*", "COD", "MODSW", "EV??", "cq?_*")
+"""Ignoring these columns is no guess: the automatic control of taps and shunts, emergency limits, and costs."""
 
 
 class _BusRow(NamedTuple):
@@ -57,35 +61,49 @@ class _BranchRow(NamedTuple):
 
 
 def check_ac_inputs(case: Path) -> None:
-    """Raise GridAccordError before a run if its AC check would lack the library or refuse the reactive data."""
-    library()
+    """Raise GridAccordError before a run if its AC check would refuse the reactive data."""
     _reactive(read_case(case, allow_unread=True))
 
 
 def _reactive(case: Case) -> ReactiveData:
-    """Return the data of a case. Its warnings name what the file holds for an AC power flow, and is not used."""
     if case.reactive.error:
         raise GridAccordError(case.reactive.error)
-    return replace(case.reactive, warnings=[*case.reactive.warnings, *reported(case.account, (Use.AC_ONLY,))])
+    return case.reactive
+
+
+def _assumptions(case: Case, first: MarketInterval) -> dict[str, bool]:
+    """Return what the case leaves open, and whether each line is a guess."""
+    data = varied_reactive(case.reactive, first.changes, first.demand_mw)
+    ignored = [entry for entry in case.account if entry.use is Use.AC_ONLY]
+    harmless = [entry for entry in ignored if any(fnmatchcase(entry.part, pattern) for pattern in _BESIDE_METHOD)]
+    guesses = [*data.guesses(case.grid), *reported([one for one in ignored if one not in harmless], (Use.AC_ONLY,))]
+    others = [*data.assumptions(case.grid), *reported(harmless, (Use.AC_ONLY,)), _METHOD]
+    return {line: line in guesses for line in (*guesses, *others)}
 
 
 def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> dict[str, int]:
     """Write the AC tables of a run, and return the number of rows of each. Raises GridAccordError."""
     run = record.folder.path
-    first, data, intervals = _inputs(record)
+    case, intervals = _inputs(record)
+    assumptions, starts_s = _assumptions(case, intervals[0]), [one.start_s for one in intervals]
     rows: dict[str, list[Row]] = {table.name: [] for table in AC_TABLES}
-    rows["ac_assumptions"] += [(line,) for line in (*data.assumptions(first), _METHOD)]
     scheduled = [ended for ended in record.hub.ended if ended.interval in record.outcomes]
     for number, ended in enumerate(scheduled):
         if number % _INTERVALS_PER_LINE == 0:
             show_progress(f"solving the AC power flow of interval {number + 1} of {len(scheduled)}")
         start_ms, then = ended.interval.start_s * 1000, record.at(ended)
-        begun = (one.changes for one in reversed(intervals) if one.start_s <= ended.interval.start_s)
-        grid, whole = varied_grid(first, next(begun, {})), then.study.grid
+        timed = intervals[max(0, bisect_right(starts_s, ended.interval.start_s) - 1)]
+        grid, whole = varied_grid(case.grid, timed.changes), then.study.grid
+        data = varied_reactive(case.reactive, timed.changes, timed.demand_mw)
         closed = {*whole.network.without_branches(whole.branches_of(ended.ties_out)).branch_ids}
-        switched = replace(grid, branches=tuple(replace(one, in_service=one.id in closed) for one in grid.branches))
+        switched = replace(
+            grid,
+            branches=tuple(replace(one, in_service=one.id in closed) for one in grid.branches),
+            resources=tuple(unit for unit in grid.resources if not is_off(unit.id, timed.changes)),
+        )
+        dispatch = _dispatch(then, grid, record.outcomes[ended.interval])
         try:
-            flow = ac_flow(switched, data, _dispatch(then, grid, record.outcomes[ended.interval]))
+            flow = ac_flow(switched, data, dispatch, lambda guess: assumptions.setdefault(guess, True))
         except NoSolutionError as error:
             rows["ac_intervals"].append((start_ms, False, str(error), *[None] * 6))
             continue
@@ -93,12 +111,13 @@ def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> d
         rows["ac_intervals"].append((start_ms, True, None, *_totals(buses, branches)))
         rows["ac_buses"] += [(start_ms, *row) for row in buses]
         rows["ac_branches"] += [(start_ms, *row) for row in branches]
+    rows["ac_assumptions"] += assumptions.items()
     counts = write_tables(run / FOLDER, AC_TABLES, rows)
     complete_manifest(run, counts)
     return counts
 
 
-def _inputs(record: RunRecord) -> tuple[Grid, ReactiveData, tuple[MarketInterval, ...]]:
+def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:
     """Ledgers hold only the DC model, so impedances come from the case, and from its series if they vary."""
     run, network = record.folder.path, record.study.grid.network
     folder, file = RunFolder(run), run / "scenario.yaml"
@@ -118,7 +137,7 @@ def _inputs(record: RunRecord) -> tuple[Grid, ReactiveData, tuple[MarketInterval
         raise RunError(
             f"{scenario.case}: the case or the scenario has changed since the run; restore it for the AC check"
         )
-    return grid, data, market_intervals(case, str(scenario.case)) if record.folder.changes else ()
+    return case, market_intervals(case, str(scenario.case))
 
 
 def _dispatch(record: RunRecord, grid: Grid, outcome: IntervalOutcome) -> Dispatch:
@@ -148,8 +167,9 @@ def _branch_rows(grid: Grid, flow: AcFlow) -> Iterator[_BranchRow]:
             near, far = flow.entering_mva[one.id]
             rating_mva = (one.reverse if one.reverse and near.real < 0 else one.ratings).normal_mw
             mva = max(abs(near), abs(far))
-            loading = mva / rating_mva if rating_mva else None
-            violated = rating_mva is not None and mva > rating_mva * (1 + _TOLERANCE) + 1 / W_PER_MW
+            current_mva = max(abs(near / flow.voltage_pu[one.from_bus]), abs(far / flow.voltage_pu[one.to_bus]))
+            loading = current_mva / rating_mva if rating_mva else None
+            violated = rating_mva is not None and current_mva > rating_mva * (1 + _CURRENT_TOLERANCE) + 1 / W_PER_MW
             ends = one.id, one.from_bus, one.to_bus
             yield _BranchRow(*ends, near.real, near.imag, (near + far).real, mva, loading, violated)
 

@@ -1,7 +1,6 @@
 """`report --ac` on a stored run, and the drawing of its grid."""
 
 import math
-import sys
 from dataclasses import replace
 
 import pytest
@@ -36,7 +35,8 @@ def test_flows_are_near_those_of_the_market_and_full_lines_are_overloaded(run):
     for row in tables["ac_branches"].to_pylist():
         dc = market.pop((row["interval"], row["branch"]))
         assert row["flow_mw"] == pytest.approx(dc["flow_mw"], abs=3)
-        assert row["violated"] == (row["apparent_mva"] > dc["limit_mw"])
+        assert row["loading"] == pytest.approx(row["apparent_mva"] / dc["limit_mw"], rel=0.05)
+        assert row["violated"] == (row["loading"] > 1.001)
     assert not market
 
 
@@ -78,12 +78,10 @@ def test_a_changed_case_is_refused_but_the_page_is_written(run, case):
     assert (run / "report.html").exists()
 
 
-def test_a_run_does_not_begin_if_its_check_cannot(case, tmp_path, monkeypatch):
+def test_a_run_does_not_begin_if_its_check_cannot(case, tmp_path):
     command = ("run", case.parent / "run.yaml", "--ac", "--in-process", "-o", tmp_path / "new")
     save(case, "units.csv", "id,voltage_pu\ncoal,230\n")
     assert "units.csv: line 2" in gridaccord(*command).err
-    monkeypatch.setitem(sys.modules, "pypowsybl", None)
-    assert "pip install pypowsybl" in gridaccord(*command).err
     assert not (tmp_path / "new").exists()
 
 

@@ -232,12 +232,14 @@ def test_a_dcline_without_a_limit_has_none(tmp_path):
 
 def test_simbench_profiles_become_series(tmp_path):
     times = [f"30.10.2016 {clock}" for clock in ("01:30", "02:00", "02:30", "02:00")]
-    profiles = {"load": frame(time=times, H0_pload=[0.5, 1, 0, 1]), "renewables": frame(time=times, PV=[0, 0.5, 1, 0])}
+    load = frame(time=times, H0_pload=[0.5, 1, 0, 1], H0_qload=[1, -1, 0, 2])
+    profiles = {"load": load, "renewables": frame(time=times, PV=[0, 0.5, 1, 0])}
     sgen = frame(bus=[1, 1], p_mw=[8, 3], profile=["PV", None])
     case = read_case(pandapower(tmp_path, sgen=sgen, profiles=profiles))
     assert (case.table.times[-1], case.table.steps_s) == ("2016-10-30T02:00:00+01:00", (1800,) * 3)
     assert {key: values.tolist() for key, values in case.table.columns.items()} == {
         ("demand", "1"): [30, 60, 0, 60],
+        ("demand_mvar", "1"): [9, -9, 0, 18],
         ("available", "sgen_0"): [0, 4, 8, 0],
         ("must_take", "sgen_0"): [0, 4, 8, 0],
         ("must_take", "sgen_1"): [3] * 4,

@@ -49,7 +49,7 @@ class _Transformer:
             impedance = self._between("12") * self._correction(1, buses[1])
             self._add_branch(name, 1, buses[1], buses[2], impedance, self._ratio(2, buses[2]), "")
             return
-        draft.add_bus(star := Bus(f"{name}:star", area=buses[min(buses)].area, base_kv=1.0))
+        draft.add_star(star := Bus(f"{name}:star", area=buses[min(buses)].area, base_kv=1.0))
         factors = [self._correction(leg, buses[leg]) if leg in buses else 1 for leg in (1, 2, 3)]
         of_pairs, of_legs = (factors, [1, 1, 1]) if self._record.whole("ZCOD") else ([1, 1, 1], factors)
         pairs = [self._between(pair) * factor for pair, factor in zip(("12", "23", "31"), of_pairs, strict=True)]
