@@ -9,7 +9,7 @@ its speed with the coupling's to see how much time regions and messages add. Bot
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -60,8 +60,15 @@ class CentralSolution:
     others: tuple[Limits, ...] = ()
 
 
+Choice = Callable[[Problem, CentralSolution, FloatArray], tuple[CentralSolution, FloatArray]]
+"""A function that replaces an optimum and the columns of its `angle_program` by equally good ones."""
+
+
 def solve_central(
-    problem: Problem, algorithm: Algorithm = "simplex", outages: OutageLimits = NO_OUTAGE_LIMITS
+    problem: Problem,
+    algorithm: Algorithm = "simplex",
+    outages: OutageLimits = NO_OUTAGE_LIMITS,
+    choose: Choice | None = None,
 ) -> CentralSolution:
     """Solve the B-theta linear program.
 
@@ -75,6 +82,8 @@ def solve_central(
     started, needed = time.perf_counter(), NeededRows(problem, outages)
     for number in range(1, MAXIMUM_ROUNDS + 1):
         solution, columns = _solve_angles(problem, needed.limits, algorithm)
+        if choose is not None:
+            solution, columns = choose(problem, solution, columns)
         if not needed.extend(columns):
             return replace(solution, seconds=time.perf_counter() - started, rounds=number)
     raise SolverError(UNSETTLED)

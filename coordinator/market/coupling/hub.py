@@ -152,6 +152,8 @@ class Hub:
         after = self.copy()
         problem = after._next_round(submissions)
         optimum = solve_flowgates(problem.program, self._seed, self._likely())
+        if self._rules.is_exact:
+            optimum = problem.shared(optimum, len(self._public.loss_zones))
         result = announce(self._public, problem, optimum, self._interval, after._round)
         after._store_result(read_announcement(problem, result))
         vars(self).update(vars(after))

@@ -252,10 +252,11 @@ class OfferingRegion:
         """Return True for each unpublished offer step whose assumed outcome contradicts the LMP.
 
         Either the step was assumed accepted but costs more than the LMP, or it was assumed rejected but costs less.
+        With the fair rule, a step at the LMP is misplaced too, because it must share with the equal ones of others.
         """
         margin = state.steps.price_micro_per_mwh - price[state.steps.bus]
-        taken = self._inframarginal(state)
-        wrong = np.where(taken, margin > MISPLACED_TOLERANCE_MICRO, margin < -MISPLACED_TOLERANCE_MICRO)
+        tolerance = -MISPLACED_TOLERANCE_MICRO if self._rules.is_exact else MISPLACED_TOLERANCE_MICRO
+        wrong = np.where(self._inframarginal(state), margin > tolerance, margin < -tolerance)
         return np.asarray(wrong & ~state.published)
 
     def _widen(self, state: IntervalState, price: FloatArray, misplaced: BoolArray) -> None:
@@ -270,7 +271,7 @@ class OfferingRegion:
         state.widenings += 1
         if (state.steps.kind[misplaced] == StepKind.OFFER).any():
             price = np.clip(price, self._rules.price_floor_micro_per_mwh, self._rules.price_cap_micro_per_mwh)
-        reach = self._window.half_width_micro_per_mwh * 2.0**state.widenings
+        reach = max(self._window.half_width_micro_per_mwh, self._rules.is_exact) * 2.0**state.widenings
         state.low_price = np.minimum(state.low_price, price - reach)
         state.high_price = np.maximum(state.high_price, price + reach)
 

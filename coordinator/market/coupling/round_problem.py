@@ -13,8 +13,9 @@ from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.published import FactorCache, Published
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import from_fine, integers
+from coordinator.market.direct.fair_shares import NO_PART, Effects, Room, Steps, shared_fairly
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
-from coordinator.market.flowgate_program import FlowgateProgram, displacements_w
+from coordinator.market.flowgate_program import FlowgateProgram, Optimum, displacements_w
 from coordinator.market.offers import MAGNIFICATION
 from coordinator.market.sites import ConvertedSteps, joined_conversions
 from topology.arrays import FloatArray, IntArray
@@ -47,6 +48,17 @@ class RoundProblem:
         """Return the columns of a region's published offer steps."""
         first = sum(self.displaced.region_sizes[:region])
         return slice(first, first + self.displaced.region_sizes[region])
+
+    def shared(self, optimum: Optimum, zones: int) -> Optimum:
+        """Return the optimum in which equal steps share by the fair rule. The first `zones` rows are for losses."""
+        program, quantity_w = self.program, optimum.quantity_w
+        balance = np.full(len(quantity_w), NO_PART)
+        balance[: self.step_count] = np.where(self.component < program.component_count, self.component, NO_PART)
+        factors = np.asarray(program.factors)
+        steps = Steps.of(program.price_micro_per_mwh, program.upper_w, quantity_w, balance, factors[:zones])
+        flow_w = program.gate_base_w + factors @ quantity_w
+        room = flow_w - program.gate_min_w, program.gate_max_w - flow_w, optimum.shadow_price != 0
+        return replace(optimum, quantity_w=shared_fairly(steps, Room(Effects.of(factors), *room)))
 
 
 @dataclass(frozen=True, slots=True)

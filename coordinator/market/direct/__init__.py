@@ -1,7 +1,8 @@
 """Clearing by one solver that knows a whole network, without rounds and messages.
 
-program    a linear program that stays in the solver from one interval to the next
-clearing   the fast clearing of many intervals, for studies
-overloads  the overloads of a given dispatch, also after each outage
-alone      the certified clearing of a single region without the others
+fair_shares  how equal offers share what is accepted of them, in every way of clearing
+program      a linear program that stays in the solver from one interval to the next
+clearing     the fast clearing of many intervals, for studies
+overloads    the overloads of a given dispatch, also after each outage
+alone        the certified clearing of a single region without the others
 """

@@ -13,6 +13,7 @@ import numpy as np
 from coordinator.market.central import CentralSolution, rounded_clearing, solve_central
 from coordinator.market.certificate import Certificate, verify
 from coordinator.market.clearing import Clearing, Problem
+from coordinator.market.direct.fair_shares import shared_in_network
 from coordinator.market.errors import InfeasibleError
 from coordinator.market.offers import MarketRules, StepTable
 from topology.arrays import IntArray
@@ -47,7 +48,7 @@ def clear_alone(
 
 def _solved(region: RegionGrid, problem: Problem) -> CentralSolution:
     try:
-        return solve_central(problem)
+        return solve_central(problem, choose=shared_in_network if problem.rules.is_exact else None)
     except InfeasibleError as error:
         raise InfeasibleError(
             f"region {region.name} cannot clear alone ({error}): an island in it cannot deliver or absorb the fixed "

@@ -11,6 +11,7 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.clearing import first_limits, results_of_limits
+from coordinator.market.direct.fair_shares import Effects, Room, Steps, balance_of_sites, shared_fairly
 from coordinator.market.direct.program import CLEAR_OF_BOUND_W, Optimum, Rows, StepProgram, limits_w
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
@@ -30,7 +31,7 @@ _LINES = -1
 class Direct:
     """The accepted power of each step, the LMP per MWh of each bus, and the flow on each branch and link.
 
-    Steps with the same site and price share pro rata, as on a chain. Unless `is_unique`, other prices may be optimal.
+    Equal steps share by the fair rule, as on a chain. Unless `is_unique`, other prices may be optimal.
     """
 
     accepted_w: FloatArray
@@ -46,7 +47,7 @@ class DirectClearing:
 
     def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
         self._network, self._transfer, self._is_checked = network, PowerTransferFactors(network), _distinct(network)
-        self._at_bus = site_matrix(network, np.arange(len(network.site_ids)))
+        self._at_bus, self._balance = site_matrix(network, np.arange(len(network.site_ids))), balance_of_sites(network)
         self._factors = np.asarray(np.unique(network.components)[:, None] == network.components, dtype=np.float64)
         self._balances, zero = len(self._factors), np.zeros(len(self._factors))
         low_w, high_w = (one.astype(np.float64) for one in (network.link_min_w, network.link_max_w))
@@ -76,15 +77,25 @@ class DirectClearing:
                 optimum = self._program.solve(site, width_w, price_per_mwh, fixed_w)
             except SolverError:
                 return None
-            flow_w = self._flow_w(fixed_w + np.bincount(site, optimum.accepted_w, len(fixed_w)), optimum.link_w)
+            lmp = optimum.duals @ self._factors
+            margin = price_per_mwh - values_at_sites(self._network, lmp)[site]
+            tied = np.flatnonzero((np.abs(margin) < _SAME_PRICE_PER_MWH) & (width_w > 0))
+            accepted_w = optimum.accepted_w
+            if len(tied) > 1:
+                steps = Steps.of(price_per_mwh[tied], width_w[tied], accepted_w[tied], self._balance[site[tied]])
+                site_w = fixed_w + np.bincount(site, accepted_w, len(fixed_w))
+                accepted_w[tied] = shared_fairly(steps, self._room(optimum, site_w, site[tied]))
+            flow_w = self._flow_w(fixed_w + np.bincount(site, accepted_w, len(fixed_w)), optimum.link_w)
             if not (self._add_full_lines(flow_w) or self._add_missing_rows(flow_w)):
                 break
-        lmp = optimum.duals @ self._factors
-        margin = price_per_mwh - values_at_sites(self._network, lmp)[site]
-        tied = np.flatnonzero((np.abs(margin) < _SAME_PRICE_PER_MWH) & (width_w > 0))
-        accepted_w, tied_w, at = optimum.accepted_w.copy(), width_w[tied], site[tied]
-        accepted_w[tied] = tied_w * np.bincount(at, accepted_w[tied])[at] / np.bincount(at, tied_w)[at]
         return Direct(accepted_w, lmp, flow_w, optimum.link_w, optimum.is_unique, self._results(optimum, flow_w))
+
+    def _room(self, optimum: Optimum, site_w: FloatArray, sites: IntArray) -> Room:
+        """Return the limits of the program for steps at these `sites`, given the injection at each site."""
+        rows = Rows._make(part[self._balances :] for part in self._program.rows)
+        value_w = rows.at_site @ site_w + rows.at_link @ optimum.link_w
+        is_priced = np.abs(optimum.duals[self._balances :]) >= _SAME_PRICE_PER_MWH
+        return Room(Effects.of(rows.at_site[:, sites]), value_w - rows.low_w, rows.high_w - value_w, is_priced)
 
     def _flow_w(self, site_w: FloatArray, link_w: FloatArray) -> FloatArray:
         network, injection_w = self._network, self._at_bus @ site_w

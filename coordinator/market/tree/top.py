@@ -17,6 +17,7 @@ from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.agreement import Agreement
 from coordinator.market.coupling.rounding import rounded_with_links
 from coordinator.market.coupling.wire import HUB, expect, integers
+from coordinator.market.direct.fair_shares import Effects, Room, Steps, shared_fairly
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, dot, exact_sum, from_fixed, to_fixed_price
 from coordinator.market.flowgate_program import BUS_ROW, POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
@@ -91,6 +92,8 @@ class TopGroup(GroupHub):
         """Return the optimum in integers, and whether it balances the grid."""
         pool, public, buses = self._pooled, self.network.public, len(self._free)
         lines, steps, (quantity_w, optimum) = public.interconnection, len(pool.width_w), self._solved()
+        if self.rules.is_exact:
+            quantity_w = self._shared_w(quantity_w, optimum)
         imbalance_w, zero = np.rint(optimum.imbalance_w).astype(np.int64), np.zeros_like(pool.base_w)
         link_w = np.rint(optimum.quantity_w[steps + buses :]).astype(np.int64)
         links = np.clip(link_w, lines.link_min_w, lines.link_max_w), lines.link_min_w, lines.link_max_w
@@ -124,6 +127,27 @@ class TopGroup(GroupHub):
         first = np.append(np.sort(nearest), np.arange(steps, program.balance.columns))
         self._last = solve_flowgates(program, self._seed, likely, first)
         return assumed_w + self._last.quantity_w[:steps], self._last
+
+    def _shared_w(self, accepted_w: FloatArray, optimum: Optimum) -> FloatArray:
+        """Return the accepted power of each step by the fair rule."""
+        pool, network, ends = self._pooled, self.network, self.network.public.link_ends
+        size, sites, zero = network.size, pool.factors.shape[1], np.zeros(len(network.boundary))
+
+        def flows_w(rows_w: FloatArray) -> FloatArray:
+            return np.asarray(rows_w[size:] + self._angle_rows @ network.reduction.angles(rows_w[:size], zero))
+
+        def of_weights(weights: FloatArray) -> FloatArray:
+            by_row = np.append(network.reduction.angles(self._angle_rows.T @ weights, zero), weights)
+            return np.asarray(by_row @ pool.factors)[pool.step_site]
+
+        link_w = [end.sign * optimum.quantity_w[len(accepted_w) + len(self._free) + end.link] for end in ends]
+        site_w = np.bincount(np.append(pool.step_site, pool.link_site), np.append(accepted_w, link_w), sites)
+        flow_w = flows_w(pool.fixed_w + pool.factors @ site_w)
+        effects = Effects(lambda move_w: flows_w(pool.factors @ np.bincount(pool.step_site, move_w, sites)), of_weights)
+        room = flow_w - [one.flow_min_w for one in self.gates], [one.flow_max_w for one in self.gates] - flow_w
+        loss_factors = np.asarray(pool.factors[size : size + len(self._no_losses)].sum(axis=0))[:, pool.step_site]
+        steps = Steps.of(pool.price_micro_per_mwh, pool.width_w, accepted_w, pool.component, loss_factors)
+        return shared_fairly(steps, Room(effects, *room, optimum.shadow_price[len(self._free) :] != 0))
 
     def _margin(self) -> FloatArray:
         """Return the price of each published step, less its LMP in the last optimum. The first guess is the median."""

@@ -1,0 +1,256 @@
+"""The fair rule: how equal offer steps share the power that the market accepts of them. Every way of clearing calls it.
+
+Steps are equal if they have the same price, the same balance, and the same effect on each limit with a shadow price.
+Power can move between them without changing the cost or any price. They all get the same share of their offered power.
+If that would break a further limit, the smallest share is made as large as possible, then the next one, and so on
+(max-min fairness). Only one dispatch fulfils this, so the order of the offers matters for at most a watt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.central import CentralSolution
+from coordinator.market.clearing import Problem
+from coordinator.market.fixed_point import PRICE_BITS, from_fixed
+from coordinator.market.flowgate_program import DUAL_NOISE_MICRO, POWER_UNIT_W
+from coordinator.market.limits import Limits
+from coordinator.market.linear_program import LinearProgram
+from coordinator.market.sites import site_matrix
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import DcNetwork, PowerTransferFactors
+
+NO_PART = -1
+"""The balance of a column that the rule leaves alone."""
+_SAME_EFFECT = 1e-8
+_TOLERANCE_W = 0.1
+_SCALE = 1e3
+"""The solver sees the total width of the steps as this number."""
+
+
+class Steps(NamedTuple):
+    """The columns of an optimum. A column that `is_loss` stands for losses: it may move, but claims no share."""
+
+    price: FloatArray | IntArray
+    width_w: FloatArray | IntArray
+    accepted_w: FloatArray
+    balance: IntArray
+    is_loss: BoolArray
+
+    @staticmethod
+    def of(
+        price: FloatArray | IntArray,
+        width_w: FloatArray | IntArray,
+        accepted_w: FloatArray,
+        balance: IntArray,
+        loss_factors: FloatArray | None = None,
+    ) -> Steps:
+        """Return steps. A column stands for losses if its factor on one of the rows for losses is near 1."""
+        largest = np.zeros(len(price)) if loss_factors is None else np.abs(loss_factors).max(axis=0, initial=0)
+        return Steps(price, width_w, accepted_w, balance, largest > 0.5)
+
+
+class Effects(NamedTuple):
+    """A matrix of the shape (limits, columns), given by its product with a vector from the right, and from the left."""
+
+    of_move: Callable[[FloatArray], FloatArray]
+    of_weights: Callable[[FloatArray], FloatArray]
+
+    @staticmethod
+    def of(matrix: FloatArray | sp.csr_matrix | sp.csc_matrix) -> Effects:
+        return Effects(lambda move_w: np.asarray(matrix @ move_w), lambda weights: np.asarray(weights @ matrix))
+
+
+class Room(NamedTuple):
+    """The limits of an optimum: how far each value is above its lower limit, and below its upper one."""
+
+    effects: Effects
+    above_w: FloatArray
+    below_w: FloatArray
+    is_priced: BoolArray
+
+
+def shared_fairly(steps: Steps, room: Room) -> FloatArray:
+    """Return the accepted power by the fair rule. Raises SolverError."""
+    chosen, kind = _equal_steps(steps, room)
+    if not chosen.size:
+        return steps.accepted_w
+    own = Steps._make(column[chosen] for column in steps)
+    less_w, more_w = np.maximum([room.above_w, room.below_w], 0) * ~room.is_priced
+    claim_w, move_w = own.width_w * ~own.is_loss, np.zeros_like(steps.accepted_w)
+    share = np.bincount(kind, own.accepted_w * ~own.is_loss) / np.bincount(kind, claim_w)
+    fair_w, alike = np.where(own.is_loss, own.accepted_w, share[kind] * claim_w), kind
+    rows, factors = list[int](), np.zeros((0, len(chosen)))
+    while True:
+        move_w[chosen] = fair_w - own.accepted_w
+        change_w = room.effects.of_move(move_w)
+        excess_w = np.maximum(change_w - more_w, -change_w - less_w)
+        excess_w[rows] = 0
+        if not (broken := np.flatnonzero(excess_w > _TOLERANCE_W)).size:
+            break
+        for row in broken[np.argsort(-excess_w[broken], kind="stable")[: 4 + len(rows)]].tolist():
+            rows.append(row)
+            factors = np.vstack([factors, room.effects.of_weights(np.eye(1, len(more_w), row)[0])[chosen]])
+        alike = _numbered(_mixture(len(rows)) @ factors, kind, own.is_loss)
+        fair_w = _max_min(own, kind, alike, factors, -less_w[rows], more_w[rows])
+    if np.abs(move_w).max() < _TOLERANCE_W:
+        return steps.accepted_w
+    accepted_w = steps.accepted_w.copy()
+    accepted_w[chosen] = np.clip(_whole_w(fair_w, kind, alike), 0, own.width_w)
+    return accepted_w
+
+
+def _equal_steps(steps: Steps, room: Room) -> tuple[IntArray, IntArray]:
+    """Return the sets of equal steps that are accepted in part: their steps, and the number of each step's set."""
+    chosen = np.flatnonzero((steps.balance != NO_PART) & (steps.width_w > 0))
+    if len(np.unique(steps.price[chosen])) == len(chosen):
+        return chosen[:0], chosen[:0]
+    effect = room.effects.of_weights(_mixture(len(room.is_priced)) * room.is_priced)
+    kind = _numbered(effect[chosen], steps.price[chosen], steps.balance[chosen])
+    count, taken_w, width_w = (
+        np.bincount(kind, values * ~steps.is_loss[chosen])
+        for values in (1.0, steps.accepted_w[chosen], steps.width_w[chosen])
+    )
+    is_shared = ((count > 1) & (taken_w > _TOLERANCE_W) & (taken_w < width_w - _TOLERANCE_W))[kind]
+    return chosen[is_shared], np.unique(kind[is_shared], return_inverse=True)[1]
+
+
+def _mixture(rows: int) -> FloatArray:
+    """Return weights for so many rows. Columns that differ have different weighted sums, except by chance."""
+    return np.asarray(2 + np.sin(np.arange(rows) + 1.0))
+
+
+def _numbered(effect: FloatArray, *keys: FloatArray | IntArray | BoolArray) -> IntArray:
+    """Give columns the same number if they have the same keys and the same effect. The last key sorts first."""
+    order = np.lexsort((effect, *keys))
+    is_new = np.abs(np.diff(effect[order])) > _SAME_EFFECT
+    for key in keys:
+        is_new |= key[order[1:]] != key[order[:-1]]
+    number = np.zeros_like(order)
+    number[order[1:]] = np.cumsum(is_new)
+    return number
+
+
+def _max_min(
+    own: Steps, kind: IntArray, alike: IntArray, factors: FloatArray, low_w: FloatArray, high_w: FloatArray
+) -> FloatArray:
+    """Return the max-min fair dispatch that changes each row of `factors` by `low_w` to `high_w`.
+
+    Steps that are `alike` have one column, their share. The last column is the least share that can still rise.
+    """
+    first, unit_w = np.unique(alike, return_index=True)[1], own.width_w[~own.is_loss].sum() / _SCALE
+    width, taken = (np.bincount(alike, power_w) / unit_w for power_w in (own.width_w, own.accepted_w))
+    # The total of each kind is fixed, so only differences within a kind count. Noise in them must bind nothing.
+    factors = (factors - factors[:, np.unique(kind, return_index=True)[1]][:, kind])[:, first]
+    factors[np.abs(factors) < _SAME_EFFECT] = 0
+    count, is_free = len(first), ~own.is_loss[first]
+    rows = sp.vstack([sp.csr_matrix((np.ones(count), (kind[first], np.arange(count)))), sp.csr_matrix(factors)])
+    totals = np.zeros(int(kind.max()) + 1)
+    low, high = (rows @ taken + np.append(totals, limit_w / unit_w) for limit_w in (low_w, high_w))
+    matrix = sp.bmat([[rows, None], [sp.diags(1 / width), sp.csr_matrix(-np.ones((count, 1)))]], format="csc")
+    least, high = np.zeros(count), np.append(high, np.full(count, np.inf))
+    bounds = np.append(low, np.where(is_free, 0, -np.inf)), high, np.zeros(count + 1), np.append(width, 1)
+    program = LinearProgram(np.append(least, -1), matrix, *bounds, presolve=False)
+    while True:
+        solution = program.solve()
+        share, duals = solution.columns[:count] / width, solution.duals[len(low) :]
+        is_stuck = is_free & (duals > _SAME_EFFECT)
+        is_free &= ~is_stuck
+        if not (is_stuck.any() and is_free.any()):
+            return np.asarray(share[alike] * own.width_w)
+        least[is_stuck] = np.clip(share[is_stuck] - _SAME_EFFECT**1.5, 0, 1)
+        program.set_column_bounds(np.arange(count), least * width, width)
+        program.set_row_bounds(np.append(low, np.where(is_free, 0, -np.inf)), high)
+
+
+def _whole_w(power_w: FloatArray, kind: IntArray, alike: IntArray) -> FloatArray:
+    """Round to whole watts, but keep the total of each kind. Errors do not add up among steps that are `alike`."""
+    order, whole_w = np.lexsort((alike, kind)), np.empty_like(power_w)
+    for own in np.split(order, np.flatnonzero(np.diff(kind[order])) + 1):
+        so_far_w = np.cumsum(power_w[own])
+        # The small offset keeps halves, which are frequent, away from the point where machines round differently.
+        whole_w[own] = np.diff(np.floor(so_far_w[:-1] + 0.501), prepend=0, append=so_far_w[-1])
+    return whole_w
+
+
+def effects_in(
+    network: DcNetwork, limits: Sequence[Limits], site: IntArray, angles: Callable[[FloatArray], FloatArray]
+) -> Effects:
+    """Return the effects on each line, and then on the rows of `limits`. `angles` solves the network's Laplacian.
+
+    The columns are steps at these sites, and then the power that each row with a withdrawal spares.
+    """
+    weights = sp.vstack([sp.identity(network.branch_count), *(one.matrix(network.branch_count) for one in limits)])
+    by_angle = sp.csr_matrix(weights @ sp.diags(network.susceptance_w_per_rad.astype(np.float64)) @ network.incidence)
+    at_bus, spared, first = [site_matrix(network, site)], list[int](), network.branch_count
+    for one in limits:
+        if (withdrawal := one.withdrawal) is not None:
+            at_bus.append(sp.csr_matrix(withdrawal.shares))
+            spared += range(first, first + len(one))
+        first += len(one)
+    injection = sp.csr_matrix(sp.hstack(at_bus))
+
+    def of_move(move_w: FloatArray) -> FloatArray:
+        change_w = np.asarray(by_angle @ angles(injection @ move_w))
+        change_w[spared] += move_w[len(site) :]
+        return change_w
+
+    def of_weights(by_row: FloatArray) -> FloatArray:
+        effect = np.asarray(injection.T @ angles(by_angle.T @ by_row))
+        effect[len(site) :] += by_row[spared]
+        return effect
+
+    return Effects(of_move, of_weights)
+
+
+def bounds_in(network: DcNetwork, limits: Sequence[Limits]) -> tuple[IntArray, IntArray]:
+    """Return the lower and upper limits of the rows of `effects_in`."""
+    bounds = [(network.flow_min_w, network.flow_max_w), *(one.bounds_w(network) for one in limits)]
+    low_w, high_w = map(np.concatenate, zip(*bounds, strict=True))
+    return low_w, high_w
+
+
+def balance_of_sites(network: DcNetwork) -> IntArray:
+    """Return the component of each bus, and then a number of its own for each converter."""
+    return np.append(network.components, np.arange(network.bus_count, len(network.site_ids)))
+
+
+def shared_in_network(
+    problem: Problem, solution: CentralSolution, columns: FloatArray
+) -> tuple[CentralSolution, FloatArray]:
+    """Apply the rule to an optimum of `solve_central`, and to the columns of its program."""
+    network, steps, losses = problem.network, problem.steps, solution.losses
+    if len(np.unique(steps.price_micro_per_mwh)) == steps.count:
+        return solution, columns
+    limits = [one for one in (solution.outages, *solution.others, losses) if one]
+    transfer, buses = PowerTransferFactors(network), network.bus_count
+    flow_w = network.susceptance_w_per_rad * (network.incidence @ columns[:buses]) + network.shift_flow_w
+    value_w = np.concatenate([flow_w, *(one.matrix(len(flow_w)) @ flow_w for one in limits)])
+    found = Steps.of(
+        steps.price_micro_per_mwh, steps.width_w, solution.accepted_w, balance_of_sites(network)[steps.bus]
+    )
+    if losses is not None:
+        value_w[-len(losses) :] -= losses.loss_w
+        zone = network.components[np.unique(losses.zone, return_index=True)[1]]
+        spared = np.zeros_like(zone), 2 * losses.range_w, losses.range_w - losses.loss_w, zone, zone >= 0
+        found = Steps._make(map(np.append, found, spared))
+    (low_w, high_w), effects = bounds_in(network, limits), effects_in(network, limits, steps.bus, transfer.solve)
+    is_priced = np.concatenate([np.abs(solution.shadow_price) > DUAL_NOISE_MICRO, *map(_is_priced, limits)])
+    fair_w = shared_fairly(found, Room(effects, value_w - low_w, high_w - value_w, is_priced))
+    accepted_w, columns = fair_w[: steps.count], columns.copy()
+    moved_w = site_matrix(network, steps.bus) @ (accepted_w - solution.accepted_w)
+    if losses is not None:
+        spared_w = np.rint(fair_w - found.accepted_w).astype(np.int64)[steps.count :]
+        moved_w, losses = moved_w + losses.shares() @ spared_w, replace(losses, loss_w=losses.loss_w - spared_w)
+    columns[:buses] += transfer.solve(moved_w)
+    columns[buses : buses + steps.count] = accepted_w / POWER_UNIT_W
+    return replace(solution, accepted_w=accepted_w, losses=losses), columns
+
+
+def _is_priced(limits: Limits) -> BoolArray:
+    return np.asarray(np.abs(from_fixed(limits.shadow_price, PRICE_BITS)) > DUAL_NOISE_MICRO)
