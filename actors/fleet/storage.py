@@ -61,6 +61,13 @@ class Value(NamedTuple):
             low += length
 
 
+class Trade(NamedTuple):
+    """What a store can buy and sell in an interval: pairs of a power in W and its price."""
+
+    bought: Sequence[tuple[int, int]]
+    sold: Sequence[tuple[int, int]]
+
+
 def values_after(store: PlannedStore, forecast_micro: Sequence[int], duration_s: int) -> tuple[Value, ...]:
     """Return the value of the energy that is stored at the end of each interval.
 
@@ -71,20 +78,26 @@ def values_after(store: PlannedStore, forecast_micro: Sequence[int], duration_s:
     value = _allowed(store, last, Value(0, (at_end,)))
     values = [value]
     for number in range(last, 0, -1):
-        traded = _with_trade(store, number, value, store.charging_price(forecast_micro[number]), duration_s)
-        value = _allowed(store, number - 1, _before_use(store, number, traded))
+        limits, price = store.limits_in(number), store.charging_price(forecast_micro[number])
+        trade = Trade([(limits.charge_w, price)], [(limits.discharge_w, price)])
+        value = value_before(store, number, value, trade, duration_s)
         values.append(value)
     return tuple(reversed(values))
 
 
-def _with_trade(store: PlannedStore, number: int, later: Value, price: int, duration_s: int) -> Value:
-    """Extend the value function `later` with the option to buy or sell at `price` in this interval."""
-    limits = store.limits_in(number)
-    up, down = stored_by(store, limits.charge_w, duration_s), released_by(store, limits.discharge_w, duration_s)
-    bought = Segment(up, -(-price * PER_MILLE // store.charge_per_mille))
-    sold = Segment(down, price * store.discharge_per_mille // PER_MILLE)
-    merged = sorted((*later.segments, bought, sold), key=lambda segment: -segment.value_micro)
-    return Value(later.least - up, tuple(merged))
+def value_before(store: PlannedStore, number: int, later: Value, trade: Trade, duration_s: int) -> Value:
+    """Return the value of the energy as an interval begins, given its value `later`, as the interval ends."""
+    bought = [
+        Segment(stored_by(store, power_w, duration_s), -(-price * PER_MILLE // store.charge_per_mille))
+        for power_w, price in trade.bought
+    ]
+    sold = [
+        Segment(released_by(store, power_w, duration_s), price * store.discharge_per_mille // PER_MILLE)
+        for power_w, price in trade.sold
+    ]
+    merged = sorted((*later.segments, *bought, *sold), key=lambda segment: -segment.value_micro)
+    traded = Value(later.least - sum(one.length for one in bought), tuple(merged))
+    return _allowed(store, number - 1, _before_use(store, number, traded))
 
 
 def _before_use(store: PlannedStore, number: int, value: Value) -> Value:

@@ -8,6 +8,7 @@ storage      the energy in a store that follows a plan
 check        checks that a plan keeps every limit
 bands        the power that units may offer in each interval, given the plan
 disclosure   what a region publishes, and how it reads its own plan from the last turn
+horizon      joins a day and its look-ahead, and cuts a plan back to the day
 program      a mixed-integer program, and the calls of its solver
 unit_rows    the variables and constraints of a unit or a store
 day_program  the program of a day, built from all disclosures

@@ -41,7 +41,7 @@ def bands(unit: Unit, plan: UnitPlan) -> list[Band]:
     """Return the band of each interval. The plan must have passed `check_plan`.
 
     Two neighbouring intervals share the part of a ramp that the plan leaves unused. Each gets half, and then whatever
-    the other cannot use. The last interval leaves half of each ramp to the next day.
+    the other cannot use. The last interval leaves half of each ramp to the next day, and keeps to `end_w`.
     """
     count = len(plan.on)
     limits = [own_limits(unit, plan.on, number) for number in range(count)]
@@ -49,6 +49,8 @@ def bands(unit: Unit, plan: UnitPlan) -> list[Band]:
     highest = [high_w - reserve_w for (_, high_w), reserve_w in zip(limits, plan.reserve_w, strict=True)]
     lowest[-1] = max(lowest[-1], plan.power_w[-1] - unit.ramp_up_w // 2)
     highest[-1] = min(highest[-1], plan.power_w[-1] + unit.ramp_down_w // 2)
+    if plan.end_w:
+        lowest[-1], highest[-1] = max(lowest[-1], plan.end_w[0]), min(highest[-1], plan.end_w[1])
     # Each entry (a, b, most) says that the top of band a is at most `most` above the bottom of band b.
     ramps = []
     for number in range(1, count):
@@ -90,13 +92,38 @@ def state_after(unit: Unit, plan: UnitPlan) -> State:
     return State(plan.on[-1], min(len(plan.on) - since, _LONGEST), (low_w, high_w) if plan.on[-1] else None)
 
 
+def begun(unit: Unit, state: State) -> Unit:
+    """Return a unit that begins its day in a state. The state is eased if the unit's series leave it no way to go on.
+
+    An outage therefore cuts a unit off, even if it is too high to stop or has not run for its minimum time.
+    """
+    numbers = range(len(unit.outputs))
+    if not state.on:
+        forced = numbers if len(numbers) > 1 else (0, *unit.must_run_in)
+        waited = (unit.min_down - number for number in forced if unit.has_to_run(number))
+        return replace(unit, before=replace(state, intervals=max([state.intervals, *waited])))
+    intervals, power_w, is_held = state.intervals, state.power_w, True
+    for number in numbers:
+        output, least_w, most_w = unit.output(number), 0, unit.stop_w + number * unit.ramp_down_w
+        if output is not None:
+            is_held &= unit.has_to_run(number) or number < unit.min_up - intervals
+            least_w = output.min_w - (number + 1) * unit.ramp_up_w if is_held else 0
+            most_w = max(output.max_w + (number + 1) * unit.ramp_down_w, 0 if is_held else most_w)
+        if power_w:
+            power_w = (min(max(power_w[0], least_w), most_w), min(max(power_w[1], least_w), most_w))
+        if output is None:
+            intervals = max(intervals, unit.min_up - number)
+            break
+    return replace(unit, before=State(True, intervals, power_w))
+
+
 def continued(assets: Assets, earlier: Assets, plan: Plan) -> Assets:
     """Return the assets of a day, beginning in the state in which the plan of the day before leaves them."""
     units = zip(assets.units, earlier.units, plan.units, strict=True)
     stores = zip(assets.stores, earlier.stores, plan.stores, strict=True)
     return replace(
         assets,
-        units=tuple(replace(unit, before=state_after(old, planned)) for unit, old, planned in units),
+        units=tuple(begun(unit, state_after(old, planned)) for unit, old, planned in units),
         stores=tuple(
             replace(store, initial_wh=min(max(energies_wh(old, power_w, earlier.duration_s)[-1], 0), store.max_wh))
             for store, old, power_w in stores

@@ -78,6 +78,8 @@ def check_plan(assets: Assets, plan: Plan) -> None:
     for unit, planned in zip(assets.units, plan.units, strict=True):
         for number, problem in broken_limits(unit, planned):
             raise CommitmentError(f"unit {unit.name}, interval {number}: {problem}")
+        if planned.end_w and not planned.end_w[0] <= planned.power_w[-1] <= planned.end_w[1]:
+            raise CommitmentError(f"unit {unit.name}: its last power is outside the range in which it is to end")
     for store, power_w in zip(assets.stores, plan.stores, strict=True):
         for number, problem in _broken_store_limits(store, power_w, assets.duration_s):
             raise CommitmentError(f"store {store.name}, interval {number}: {problem}")

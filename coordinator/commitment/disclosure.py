@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Annotated, NamedTuple, TypeVar
 
 import numpy as np
 
 from coordinator.commitment.check import check_plan
-from coordinator.commitment.model import INTERVALS_MAX, Assets, CommitmentError, Plan, Store, Unit
+from coordinator.commitment.model import INTERVALS_MAX, Assets, CommitmentError, Plan, Store, Unit, Worth
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
 from coordinator.market.offers import Offer
@@ -22,7 +22,8 @@ from topology.arrays import FloatArray
 
 FACTOR_ONE = 1 << 30
 _Asset = TypeVar("_Asset", Unit, Store)
-Running = Annotated[tuple[bool, ...], Size(1, INTERVALS_MAX)]
+Running = Annotated[tuple[bool, ...], Size(1, 2 * INTERVALS_MAX)]
+"""Whether a unit runs in each interval of the day and of its look-ahead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,28 +64,51 @@ class Period(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Ahead(Record):
+    """The intervals after a day. A plan takes them into account, but they bind nobody."""
+
+    assets: Assets
+    periods: tuple[Period, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Disclosure(Record):
-    """All that a region publishes. `sites` has the site of each unit, and then of each store."""
+    """All that a region publishes. `sites` has the site of each unit, and then of each store.
+
+    `worths` has an entry for each store, or none if what is left in them has no value.
+    """
 
     MAGIC = b"disclosure"
+    ADDED = 2
     region: str
     assets: Assets
     site_count: Uint32
     sites: tuple[Uint32, ...]
     networks: tuple[Rows, ...]
     periods: tuple[Period, ...]
+    ahead: Ahead | None = None
+    worths: tuple[Worth, ...] = ()
+
+    @property
+    def spans(self) -> tuple[Disclosure | Ahead, ...]:
+        """The day, and then its look-ahead, if any."""
+        return (self, self.ahead) if self.ahead else (self,)
 
     def check(self) -> None:
-        sites = [*self.sites, *(step[0] for period in self.periods for step in period.steps)]
+        periods = [period for span in self.spans for period in span.periods]
+        sites = [*self.sites, *(step[0] for period in periods for step in period.steps)]
         if not (
             len(self.sites) == len(self.assets.units) + len(self.assets.stores)
-            and len(self.periods) == self.assets.count
+            and len({(one.assets.duration_s, len(one.assets.units), len(one.assets.stores)) for one in self.spans}) == 1
+            and all(len(span.periods) == span.assets.count for span in self.spans)
+            and len(self.worths) in (0, len(self.assets.stores))
+            and all(width_wh > 0 for worth in self.worths for width_wh, _ in worth.steps)
             and all(site < self.site_count for site in sites)
             and all(one.balances <= len(one.rows) == len(one.factors) for one in self.networks)
             and all(len(row) == self.site_count + len(one.links) for one in self.networks for row in one.factors)
-            and all(one.network < len(self.networks) for one in self.periods)
-            and all(len(one.fixed_w) == len(self.networks[one.network].rows) for one in self.periods)
-            and all(step[1] > 0 for period in self.periods for step in period.steps)
+            and all(one.network < len(self.networks) for one in periods)
+            and all(len(one.fixed_w) == len(self.networks[one.network].rows) for one in periods)
+            and all(step[1] > 0 for period in periods for step in period.steps)
         ):
             raise DecodeError(f"the lists of region {self.region} do not fit together")
 
@@ -101,15 +125,19 @@ class Decision(Record):
 class Turn(Record):
     """The decisions so far. Once all regions have decided, `plans` has a plan for each decision.
 
-    `cost_micro` is the expected cost of the day, without the cost of fixed injections. `missing_w` is the most by
-    which the plans miss a balance, a limit or the reserve.
+    Decisions cover the day and its look-ahead, and plans only the day. `cost_micro` is the expected cost of both spans,
+    without the cost of fixed injections. No plan costs less than `bound_micro`. `missing_w` is the most by which the
+    plans miss a balance, a limit or the reserve. `proposals` are for the regions whose turns follow.
     """
 
     MAGIC = b"turn"
+    ADDED = 2
     decisions: tuple[Decision, ...]
     plans: tuple[Plan, ...]
     cost_micro: Int64
     missing_w: Int64
+    bound_micro: Int64 | None = None
+    proposals: tuple[Decision, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -118,6 +146,8 @@ class RegionDay:
 
     `site_of` has the bus or converter of each unit and store. `offers` has, for each interval, the expected offers of
     all else in the region, including its demand. `reserve_w` is the region's part of the required reserve.
+
+    `ahead` has the same for the look-ahead, with the same units and stores. `worth_of` values what is left after it.
     """
 
     region: str
@@ -125,6 +155,13 @@ class RegionDay:
     site_of: Mapping[str, str]
     offers: Sequence[Sequence[Offer]]
     reserve_w: Sequence[int]
+    ahead: RegionDay | None = None
+    worth_of: Mapping[str, Worth] = field(default_factory=dict)
+
+    @property
+    def horizon(self) -> int:
+        """The number of intervals in the day and its look-ahead."""
+        return self.assets.count + (self.ahead.assets.count if self.ahead else 0)
 
 
 @dataclass(frozen=True)
@@ -152,22 +189,31 @@ LOSS_DOUBT = 0.05
 
 
 def disclose(day: RegionDay, networks: Sequence[PrivateRows], states: Sequence[GridState]) -> bytes:
-    """Return a region's disclosure. `states` has an entry for each interval."""
-    units = [day.assets.units[place] for place in _order(day.assets.units)]
-    stores = [day.assets.stores[place] for place in _order(day.assets.stores)]
-    placed = [day.site_of[name] for name in (*(one.name for one in units), *(one.name for one in stores))]
-    offering = (offer.bus for offers in day.offers for offer in offers if offer.steps)
+    """Return a region's disclosure. `states` has an entry for each interval of the day and of its look-ahead."""
+    unit_order, store_order = _order(day.assets.units), _order(day.assets.stores)
+    stores = [day.assets.stores[place].name for place in store_order]
+    placed = [day.site_of[name] for name in (*(day.assets.units[place].name for place in unit_order), *stores)]
+    every = (*day.offers, *(day.ahead.offers if day.ahead else ()))
+    offering = (offer.bus for offers in every for offer in offers if offer.steps)
     alias = {site: number for number, site in enumerate(dict.fromkeys([*placed, *offering]))}
-    periods = zip(day.offers, day.reserve_w, states, strict=True)
+
+    def assets(span: RegionDay) -> Assets:
+        units = tuple(_nameless(span.assets.units[place]) for place in unit_order)
+        return replace(span.assets, units=units, stores=tuple(_nameless(span.assets.stores[at]) for at in store_order))
+
+    def periods(span: RegionDay, own: Sequence[GridState]) -> tuple[Period, ...]:
+        given = zip(span.offers, span.reserve_w, own, strict=True)
+        return tuple(_period(offers, w, state, networks[state.network], alias) for offers, w, state in given)
+
     return Disclosure(
         day.region,
-        replace(day.assets, units=tuple(map(_nameless, units)), stores=tuple(map(_nameless, stores))),
+        assets(day),
         len(alias),
         tuple(alias[site] for site in placed),
         tuple(_rows(network, list(alias)) for network in networks),
-        tuple(
-            _period(offers, reserve_w, state, networks[state.network], alias) for offers, reserve_w, state in periods
-        ),
+        periods(day, states[: day.assets.count]),
+        Ahead(assets(day.ahead), periods(day.ahead, states[day.assets.count :])) if day.ahead else None,
+        tuple(day.worth_of.get(name, Worth()) for name in stores if day.worth_of),
     ).encode()
 
 

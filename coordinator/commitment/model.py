@@ -118,6 +118,17 @@ class Store(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Worth(Record):
+    """The value of the energy that a store has left when the look-ahead ends.
+
+    Energy up to `least_wh` is worth the price cap. `steps` has the width in Wh and the price of the energy above it.
+    """
+
+    least_wh: Int64 = 0
+    steps: Annotated[tuple[tuple[Int64, Int64], ...], Size(0, 256)] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class Assets(Record):
     """The units and stores of one region, for a day of `count` intervals."""
 
@@ -129,11 +140,16 @@ class Assets(Record):
 
 @dataclass(frozen=True, slots=True)
 class UnitPlan(Record):
-    """For each interval: whether a unit runs, its expected power, and the reserve that it holds."""
+    """For each interval: whether a unit runs, its expected power, and the reserve that it holds.
 
+    `end_w` has the lowest and the highest power in the last interval from which the unit can follow its look-ahead.
+    """
+
+    ADDED = 1
     on: Annotated[tuple[bool, ...], Size(1, INTERVALS_MAX)]
     power_w: Powers
     reserve_w: Powers
+    end_w: tuple[Int64, Int64] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ same result.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -25,8 +25,11 @@ _SMALLEST = 1e-9
 
 
 class Solved(NamedTuple):
+    """No solution costs less than `bound`."""
+
     values: FloatArray
     cost: float
+    bound: float = -np.inf
 
 
 def times(factor: float, terms: Iterable[tuple[int, float]]) -> Terms:
@@ -51,6 +54,16 @@ class Program:
         self._column_count += 1
         return self._column_count - 1
 
+    def add_cost(self, column: int, cost: float) -> None:
+        """Raise the cost of a variable that the solver does not have yet."""
+        place = column - self._column_count
+        self._columns[place] = (self._columns[place][0] + cost, *self._columns[place][1:])
+
+    def cost_of(self, columns: Sequence[int], solved: Solved) -> float:
+        """Return the part of a solution's cost that these columns cause."""
+        known = [column for column in columns if column < len(solved.values)]
+        return float(np.array(self._highs.getLp().col_cost_)[known] @ solved.values[known])
+
     def row(self, terms: Terms, low: float = -np.inf, high: float = np.inf) -> None:
         """Add a constraint. A column may appear several times."""
         summed: dict[int, float] = {}
@@ -74,8 +87,10 @@ class Program:
         model = self._highs.getLp()
         low, high = np.array(model.col_lower_)[columns], np.array(model.col_upper_)[columns]
         self.bound(columns, values, values)
-        yield
-        self.bound(columns, low, high)
+        try:
+            yield
+        finally:
+            self.bound(columns, low, high)
 
     def relaxed(self) -> Solved:
         """Return the optimum without integrality. Raises InfeasibleError, SolverError."""
@@ -84,7 +99,7 @@ class Program:
             run_solver(self._highs)
             status = self._highs.getModelStatus()
             if status == highspy.HighsModelStatus.kOptimal:
-                return _solved(self._highs)
+                return _solved(self._highs, self._highs.getInfo().objective_function_value)
             self._highs.clearSolver()
         if status in _INFEASIBLE:
             raise InfeasibleError("no plan keeps the limits of all units and stores; check their state before the day")
@@ -102,7 +117,7 @@ class Program:
         run_solver(highs)
         if highs.getInfo().primal_solution_status != highspy.SolutionStatus.kSolutionStatusFeasible.value:
             raise SolverError("the search found no commitment; check the minimum times and the state before the day")
-        return _solved(highs)
+        return _solved(highs, highs.getInfo().mip_dual_bound)
 
     def _pass_on(self) -> None:
         """Give the solver the columns and rows that it does not have yet."""
@@ -134,6 +149,6 @@ def _solver() -> highspy.Highs:
     return highs
 
 
-def _solved(highs: highspy.Highs) -> Solved:
+def _solved(highs: highspy.Highs, bound: float) -> Solved:
     solution = highs.getSolution()
-    return Solved(np.array(solution.col_value), highs.getInfo().objective_function_value)
+    return Solved(np.array(solution.col_value), highs.getInfo().objective_function_value, bound)

@@ -48,19 +48,21 @@ def planned_outputs(day: RegionDay, plan: Plan) -> dict[str, list[Output]]:
 
 
 def rehearsal(day: RegionDay, plan: Plan | None) -> Rehearsal:
-    """Return a region's offers under a plan. Without one, units may run below their minimum, and stores are idle."""
+    """Return a region's offers under a plan.
+
+    Without one, units may run below their minimum, stores are idle, and the look-ahead is rehearsed too.
+    """
     if plan is None:
         outputs = {
             unit.name: [_relaxed(unit, number) for number in range(day.assets.count)] for unit in day.assets.units
         }
     else:
         outputs = planned_outputs(day, plan)
-    return Rehearsal(
-        [
-            [*others, *(own[number].offer(name, day.site_of[name]) for name, own in outputs.items())]
-            for number, others in enumerate(day.offers)
-        ]
-    )
+    offers = [
+        [*others, *(own[number].offer(name, day.site_of[name]) for name, own in outputs.items())]
+        for number, others in enumerate(day.offers)
+    ]
+    return Rehearsal([*offers, *(rehearsal(day.ahead, None).offers if day.ahead and plan is None else ())])
 
 
 def _relaxed(unit: Unit, number: int) -> Output:
@@ -90,7 +92,7 @@ def step_table(offers: Sequence[Offer], grid: RegionGrid, rules: MarketRules) ->
 def rehearse(sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal]) -> list[list[Rehearsed]]:
     """Couple all regions in one process, and return the intervals of each. `sessions` has one for each interval."""
     found: list[list[Rehearsed]] = [[] for _ in requests]
-    for number, session in enumerate(sessions):
+    for number, session in enumerate(sessions[: len(requests[0].offers)]):
         grids = session.cut.regions
         steps = [step_table(one.offers[number], grid, session.rules) for one, grid in zip(requests, grids, strict=True)]
         outcome = session.couple(pb.Interval(start_s=number, duration_s=1), steps)
@@ -108,14 +110,16 @@ class KnownGrid:
         self.states: list[GridState] = []
 
     def learn(self, intervals: Sequence[Rehearsed]) -> None:
-        self.states = []
+        """Take in a rehearsal of the first intervals. Later ones keep the losses that they had."""
+        states = []
         for one in intervals:
             key, limits = id(one.grid), one.limits
             self._first.setdefault(key, one)
             bounds = map(Bounds, limits.names, limits.min_w.tolist(), limits.max_w.tolist())
             parts = zip(limits.factors, limits.fixed_w.tolist(), strict=True)
             self._limits.setdefault(key, {}).update(zip(bounds, parts, strict=True))
-            self.states.append(GridState(list(self._first).index(key), one.loss_w))
+            states.append(GridState(list(self._first).index(key), one.loss_w))
+        self.states = [*states, *self.states[len(states) :]]
 
     @property
     def networks(self) -> list[PrivateRows]:

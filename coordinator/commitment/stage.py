@@ -7,7 +7,7 @@ finds new limits or other losses, the plans are adjusted. Regions decide again o
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -15,10 +15,11 @@ import numpy as np
 from coordinator.commitment.check import check_assets, check_plan, check_reserve
 from coordinator.commitment.day_program import LIMIT_DOUBT
 from coordinator.commitment.disclosure import Disclosure, RegionDay, Turn, disclose, own_plan
+from coordinator.commitment.horizon import joined, lasting_unit
 from coordinator.commitment.model import CommitmentError, Plan
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, rehearsal, rehearse
 from coordinator.commitment.turn import MessageError, dispatch_again, read_disclosures, required_reserve_w, take_turn
-from coordinator.commitment.unit_rows import check_possible
+from coordinator.commitment.unit_rows import check_possible, is_possible
 from coordinator.consensus.errors import DecodeError
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules
@@ -47,7 +48,7 @@ class Planned(NamedTuple):
 
 
 def region_stage(
-    day: RegionDay, order: Sequence[str], rules: MarketRules, say: Say = quiet
+    day: RegionDay, order: Sequence[str], rules: MarketRules, say: Say = quiet, *, is_plain: bool = False
 ) -> Generator[Rehearsal | bytes, Any, Planned]:
     """Take one region through the stage. `order` names the regions that take part, in the order of their turns.
 
@@ -55,15 +56,17 @@ def region_stage(
     have the same object as their `grid`. Or it yields bytes, which may be empty, and then receives the bytes of every
     region by name. All regions take the same kind of step at the same time.
 
+    A stage that `is_plain` has no proposals and no bound, so that regions with an earlier release can take part.
+
     Raises MessageError, CommitmentError, InfeasibleError, SolverError.
     """
     check_assets(day.assets, rules)
     check_possible(day.assets)
-    known = KnownGrid()
+    day, known = _with_possible_ahead(day, rules), KnownGrid()
     known.learn((yield rehearsal(day, None)))
     messages = yield disclose(day, known.networks, known.states)
     disclosures = read_disclosures(messages, day.region, rules)
-    turn = yield from _turns(day.region, order, messages, disclosures, None, rules, say)
+    turn = yield from _turns(day.region, order, messages, disclosures, None, rules, say, is_plain)
     for _ in range(MOST_REHEARSALS - 1):
         known.learn((yield rehearsal(day, own_plan(day, turn.encode()))))
         messages = yield disclose(day, known.networks, known.states)
@@ -76,8 +79,19 @@ def region_stage(
         if turn.missing_w > before.missing_w or turn.cost_micro - before.cost_micro > _NOTABLE_RISE * abs(
             before.cost_micro
         ):
-            turn = yield from _turns(day.region, order, messages, disclosures, turn, rules, say)
+            turn = yield from _turns(day.region, order, messages, disclosures, turn, rules, say, is_plain)
     return Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
+
+
+def _with_possible_ahead(day: RegionDay, rules: MarketRules) -> RegionDay:
+    """Return the day with a look-ahead that each unit can follow. If one cannot, its next day deals with that."""
+    if day.ahead is None:
+        return day
+    check_assets(day.ahead.assets, rules)
+    both = joined(day.assets, day.ahead.assets)
+    units = zip(day.assets.units, day.ahead.assets.units, both.units, strict=True)
+    kept = (own if is_possible(one, both.count, both.duration_s) else lasting_unit(unit) for unit, own, one in units)
+    return replace(day, ahead=replace(day.ahead, assets=replace(day.ahead.assets, units=tuple(kept))))
 
 
 def _turns(
@@ -88,12 +102,17 @@ def _turns(
     turn: Turn | None,
     rules: MarketRules,
     say: Say,
+    is_plain: bool,
 ) -> Generator[bytes, Mapping[str, bytes], Turn]:
-    for region in order:
+    for place, region in enumerate(order):
+        said = b""
         if region == own:
             say(f"area {own} decides which units run")
-        heard = yield take_turn(own, messages, turn.encode() if turn else None, rules) if region == own else b""
-        turn = _checked_turn(region, heard[region], disclosures, turn, may_decide=True)
+            said = take_turn(
+                own, messages, turn.encode() if turn else None, rules, () if is_plain else order[place + 1 :]
+            )
+            said = replace(Turn.decode(said), bound_micro=None).encode() if is_plain else said
+        turn = _checked_turn(region, (yield said)[region], disclosures, turn, may_decide=True)
     assert turn is not None
     return turn
 
@@ -109,13 +128,15 @@ def _checked_turn(
         expected |= {region: on.get(region, ())} if may_decide else {}
         if [(one.region, one.on) for one in turn.decisions] != sorted(expected.items()):
             raise CommitmentError("it does not keep the decisions so far")
-        if [len(one) for one in on[region]] != [assets[region].count] * len(assets[region].units):
-            raise CommitmentError("it does not decide about each of its units in each interval")
+        horizon = sum(span.assets.count for span in disclosures[0].spans)
+        for one in (*turn.decisions, *turn.proposals):
+            if one.region not in assets or [*map(len, one.on)] != [horizon] * len(assets[one.region].units):
+                raise CommitmentError(f"it does not decide about each unit of region {one.region} in each interval")
         if len(turn.plans) != (len(assets) if len(on) == len(assets) else 0):
             raise CommitmentError("it must have a plan for each region once all have decided")
         for name, plan in zip(on, turn.plans, strict=False):
             check_plan(assets[name], plan)
-            if tuple(unit.on for unit in plan.units) != on[name]:
+            if tuple(unit.on for unit in plan.units) != tuple(one[: assets[name].count] for one in on[name]):
                 raise CommitmentError(f"the plan of region {name} differs from its decision")
         if turn.plans:
             held_w = [[plan.reserve_w(number) for number in range(assets[region].count)] for plan in turn.plans]
@@ -150,7 +171,10 @@ class Stage:
 def plan_day(
     days: Sequence[RegionDay], sessions: Sequence[CouplingSession], rules: MarketRules, say: Say = quiet
 ) -> Stage:
-    """Take all regions through the stage in this process. `sessions` has the coupling of each interval's network."""
+    """Take all regions through the stage in this process.
+
+    `sessions` has the coupling of the network of each interval, in the day and in its look-ahead.
+    """
     names = [day.region for day in days]
     regions = [region_stage(day, names, rules, say) for day in days]
     replies: Sequence[Any] = [None] * len(days)

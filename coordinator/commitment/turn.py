@@ -1,30 +1,34 @@
 """A region's turn: it decides when its own units run. The step is pure, and its messages are bytes.
 
-The region sees the decisions that others have made, and the relaxed units of those that have not decided yet. A
-relaxed unit may be partly on. Once all regions have decided, a turn also holds the plan of each.
+The region takes the decisions of earlier turns as given. It searches for the best choice of its own units and those of
+the later regions, and proposes that to them. Once all regions have decided, a turn also holds the plan of each.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 
 import numpy as np
 
 from coordinator.commitment.check import check_assets
-from coordinator.commitment.day_program import DayProgram
+from coordinator.commitment.day_program import DayProgram, is_in_doubt
 from coordinator.commitment.disclosure import Decision, Disclosure, Running, Turn
-from coordinator.commitment.model import MILLION, CommitmentError, Plan
+from coordinator.commitment.horizon import binding_part
+from coordinator.commitment.model import MILLION, CommitmentError, Plan, Unit, UnitPlan
 from coordinator.commitment.program import Solved, Terms
 from coordinator.commitment.rounding import store_plan, unit_plan, with_required_reserve
 from coordinator.commitment.unit_rows import UnitColumns
 from coordinator.consensus.errors import DecodeError
+from coordinator.market.errors import InfeasibleError
 from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray, IntArray
 
 GAP, NODES = 0.002, 30
 """A search ends within this share of its optimum, or after this number of nodes."""
 _WIDE_GAP = 0.02
-_OWN_IDLE, _IDLE_OF_OTHERS = 4, 2
+_SPARED_IDLE = 3
 _WHOLE = 1e-6
 
 
@@ -42,7 +46,8 @@ def read_disclosures(messages: Mapping[str, bytes], own: str, rules: MarketRules
     for region in sorted(messages, key=lambda region: region != own):
         try:
             found[region] = one = Disclosure.decode(messages[region])
-            check_assets(one.assets, rules)
+            for span in one.spans:
+                check_assets(span.assets, rules)
         except (DecodeError, CommitmentError) as error:
             raise MessageError(region, str(error)) from None
         if one.region != region or _shared(one) != _shared(found[own]):
@@ -52,58 +57,101 @@ def read_disclosures(messages: Mapping[str, bytes], own: str, rules: MarketRules
 
 def _shared(disclosure: Disclosure) -> object:
     networks = [(one.balances, one.rows, one.links) for one in disclosure.networks]
-    return disclosure.assets.duration_s, networks, [period.network for period in disclosure.periods]
+    return disclosure.assets.duration_s, networks, [[one.network for one in at.periods] for at in disclosure.spans]
 
 
-def take_turn(region: str, messages: Mapping[str, bytes], previous: bytes | None, rules: MarketRules) -> bytes:
+def take_turn(
+    region: str, messages: Mapping[str, bytes], previous: bytes | None, rules: MarketRules, later: Collection[str] = ()
+) -> bytes:
     """Return a region's turn, given the disclosure of each region and the turn before, if any.
 
+    It has proposals for the regions `later`. The units of any other region that has not decided may be partly on.
     Raises MessageError, InfeasibleError, SolverError.
     """
-    disclosures, decided = read_disclosures(messages, region, rules), _decided(previous)
-    earlier = decided.pop(region, None)
-    day = DayProgram(disclosures, decided, rules)
-    own = day.units[[one.region for one in disclosures].index(region)]
-    solved = _searched(day, own, earlier)
-    decided[region] = tuple(tuple((solved.values[unit.on] > 0.5).tolist()) for unit in own)
+    disclosures = read_disclosures(messages, region, rules)
+    before = Turn((), (), 0, 0) if previous is None else Turn.decode(previous)
+    decided, free = _by_region(before.decisions), {region, *later}
+    fixed = {name: on for name, on in decided.items() if name not in free}
+    day = DayProgram(disclosures, fixed, rules, is_exact=True)
+    units_of = {one.region: units for one, units in zip(disclosures, day.units, strict=True) if one.region in free}
+    solved = _searched(day, units_of, decided | _by_region(before.proposals))
+    found = {
+        name: tuple(tuple((solved.values[one.on] > 0.5).tolist()) for one in own) for name, own in units_of.items()
+    }
+    decided[region] = found.pop(region)
     if len(decided) == len(disclosures):
-        return _dispatched(disclosures, decided, rules)
-    decisions = tuple(Decision(*one) for one in sorted(decided.items()))
-    return Turn(decisions, (), round(solved.cost * MILLION), round(day.missing_mw(solved) * MILLION)).encode()
+        turn = _dispatched(disclosures, decided, rules)
+    else:
+        turn = Turn(_decisions(decided), (), round(solved.cost * MILLION), round(day.missing_mw(solved) * MILLION))
+    bound_micro = before.bound_micro if fixed else round(solved.bound * MILLION)
+    return replace(turn, bound_micro=bound_micro, proposals=_decisions(found)).encode()
 
 
 def dispatch_again(region: str, messages: Mapping[str, bytes], previous: bytes, rules: MarketRules) -> bytes:
-    """Return a turn with the same decisions of all regions, and plans that fit newer disclosures."""
-    return _dispatched(read_disclosures(messages, region, rules), _decided(previous), rules)
+    """Return a turn with the same decisions of all regions, and plans that fit newer disclosures.
 
-
-def _decided(turn: bytes | None) -> dict[str, tuple[Running, ...]]:
-    return {} if turn is None else {one.region: one.on for one in Turn.decode(turn).decisions}
-
-
-def _searched(day: DayProgram, own: Sequence[UnitColumns], earlier: Sequence[Running] | None) -> Solved:
-    """Return a solution in which the region's own units are wholly on or off.
-
-    The first search leaves most units as the relaxation has them. Only if that costs much does a second one free the
-    region's other units.
+    New limits leave a bound true, but other losses need a new one.
     """
-    relaxed = day.relaxed()
-    whole = np.array([column for unit in own for column in unit.on], dtype=np.int64)
+    disclosures, before = read_disclosures(messages, region, rules), Turn.decode(previous)
+    bound_micro = before.bound_micro
+    if bound_micro is not None and is_in_doubt(disclosures):
+        bound_micro = round(DayProgram(disclosures, {}, rules, is_exact=True).relaxed().bound * MILLION)
+    return replace(_dispatched(disclosures, _by_region(before.decisions), rules), bound_micro=bound_micro).encode()
+
+
+def _by_region(decisions: Sequence[Decision]) -> dict[str, tuple[Running, ...]]:
+    return {one.region: one.on for one in decisions}
+
+
+def _decisions(by_region: Mapping[str, Sequence[Running]]) -> tuple[Decision, ...]:
+    return tuple(Decision(region, tuple(on)) for region, on in sorted(by_region.items()))
+
+
+def _searched(
+    day: DayProgram, units_of: Mapping[str, Sequence[UnitColumns]], given: Mapping[str, Sequence[Running]]
+) -> Solved:
+    """Return a solution in which the units of some regions are wholly on or off. The search begins at `given`.
+
+    The first search leaves most units as the relaxation has them. Only if that costs much does a second one free all.
+    """
+    relaxed, units = day.relaxed(), [unit for own in units_of.values() for unit in own]
+    whole = np.array([column for unit in units for column in unit.on], dtype=np.int64)
     if _is_whole(relaxed.values[whole]):
         return relaxed
-    start = np.array(earlier or [unit.rounded_up(relaxed.values[unit.on]) for unit in own], dtype=np.float64)
-    for units in day.units:
-        if units is not own:
-            _fix(day, _clear_cases(units, relaxed, _IDLE_OF_OTHERS), relaxed)
-    agreed = [unit for unit, on in zip(own, start, strict=True) if abs(relaxed.values[unit.on] - on).max() < _WHOLE]
-    fixed = _clear_cases(agreed, relaxed, _OWN_IDLE)
+    scale = abs(day.production_cost(relaxed))
+    start = np.array([on for region in units_of for on in given.get(region, ())], dtype=np.float64)
+    found = _tried(day, units, start)
+    if found is None:
+        start = np.array([unit.rounded_up(relaxed.values[unit.on]) for unit in units], dtype=np.float64)
+    elif found.cost - relaxed.cost <= GAP * scale:
+        return found._replace(bound=relaxed.cost)
+    agreed = {unit for unit, on in zip(units, start, strict=True) if abs(relaxed.values[unit.on] - on).max() < _WHOLE}
+    fixed = [
+        unit
+        for own in day.units
+        for unit in _clear_cases([unit for unit in own if unit in agreed or unit not in units], relaxed)
+        if (unit.least != unit.most).any()
+    ]
     _fix(day, fixed, relaxed)
-    found = _search(day, whole, start.ravel(), GAP * abs(relaxed.cost))
-    if fixed and found.cost - relaxed.cost > _WIDE_GAP * abs(relaxed.cost):
+    found = _search(day, whole, start.ravel(), GAP * scale)
+    if fixed and found.cost - relaxed.cost <= _WIDE_GAP * scale:
+        return found._replace(bound=relaxed.cost)
+    if fixed:
         for unit in fixed:
             day.program.bound(np.array(unit.on), unit.least, unit.most)
-        found = _search(day, whole, found.values[whole].round(), GAP * abs(relaxed.cost))
-    return found
+        found = _search(day, whole, found.values[whole].round(), GAP * scale)
+    return found._replace(bound=max(found.bound, relaxed.cost))
+
+
+def _tried(day: DayProgram, units: Sequence[UnitColumns], on: FloatArray) -> Solved | None:
+    """Return the dispatch of a commitment, or None unless it has a row for each unit that keeps the unit's rules."""
+    if len(on) != len(units) or any(
+        ((row < at.least) | (row > at.most)).any() for at, row in zip(units, on, strict=True)
+    ):
+        return None
+    with suppress(InfeasibleError), day.program.fixed(np.concatenate([unit.on for unit in units]), on.ravel()):
+        return day.relaxed()
+    return None
 
 
 def _search(day: DayProgram, whole: IntArray, start: FloatArray, gap: float) -> Solved:
@@ -116,18 +164,18 @@ def _search(day: DayProgram, whole: IntArray, start: FloatArray, gap: float) -> 
         with day.program.fixed(whole, start):
             within_limits = day.relaxed()
         if within_limits.cost - found.cost <= gap:
-            return within_limits
+            return within_limits._replace(bound=found.bound)
 
 
 def _is_whole(values: FloatArray) -> bool:
     return bool((abs(values - values.round()) < _WHOLE).all())
 
 
-def _clear_cases(units: Sequence[UnitColumns], relaxed: Solved, spared: int) -> list[UnitColumns]:
+def _clear_cases(units: Sequence[UnitColumns], relaxed: Solved) -> list[UnitColumns]:
     """Return the units that the relaxation runs all day or not at all. The idle ones that are cheapest are spared."""
     running = [unit for unit in units if relaxed.values[unit.on].min() > 1 - _WHOLE]
     idle = [unit for unit in units if relaxed.values[unit.on].max() < _WHOLE and unit.most.any()]
-    return [*running, *sorted(idle, key=lambda unit: unit.shortest_run_cost)[spared:]]
+    return [*running, *sorted(idle, key=lambda unit: unit.shortest_run_cost)[_SPARED_IDLE:]]
 
 
 def _fix(day: DayProgram, units: Sequence[UnitColumns], relaxed: Solved) -> None:
@@ -136,33 +184,47 @@ def _fix(day: DayProgram, units: Sequence[UnitColumns], relaxed: Solved) -> None
         day.program.bound(np.array(unit.on), on, on)
 
 
+def _dispatch(
+    disclosures: Sequence[Disclosure], decided: Mapping[str, Sequence[Running]], rules: MarketRules
+) -> tuple[DayProgram, Solved]:
+    """Return the dispatch of all decisions. It keeps the margins for rounding, unless they make it miss something."""
+    with suppress(InfeasibleError):
+        day = DayProgram(disclosures, decided, rules)
+        if day.missing_mw(solved := day.relaxed()) < _WHOLE:
+            return day, solved
+    day = DayProgram(disclosures, decided, rules, is_exact=True)
+    return day, day.relaxed()
+
+
 def _dispatched(
     disclosures: Sequence[Disclosure], decided: Mapping[str, Sequence[Running]], rules: MarketRules
-) -> bytes:
-    day = DayProgram(disclosures, decided, rules)
-    solved = day.relaxed()
+) -> Turn:
+    (day, solved), count = _dispatch(disclosures, decided, rules), disclosures[0].assets.count
 
     def power_mw(power: Sequence[Terms]) -> list[float]:
         return [sum(solved.values[column] * factor for column, factor in terms) for terms in power]
 
+    def of_unit(unit: Unit, on: Running, columns: UnitColumns) -> UnitPlan:
+        next_reserve_w = round(solved.values[columns.reserve[count : count + 1]].sum() * MILLION)
+        return binding_part(unit, unit_plan(unit, on, power_mw(columns.power)), count, next_reserve_w)
+
     plans = []
-    for one, unit_columns, store_columns in zip(disclosures, day.units, day.stores, strict=True):
-        units = zip(one.assets.units, decided[one.region], unit_columns, strict=True)
+    for one, unit_columns, store_columns in zip(day.disclosures, day.units, day.stores, strict=True):
         stores = zip(one.assets.stores, store_columns, strict=True)
         plans.append(
             Plan(
-                tuple(unit_plan(unit, on, power_mw(columns.power)) for unit, on, columns in units),
-                tuple(store_plan(store, power_mw(power), one.assets.duration_s) for store, power in stores),
+                tuple(map(of_unit, one.assets.units, decided[one.region], unit_columns)),
+                tuple(store_plan(store, power_mw(at.power[:count]), one.assets.duration_s) for store, at in stores),
             )
         )
     required_w = required_reserve_w(disclosures)
     lacking_w = (least_w - sum(plan.reserve_w(number) for plan in plans) for number, least_w in enumerate(required_w))
     return Turn(
-        tuple(Decision(one.region, tuple(decided[one.region])) for one in disclosures),
+        _decisions(decided),
         with_required_reserve(plans, required_w),
         round(solved.cost * MILLION),
         max(round(day.missing_mw(solved) * MILLION), *lacking_w),
-    ).encode()
+    )
 
 
 def required_reserve_w(disclosures: Sequence[Disclosure]) -> tuple[int, ...]:

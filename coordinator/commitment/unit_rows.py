@@ -11,14 +11,12 @@ from itertools import pairwise
 
 import numpy as np
 
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Assets, CommitmentError, Output, Store, Unit
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Assets, CommitmentError, Output, Store, Unit, Worth
 from coordinator.commitment.program import Program, Terms, times
 from coordinator.market.errors import InfeasibleError
 from topology.arrays import FloatArray
 
 _PARTLY = 1e-6
-_WEAR_PER_MWH = 1e-3
-"""A tiny cost keeps a store from charging and discharging at once."""
 
 
 class UnitColumns:
@@ -154,40 +152,76 @@ def _possible(unit: Unit, count: int) -> tuple[FloatArray, FloatArray]:
     return least, most
 
 
+class StoreColumns:
+    """Adds a store to a program. `power` has an expression for each interval. `energy` has a column for each end of an
+    interval, after that for the first energy.
+
+    The store keeps its limits in the first `binding` intervals. Later, a column of `lacking` may make up for energy.
+    """
+
+    def __init__(self, program: Program, store: Store, duration_s: int, binding: int, wear_per_mwh: float) -> None:
+        self._program, self._store = program, store
+        hours, kept = duration_s / SECONDS_PER_HOUR, store.kept_ppm / MILLION
+        self.energy = [program.column(store.initial_wh / MILLION, store.initial_wh / MILLION)]
+        self.power: list[Terms] = []
+        self.lacking: list[int] = []
+        for number, inflow_w in enumerate(store.inflow_w):
+            charge, discharge = (
+                program.column(0, most_w[number] / MILLION, wear_per_mwh)
+                for most_w in (store.charge_w, store.discharge_w)
+            )
+            least_wh = store.final_wh if number == binding - 1 else store.min_wh
+            self.energy.append(program.column(least_wh / MILLION, store.max_wh / MILLION))
+            flows = [(charge, -hours * store.charge_ppm / MILLION), (discharge, hours * MILLION / store.discharge_ppm)]
+            if number >= binding:
+                self.lacking.append(program.column(0, np.inf))
+                flows.append((self.lacking[-1], -1))
+            inflow_mwh = inflow_w * hours / MILLION
+            program.row([(self.energy[-1], 1), (self.energy[-2], -kept), *flows], min(inflow_mwh, 0), inflow_mwh)
+            self.power.append([(discharge, 1), (charge, -1)])
+
+    def add_worth(self, worth: Worth, cap_per_mwh: float) -> list[int]:
+        """Charge the value of the energy that the store uses up, and return the columns that bear this cost."""
+        program, first_micro, left_wh = self._program, 0, max(self._store.initial_wh - worth.least_wh, 0)
+        for width_wh, price in worth.steps:
+            first_micro += min(width_wh, left_wh) * price // MILLION
+            left_wh -= min(width_wh, left_wh)
+        kept = [program.column(0, width_wh / MILLION, -price / MILLION) for width_wh, price in worth.steps]
+        short = program.column(0, max(worth.least_wh, 0) / MILLION, cap_per_mwh)
+        least_mwh = worth.least_wh / MILLION
+        program.row([(self.energy[-1], 1), (short, 1), *((one, -1) for one in kept)], least_mwh)
+        return [*kept, short, program.column(1, 1, first_micro / MILLION)]
+
+
 def add_store(program: Program, store: Store, duration_s: int) -> list[Terms]:
-    """Add a store to a program, and return its power in each interval."""
-    hours, kept = duration_s / SECONDS_PER_HOUR, store.kept_ppm / MILLION
-    before = program.column(store.initial_wh / MILLION, store.initial_wh / MILLION)
-    power: list[Terms] = []
-    for number, inflow_w in enumerate(store.inflow_w):
-        charge, discharge = (
-            program.column(0, most_w[number] / MILLION, _WEAR_PER_MWH) for most_w in (store.charge_w, store.discharge_w)
-        )
-        least_wh = store.final_wh if number == len(store.inflow_w) - 1 else store.min_wh
-        energy = program.column(least_wh / MILLION, store.max_wh / MILLION)
-        flows = [(charge, -hours * store.charge_ppm / MILLION), (discharge, hours * MILLION / store.discharge_ppm)]
-        inflow_mwh = inflow_w * hours / MILLION
-        program.row([(energy, 1), (before, -kept), *flows], min(inflow_mwh, 0), inflow_mwh)
-        power.append([(discharge, 1), (charge, -1)])
-        before = energy
-    return power
+    """Add a store that keeps its limits in all intervals to a program, and return its power in each."""
+    return StoreColumns(program, store, duration_s, len(store.inflow_w), 0.0).power
+
+
+def is_possible(unit: Unit, count: int, duration_s: int) -> bool:
+    """Return whether a unit can keep its own rules."""
+    if len(unit.outputs) > 1 or unit.must_run or unit.must_run_in or unit.before.power_w or not unit.outputs[0]:
+        UnitColumns(program := Program(), unit, count, duration_s, None, 0.0)
+        return _is_solvable(program)
+    return True
 
 
 def check_possible(assets: Assets) -> None:
     """Raise CommitmentError, which names a unit or store, if it cannot keep its rules whatever the market does."""
     for unit in assets.units:
-        if len(unit.outputs) > 1 or unit.must_run or unit.must_run_in or unit.before.power_w or not unit.outputs[0]:
-            UnitColumns(program := Program(), unit, assets.count, assets.duration_s, None, 0.0)
+        if not is_possible(unit, assets.count, assets.duration_s):
             remedy = "check its state before the day, minimum times and ramps against its series"
-            _check_solvable(program, f"unit {unit.name} cannot keep its own rules; {remedy}")
+            raise CommitmentError(f"unit {unit.name} cannot keep its own rules; {remedy}")
     for store in assets.stores:
         add_store(program := Program(), store, assets.duration_s)
-        remedy = "give it more power to charge, or less energy at first"
-        _check_solvable(program, f"store {store.name} cannot end the day with its first energy; {remedy}")
+        if not _is_solvable(program):
+            remedy = "give it more power to charge, or check its first and its lowest energy"
+            raise CommitmentError(f"store {store.name} cannot keep the energy that it must have; {remedy}")
 
 
-def _check_solvable(program: Program, message: str) -> None:
+def _is_solvable(program: Program) -> bool:
     try:
         program.relaxed()
     except InfeasibleError:
-        raise CommitmentError(message) from None
+        return False
+    return True

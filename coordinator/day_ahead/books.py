@@ -16,11 +16,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from coordinator.commitment.bands import state_after
+from coordinator.commitment.bands import begun, state_after
 from coordinator.commitment.model import Assets, Plan, Powers, Store, Unit
 from coordinator.commitment.storage import energies_wh
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Int128, Record
+from coordinator.ledger.machine.versions import VERSION_3, in_force
 from coordinator.ledger.machine.view import Records, View
 
 NAME = "day_ahead"
@@ -168,7 +169,9 @@ class DayAhead:
         kept = {name for name in earlier.names if self.released(earlier.day, name) is None}
         for unit, planned in zip(earlier.assets.units, earlier.plan.units, strict=True):
             if unit.name in kept and unit.name in units:
-                units[unit.name] = replace(units[unit.name], before=state_after(unit, planned))
+                model, state = units[unit.name], state_after(unit, planned)
+                is_eased = in_force(self.records.view, VERSION_3)
+                units[unit.name] = begun(model, state) if is_eased else replace(model, before=state)
         for store, power_w in zip(earlier.assets.stores, earlier.plan.stores, strict=True):
             if store.name in kept and store.name in stores:
                 left_wh = max(energies_wh(store, power_w, earlier.assets.duration_s)[-1], 0)

@@ -26,6 +26,7 @@ from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.state_tree import KEY_MAX
+from coordinator.ledger.machine.versions import refuse_additions
 from coordinator.ledger.machine.view import Context
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
@@ -97,6 +98,7 @@ def on_plan(context: Context, content: bytes) -> None:
     """Check a plan against the registered models, and store it. It replaces the plans that begin with it or later."""
     region, books, given = RegionIntervals(context), DayAhead(context.records), DayPlan.decode(content)
     day, assets = given.day, given.assets
+    refuse_additions(context.view, given)
     if context.signer != region.parameters.operator:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may set its plan")
     _check_day(region, day, assets)

@@ -7,11 +7,11 @@ message, the others begin again without it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
@@ -19,7 +19,7 @@ from coordinator.commitment.stage import Planned, region_stage
 from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.party.region_party import RegionKnowledge
-from coordinator.ledger.formats.codec import Long, Record
+from coordinator.ledger.formats.codec import Long, Record, Uint32
 from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.public import PublicNetwork
@@ -30,6 +30,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.regions import RegionGrid
 
 Heard = Mapping[str, bytes]
+_Message = TypeVar("_Message", bound=Record)
 
 
 class Outcome(NamedTuple):
@@ -37,20 +38,32 @@ class Outcome(NamedTuple):
 
     planned: Planned
     left_out: dict[str, str]
+    day: RegionDay | None = None
+    """The day with the look-ahead on which the regions agreed."""
+
+
+Looking = Callable[[int], RegionDay]
+"""Returns a region's day with a look-ahead of this many intervals."""
 
 
 def talk(
-    known: RegionKnowledge, day: RegionDay, ties_out: Sequence[tuple[str, ...]], joined: Collection[str]
+    known: RegionKnowledge,
+    day: RegionDay,
+    ties_out: Sequence[tuple[str, ...]],
+    joined: Collection[str],
+    looking: Looking | None = None,
 ) -> Generator[bytes, Heard, Outcome]:
     """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
 
-    `ties_out` has the tie-lines that are out of service in each interval. Raises CommitmentError, SolverError.
+    `ties_out` has the tie-lines that are out of service in each interval, also in those after the day that the region
+    can foresee. With `looking`, regions look as far ahead as all of them can. Without it, their messages are those of
+    protocol version 2. Raises CommitmentError, SolverError.
     """
     names = known.public.interconnection.region_names
     left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
     while True:
         present = [name for name in names if name not in left_out]
-        attempt = _attempt(known, day, ties_out, present)
+        attempt = _attempt(known, day, ties_out, present, looking)
         try:
             said = next(attempt)
             while True:
@@ -60,7 +73,7 @@ def talk(
                     break
                 said = attempt.send({name: heard[name] for name in present})
         except StopIteration as end:
-            return Outcome(end.value, left_out)
+            return Outcome(end.value[0], left_out, end.value[1])
         except MessageError as error:
             if error.region == day.region or error.region not in present:
                 raise
@@ -68,20 +81,35 @@ def talk(
 
 
 def _attempt(
-    known: RegionKnowledge, day: RegionDay, ties_out: Sequence[tuple[str, ...]], present: Sequence[str]
-) -> Generator[bytes, Heard, Planned]:
+    known: RegionKnowledge,
+    day: RegionDay,
+    ties_out: Sequence[tuple[str, ...]],
+    present: Sequence[str],
+    looking: Looking | None,
+) -> Generator[bytes, Heard, tuple[Planned, RegionDay]]:
+    if looking is not None:
+        heard = yield _Foresight(len(ties_out) - day.assets.count).encode()
+        day = looking(min(_decoded(_Foresight, name, data).intervals for name, data in heard.items()))
     # The stage tells networks apart by the identity of their grid.
     networks = {ties: (copy(known.grid), known.public.without_ties(ties)) for ties in dict.fromkeys(ties_out)}
     hours = [_Coupling(known, number, *networks[ties], present) for number, ties in enumerate(ties_out)]
-    stage = region_stage(day, present, known.rules)
+    stage = region_stage(day, present, known.rules, is_plain=looking is None)
     reply: Any = None
     while True:
         try:
             request = stage.send(reply)
         except StopIteration as end:
             planned: Planned = end.value
-            return planned
+            return planned, day
         reply = (yield from _side_by_side(hours, request)) if isinstance(request, Rehearsal) else (yield request)
+
+
+@dataclass(frozen=True, slots=True)
+class _Foresight(Record):
+    """The number of intervals after the day for which a region has a forecast."""
+
+    MAGIC = b"foresight"
+    intervals: Uint32
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +120,7 @@ class _Bundle(Record):
 
 
 def _side_by_side(hours: Sequence[_Coupling], request: Rehearsal) -> Generator[bytes, Heard, list[Rehearsed]]:
-    running = {number: hour.couple(request) for number, hour in enumerate(hours)}
+    running = {number: hour.couple(request) for number, hour in enumerate(hours[: len(request.offers)])}
     said, found = {number: next(one) for number, one in running.items()}, {}
     while said:
         heard = yield _Bundle(tuple(said.values())).encode()
@@ -106,11 +134,15 @@ def _side_by_side(hours: Sequence[_Coupling], request: Rehearsal) -> Generator[b
     return [found[number] for number in running]
 
 
-def _unbundled(region: str, data: bytes, count: int) -> tuple[bytes, ...]:
+def _decoded(kind: type[_Message], region: str, data: bytes) -> _Message:
     try:
-        messages = _Bundle.decode(data).messages
+        return kind.decode(data)
     except DecodeError as error:
         raise MessageError(region, str(error)) from None
+
+
+def _unbundled(region: str, data: bytes, count: int) -> tuple[bytes, ...]:
+    messages = _decoded(_Bundle, region, data).messages
     if len(messages) != count:
         raise MessageError(region, f"it is about {len(messages)} intervals, not {count}")
     return messages

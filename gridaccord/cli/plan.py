@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -17,7 +18,7 @@ from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import INTERVALS_MAX, MILLION, Assets
 from coordinator.day_ahead import board, books
 from coordinator.day_ahead.books import DayPlan, names_of
-from coordinator.day_ahead.talking import Outcome, talk
+from coordinator.day_ahead.talking import Looking, Outcome, talk
 from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
@@ -25,6 +26,7 @@ from coordinator.interval.chain.region.books import PARAMETERS_PREFIX
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
+from coordinator.ledger.machine.versions import VERSION_3, in_force
 from coordinator.market.offers import Offer
 from coordinator.node.network.day_ahead_calls import HubRounds, read_day_ahead, register, set_plan
 from coordinator.node.network.node_calls import NodeCalls
@@ -34,8 +36,13 @@ from coordinator.node.setup.interval_files import read_public, region_knowledge
 from gridaccord.cli.consortium.serve import AsJson, HomePath
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, interval_at, interval_demand_w, run_intervals
 from gridaccord.scenario.day_ahead.inputs import region_days
+from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead, with_free_stores
+from gridaccord.scenario.day_ahead.planning import PlanCost
+from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from gridaccord.scenario.units import unit_offers
+from gridaccord.study.command import LookAhead
 from topology.case_files import read_case
+from topology.dc import build_dc_network
 from topology.errors import suggestion
 from topology.grid import Case, load_name
 
@@ -59,6 +66,7 @@ def plan(
     as_json: AsJson = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     allow_unread: Annotated[bool, typer.Option("--allow-unread", help="Go on without unreadable records.")] = False,
+    look_ahead: LookAhead = LOOK_AHEAD_H,
 ) -> None:
     """Register your units for a day. As a region's operator, also decide with the other regions which units run.
 
@@ -67,8 +75,9 @@ def plan(
     """
     opened, case = Home(home), read_case(forecast, allow_unread=allow_unread)
     region = _region(opened, chain)
-    intervals = _intervals(case, str(forecast), start, hours)
-    operator = _Operator(opened, region, intervals, (lambda _: None) if quiet else partial(typer.echo, err=True))
+    intervals, later = _intervals(case, str(forecast), start, hours)
+    say = (lambda _: None) if quiet else partial(typer.echo, err=True)
+    operator = _Operator(opened, region, intervals, later, look_ahead, say)
     found = asyncio.run(operator.run(case, without or (), alone=alone, again=again))
     if as_json:
         typer.echo(json.dumps(found, indent=2))
@@ -91,7 +100,8 @@ def _region(home: Home, name: str) -> str:
     raise ConfigurationError(f"--chain: give one of the regions {', '.join(regions)}")
 
 
-def _intervals(case: Case, source: str, start: str, hours: int) -> list[MarketInterval]:
+def _intervals(case: Case, source: str, start: str, hours: int) -> tuple[list[MarketInterval], list[MarketInterval]]:
+    """Return the intervals of the day, and those that follow it in the same steps."""
     every = run_intervals(case, source, None)
     first = interval_at(every, start, source)
     end_s = first.start_s + hours * SECONDS_PER_HOUR
@@ -101,15 +111,25 @@ def _intervals(case: Case, source: str, start: str, hours: int) -> list[MarketIn
         raise ConfigurationError(f"{source}: the series do not cover {hours} hours from {first.time}; {remedy}")
     if len(found) > INTERVALS_MAX:
         raise ConfigurationError(f"--hours: a plan has at most {INTERVALS_MAX} intervals; give fewer hours")
-    return found
+    later = enumerate(one for one in every if one.start_s >= end_s)
+    steps = takewhile(lambda pair: pair[1].end_s == end_s + (pair[0] + 1) * first.duration_s, later)
+    return found, [one for _, one in steps]
 
 
 class _Operator:
     """The steps of the command for one region and day."""
 
     def __init__(
-        self, home: Home, region: str, intervals: Sequence[MarketInterval], say: Callable[[str], None]
+        self,
+        home: Home,
+        region: str,
+        intervals: Sequence[MarketInterval],
+        later: Sequence[MarketInterval],
+        look_ahead_h: int,
+        say: Callable[[str], None],
     ) -> None:
+        self._known_intervals = [*intervals, *later]
+        self._ahead = hours_after(self._known_intervals, range(len(intervals)), look_ahead_h)
         self._home, self._region, self._intervals, self._say = home, region, intervals, say
         self._day = Interval(intervals[0].start_s, intervals[-1].end_s - intervals[0].start_s)
         self._hub_name = _chains_with(home, board.NAME)[0]
@@ -124,11 +144,11 @@ class _Operator:
             await self._hub.close()
 
     async def _run(self, case: Case, without: Sequence[str], alone: bool, again: bool) -> dict[str, object]:
-        view = await self._calls.view(PARAMETERS_PREFIX, RESOURCES_PREFIX)
+        view = await self._calls.view(PARAMETERS_PREFIX, RESOURCES_PREFIX, PROTOCOL)
         here, name = RegionIntervals.of(view), self._calls.organization
         public = read_public(self._home.chain_folder(self._hub_name), here.parameters.topology)
         known = region_knowledge(view, public, self._home.chain_folder(self._region))
-        expected, offers = self._forecast(case, known)
+        expected, offers = self._forecast(case, known, self._intervals)
         rounds, is_operator = HubRounds(self._hub, self._region, self._day), name == here.parameters.operator
         found: dict[str, object] = {"region": self._region, "from": self._intervals[0].time}
         if (existing := (await read_day_ahead(self._calls)).plan(self._day)) and not again:
@@ -142,7 +162,8 @@ class _Operator:
             raise ConfigurationError(f"region {self._region} has no resource {unknown}; {remedy}")
         units = tuple(one for one in expected.assets.units if resources[one.name].obeys(name))
         stores = tuple(one for one in expected.assets.stores if resources[one.name].obeys(name))
-        await register(self._calls, self._day, replace(expected.assets, units=units, stores=stores))
+        models, is_recent = replace(expected.assets, units=units, stores=stores), in_force(view, VERSION_3)
+        await register(self._calls, self._day, with_free_stores(models) if is_recent else models)
         found["registered"] = len(units) + len(stores)
         if not is_operator:
             return found
@@ -151,47 +172,88 @@ class _Operator:
         site_of = {one: resources[one].bus for one in names_of(assets)}
         for new in (one for one, site in site_of.items() if site not in known.grid.network.site_ids):
             raise ConfigurationError(f"{new} is at a bus that the grid of genesis lacks; add --without {new}")
-        others = [[offer for offer in own if offer.id not in site_of] for own in offers]
-        day = replace(expected, assets=assets, site_of=site_of, offers=others)
+        day = replace(expected, assets=assets, site_of=site_of, offers=_others(offers, site_of))
         # An interruption is no Exception. The region then stays on the hub, so that it can catch up.
         try:
-            outcome = await self._talk(known, day, rounds, alone)
-            planned = DayPlan(self._day, assets, outcome.planned.plan, tuple(day.reserve_w))
+            outcome = await self._talk(case, known, day, rounds, alone)
+            own = outcome.planned.plan
+            own = own if is_recent else replace(own, units=tuple(replace(unit, end_w=None) for unit in own.units))
+            planned = DayPlan(self._day, assets, own, tuple(day.reserve_w))
             await set_plan(self._calls, planned)
         except Exception:
             await rounds.leave()
             raise
         await rounds.leave()
         left_out = dict.fromkeys(outcome.left_out, "--alone was given") if alone else outcome.left_out
+        if cost := PlanCost.of(self._intervals[0].time, outcome.day or day, outcome.planned.turn):
+            found["expected"] = cost._asdict()
         return found | _summary(planned) | {"is_new": True, "left_out": left_out, "warnings": _doubts(outcome)}
 
-    def _forecast(self, case: Case, known: RegionKnowledge) -> tuple[RegionDay, list[list[Offer]]]:
-        """Return the region's day as the forecast has it, and the expected offers of all its units and loads."""
+    def _forecast(
+        self, case: Case, known: RegionKnowledge, intervals: Sequence[MarketInterval]
+    ) -> tuple[RegionDay, list[list[Offer]]]:
+        """Return the region's part of the forecast in these intervals, and the offers of all its units and loads."""
         own = {*known.grid.network.site_ids}
         of_bus = [self._region if bus.id in own else _ELSEWHERE for bus in case.grid.buses]
         if self._region not in of_bus:
             raise ConfigurationError(f"the forecast has no bus of region {self._region}; give the region's own case")
-        offers = [
-            [
-                *unit_offers(case, one, known.rules, None, may_cap=True),
-                *(Offer(load_name(bus), bus, -w, ()) for bus, w in interval_demand_w(case.grid, one).items() if w),
-            ]
-            for one in self._intervals
-        ]
-        day = region_days(case, self._intervals, case.grid.region_of_site(of_bus), offers, known.rules)[self._region]
+        offers = [_offers(case, known, one) for one in intervals]
+        day = region_days(case, intervals, case.grid.region_of_site(of_bus), offers, known.rules)[self._region]
         return day, [[offer for offer in given if offer.bus in own] for given in offers]
 
-    async def _talk(self, known: RegionKnowledge, day: RegionDay, rounds: HubRounds, alone: bool) -> Outcome:
-        on_hub = HubIntervals.of(await self._hub.view(hub_books.PREFIX, PROTOCOL))
+    def _looking(self, case: Case, known: RegionKnowledge, day: RegionDay) -> Looking:
+        """Return the day with any look-ahead. A forecast of the region alone values stores as if it did not trade."""
+        intervals, first, network = self._known_intervals, self._ahead.start, known.grid.network
+        is_alone = {bus.id for bus in case.grid.buses} <= {*network.bus_ids}
+        stored = StoredEnergy(
+            case if day.assets.stores else replace(case, stores=()),
+            intervals,
+            range(first, self._ahead.stop + 1),
+            lambda number: _offers(case, known, intervals[number]),
+            (lambda _: network) if is_alone else build_dc_network,
+            known.rules,
+            goes_on=True,
+        )
+        # This may take long, so it is done before the other regions wait.
+        worths = [*map(stored.before, stored.horizons)]
+
+        def with_ahead(count: int) -> RegionDay:
+            if not count:
+                return looking_ahead(day, None, worths[0])
+            ahead, offers = self._forecast(case, known, intervals[first : first + count])
+            ahead = replace(ahead, site_of=day.site_of, offers=_others(offers, day.site_of))
+            return looking_ahead(day, ahead, worths[count])
+
+        return with_ahead
+
+    async def _talk(
+        self, case: Case, known: RegionKnowledge, day: RegionDay, rounds: HubRounds, alone: bool
+    ) -> Outcome:
+        view = await self._hub.view(hub_books.PREFIX, PROTOCOL)
+        on_hub, horizon = HubIntervals.of(view), self._known_intervals[: self._ahead.stop]
         known = replace(known, rules=on_hub.market_rules(known.rules))
-        ties_out = [on_hub.ties_out(Interval(one.start_s, one.duration_s)) for one in self._intervals]
+        ties_out = [on_hub.ties_out(Interval(one.start_s, one.duration_s)) for one in horizon]
+        looking = self._looking(case, known, day) if in_force(view, VERSION_3) else None
+        if looking is None:
+            # The earlier messages cannot say what stored energy is worth, so no store may use up any.
+            stores = (replace(one, final_wh=max(one.final_wh, one.initial_wh)) for one in day.assets.stores)
+            day = replace(day, assets=replace(day.assets, stores=tuple(stores)))
         self._say(f"region {self._region}: {'planning alone' if alone else 'waiting for the other regions to join'}")
 
         def show(number: int, regions: list[str]) -> None:
             if not (alone or number % 10):
                 self._say(f"round {number}: {', '.join(regions)}")
 
-        return await rounds.talk(partial(talk, known, day, ties_out), show, alone=alone)
+        return await rounds.talk(partial(talk, known, day, ties_out, looking=looking), show, alone=alone)
+
+
+def _offers(case: Case, known: RegionKnowledge, interval: MarketInterval) -> list[Offer]:
+    loads = (Offer(load_name(bus), bus, -w, ()) for bus, w in interval_demand_w(case.grid, interval).items() if w)
+    return [*unit_offers(case, interval, known.rules, None, may_cap=True), *loads]
+
+
+def _others(offers: Sequence[Sequence[Offer]], planned: Container[str]) -> list[list[Offer]]:
+    return [[offer for offer in own if offer.id not in planned] for own in offers]
 
 
 def _without(assets: Assets, names: Sequence[str]) -> Assets:
@@ -241,6 +303,7 @@ def _lines(found: dict[str, Any]) -> list[str]:
     return [
         f"{head}: {state}",
         *(f"  {name:<{width}}  {row}" for name, row in marks.items()),
+        *([f"in all regions, {PlanCost(**found['expected'])}"] if "expected" in found else []),
         *(f"planned without region {name}: {reason}" for name, reason in found.get("left_out", {}).items()),
         *(f"warning: {line}" for line in found.get("warnings", ())),
     ]

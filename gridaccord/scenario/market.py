@@ -26,8 +26,9 @@ from gridaccord.scenario.case_plan import (
 )
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
-from gridaccord.scenario.day_ahead.inputs import region_days
-from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_days
+from gridaccord.scenario.day_ahead.inputs import days, region_days
+from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead, with_free_stores
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.grid_changes import networks_of
 from gridaccord.scenario.horizon import (
@@ -88,6 +89,8 @@ class ScenarioMarket:
     is_saved: bool = False
     """Whether the units of `case` have the costs of leaving their saved dispatch."""
     reshapes: tuple[Reshape, ...] = ()
+    look_ahead_h: int = 0
+    _stored: list[StoredEnergy] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
     @property
@@ -144,11 +147,27 @@ class ScenarioMarket:
 
     def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
         """Plan each day from the true costs. Raises the errors of `planning.planned_days`."""
+        return planned_days(self.intervals, self._looking_ahead, self._cut_with, self.parameters.rules, say)
 
-        def cut_with(values: Values) -> RegionCut:
-            return self.cut_of(self.network_of(varied_grid(self.case.grid, values)))
+    def planned_day(self, numbers: range, begin: Callable[[RegionDay], RegionDay], say: Say = quiet) -> PlannedDay:
+        """Plan one of the `days`, in the first state that `begin` gives each region. Raises as `planned_days`."""
+        inputs = {region: begin(day) for region, day in self._looking_ahead(numbers.start, len(numbers)).items()}
+        return planned_day(self.intervals[numbers.start :], inputs, self._cut_with, self.parameters.rules, say)
 
-        return planned_days(self.intervals, self.region_days, cut_with, self.parameters.rules, say)
+    def _looking_ahead(self, first: int, count: int) -> dict[str, RegionDay]:
+        intervals, rules, hours = self.intervals, self.parameters.rules, self.look_ahead_h
+        if not self._stored:
+            horizons = [hours_after(intervals, day, hours).stop for day in days(intervals)]
+            self._stored.append(StoredEnergy(self.case, intervals, horizons, self.offers, self.network_of, rules))
+        given, later = self.region_days(first, count), hours_after(intervals, range(first, first + count), hours)
+        ahead, worth_of = self.region_days(later.start, len(later)) if later else {}, self._stored[0].before(later.stop)
+        return {
+            region: looking_ahead(replace(day, assets=with_free_stores(day.assets)), ahead.get(region), worth_of)
+            for region, day in given.items()
+        }
+
+    def _cut_with(self, values: Values) -> RegionCut:
+        return self.cut_of(self.network_of(varied_grid(self.case.grid, values)))
 
     def with_plans(self, days: Iterable[PlannedDay] | DayPlans) -> ScenarioMarket:
         """Return the market in which units, and the stores of the case, offer what these plans allow."""
@@ -252,6 +271,7 @@ def market_of(
     market = ScenarioMarket(
         case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices), is_saved
     )
+    market = replace(market, look_ahead_h=scenario.look_ahead_h)
     return (market if choices else market.focused()).with_fleets(parameters.stores) if with_plans else market
 
 

@@ -54,6 +54,7 @@ from topology.csv_folder import write_csv_folder
 from topology.grid import Case, Convention
 
 DEFAULT_WINDOW_PER_MWH = 3.0
+LOOK_AHEAD_H, LOOK_AHEAD_MAX_H = 12, 24
 Share = Annotated[float, Field(ge=0, le=1)]
 _Model = TypeVar("_Model", bound=BaseModel)
 
@@ -269,7 +270,7 @@ MARKET_KEYS = (
     *("case", "allow_unread", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals"),
     "convention",
     "saved",
-    *("day_ahead", "forecast_errors", "real_time_minutes"),
+    *("look_ahead_h", "day_ahead", "forecast_errors", "real_time_minutes"),
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
     *STORE_KEYS,
     *("strategies", "households", "events", "devices.flexible_share", "market.round_limit", "market.window_per_mwh"),
@@ -352,6 +353,8 @@ class Scenario(Strict):
     """Whether the market produces the losses of lines, and includes them in prices."""
     commitment: bool = False
     """Whether a day-ahead stage decides which units run, within their minimums, ramps and minimum times."""
+    look_ahead_h: Annotated[int, Field(ge=0, le=LOOK_AHEAD_MAX_H)] = LOOK_AHEAD_H
+    """With `commitment`, the hours after each day that its plan takes into account. They bind nobody."""
     day_ahead: bool = False
     """Whether energy and reserve are sold a day ahead, and deviations in real time. It sets `commitment`."""
     forecast_errors: ForecastErrors | None = None
@@ -393,6 +396,8 @@ class Scenario(Strict):
             if getattr(self, key) is not None and not self.day_ahead:
                 raise ValueError(f"`{key}` needs a market in two stages; add `day_ahead: true`")
         vars(self)["commitment"] |= self.day_ahead
+        if self.look_ahead_h != LOOK_AHEAD_H and not self.commitment:
+            raise ValueError("`look_ahead_h` needs a day-ahead stage; add `commitment: true`")
         return self
 
     @model_validator(mode="after")

@@ -14,7 +14,7 @@ import typer
 
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
 from gridaccord.study import display
 from gridaccord.study.coupled import IntervalResult
 from gridaccord.study.day_ahead import PaymentRow, PlanRow
@@ -94,6 +94,9 @@ DayAheadOption = Annotated[
     typer.Option(
         "--commitment", help="Decide a day ahead which units run, within their minimums, ramps and minimum times."
     ),
+]
+LookAhead = Annotated[
+    int, typer.Option(min=0, max=LOOK_AHEAD_MAX_H, help="The hours after each day that its plan takes into account.")
 ]
 TwoStages = Annotated[
     bool,
@@ -183,6 +186,7 @@ def clear(
     saved: Saved = None,
     day_ahead: TwoStages = False,
     real_time_minutes: RealTimeMinutes = None,
+    look_ahead: LookAhead = LOOK_AHEAD_H,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -201,6 +205,7 @@ def clear(
         saved=saved,
         day_ahead=day_ahead,
         real_time_minutes=real_time_minutes,
+        look_ahead_h=look_ahead,
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
@@ -259,6 +264,7 @@ def couple(
     saved: Saved = None,
     day_ahead: TwoStages = False,
     real_time_minutes: RealTimeMinutes = None,
+    look_ahead: LookAhead = LOOK_AHEAD_H,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -278,6 +284,7 @@ def couple(
         saved=saved,
         day_ahead=day_ahead,
         real_time_minutes=real_time_minutes,
+        look_ahead_h=look_ahead,
     )
     scenarios = scenario_folders(case)
     if output is not None:
@@ -379,6 +386,8 @@ def _plans(plan: bool | None, settings: Settings) -> bool:
         other = "--plan" if plan else "--relax-minimum" if settings.relax_minimum else "--keep-minimum"
         option = "--day-ahead" if settings.day_ahead else "--commitment"
         raise typer.BadParameter(f"{option} and {other} both decide which units run; give only one")
+    if settings.look_ahead_h != LOOK_AHEAD_H and not settings.commitment:
+        raise typer.BadParameter("--look-ahead needs a day-ahead stage; add --commitment")
     if settings.real_time_minutes and not settings.day_ahead:
         raise typer.BadParameter("--real-time-minutes needs a market in two stages; add --day-ahead")
     return settings.relax_minimum is None and not (settings.commitment or settings.saved) if plan is None else plan

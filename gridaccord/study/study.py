@@ -13,7 +13,7 @@ from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, buil
 from coordinator.market.refinement import focused, refined, true_optimum
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.market import relaxes_minimums
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, Devices, Market, Scenario
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
 from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
@@ -49,12 +49,15 @@ class Settings:
     saved: bool | None = None
     day_ahead: bool = False
     real_time_minutes: int | None = None
+    look_ahead_h: int = LOOK_AHEAD_H
 
     def scenario(self, name: str) -> Scenario:
         """Return the scenario of a case with these settings. The commands have checked their values."""
         market = {"window_per_mwh": self.window_per_mwh, "round_limit": self.round_limit, "asset": self.asset}
         same = ("regions", "convention", "segments", "seed", "security", "losses", "commitment", "day_ahead")
-        keys = {key: getattr(self, key) for key in (*same, "real_time_minutes", "idle_stores", "saved")} | {
+        keys = {
+            key: getattr(self, key) for key in (*same, "real_time_minutes", "look_ahead_h", "idle_stores", "saved")
+        } | {
             "minimums": {None: None, True: "relaxed", False: "kept"}[None if self.commitment else self.relax_minimum],
             "groups": self.group_size,
             "market": Market().model_copy(update=market),

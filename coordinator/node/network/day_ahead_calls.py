@@ -12,6 +12,7 @@ from coordinator.day_ahead import board, books
 from coordinator.day_ahead.board import Board, Leave, Post, Rounds, round_key
 from coordinator.day_ahead.books import DayAhead, DayPlan, Models
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.records import PROTOCOL
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed, ServiceError
 
@@ -37,7 +38,7 @@ async def _submit(calls: NodeCalls, kind: str, content: bytes, harmless: str = "
 async def read_day_ahead(region: NodeCalls) -> DayAhead:
     """Return the models and plans on a region's chain. Raises CallFailed."""
     keys = (books.MODEL_KEY, books.PLAN_KEY, books.RELEASED_KEY)
-    return DayAhead.of(await region.view(*(books.PREFIX + key for key in keys)))
+    return DayAhead.of(await region.view(PROTOCOL, *(books.PREFIX + key for key in keys)))
 
 
 async def register(region: NodeCalls, day: Interval, assets: Assets) -> None:

@@ -8,9 +8,9 @@ from functools import cached_property
 from statistics import fmean
 from typing import NamedTuple
 
-from coordinator.commitment.bands import continued
+from coordinator.commitment.bands import continued, state_after
 from coordinator.commitment.costs import day_cost_micro, side_payment_micro, switching_costs_micro
-from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.disclosure import RegionDay, Turn
 from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
 from coordinator.commitment.rehearsal import planned_outputs
 from coordinator.commitment.stage import MOST_REHEARSALS, Say, Stage, plan_day, quiet
@@ -19,6 +19,7 @@ from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import days
 from topology.regions import RegionCut
+from topology.validation import counted
 from topology.varying import Values, of_network
 
 _ROUNDING_W = 2000
@@ -39,13 +40,38 @@ class Account(NamedTuple):
     side_payment: float
 
 
+class PlanCost(NamedTuple):
+    """The expected cost of a plan in the `hours` of its day and its look-ahead. No plan costs less than `bound`."""
+
+    time: str
+    hours: float
+    cost: float
+    bound: float
+
+    @staticmethod
+    def of(time: str, day: RegionDay, turn: Turn) -> PlanCost | None:
+        """Return the figures of a day's last turn, or None if it has no bound."""
+        if turn.bound_micro is None:
+            return None
+        hours = day.horizon * day.assets.duration_s / SECONDS_PER_HOUR
+        return PlanCost(time, hours, turn.cost_micro / MILLION, min(turn.bound_micro, turn.cost_micro) / MILLION)
+
+    def __str__(self) -> str:
+        gap = (self.cost - self.bound) / (max(abs(self.cost), abs(self.bound)) or 1)
+        return f"{self.hours:g} hours cost {self.cost:,.2f}; no plan costs less than {self.bound:,.2f} (gap {gap:.2%})"
+
+
 @dataclass(frozen=True)
 class PlannedDay:
-    """The inputs and plans of all regions for the intervals of one day."""
+    """The inputs and plans of all regions for the intervals of one day.
+
+    `cut_off` names the units whose series force them to break a rule as the day begins.
+    """
 
     intervals: Sequence[MarketInterval]
     inputs: Mapping[str, RegionDay]
     stage: Stage
+    cut_off: tuple[str, ...] = ()
 
     @cached_property
     def outputs(self) -> dict[str, list[Output]]:
@@ -64,6 +90,12 @@ class PlannedDay:
         for region, day in self.inputs.items():
             for unit, plan in zip(day.assets.units, self.stage.planned[region].plan.units, strict=True):
                 yield region, unit, plan
+
+    @property
+    def cost(self) -> PlanCost | None:
+        """The expected cost and its bound. The plans of earlier releases have none."""
+        region, day = next(iter(self.inputs.items()))
+        return PlanCost.of(self.intervals[0].time, day, self.stage.planned[region].turn)
 
     def is_cleared(self, results: Results) -> bool:
         """Return whether the market has cleared all intervals of the day."""
@@ -90,6 +122,8 @@ class PlannedDay:
             yield f"in {day}, the plan misses demand, a limit or the reserve by up to {missing_w / MILLION:,.3f} MW"
         if not planned.is_settled:
             yield f"in {day}, limits or losses still changed after {MOST_REHEARSALS} rehearsals"
+        if self.cut_off:
+            yield counted(f"in {day}, units whose series break a ramp or minimum time at once", self.cut_off)
 
 
 class DayPlans(Mapping[int, Mapping[str, Offer]]):
@@ -142,27 +176,44 @@ def planned_days(
 ) -> Iterator[PlannedDay]:
     """Yield the plans of each day.
 
-    `inputs_of` takes the number of the day's first interval, and the count of its intervals. `cut_with` returns the
-    regions of the network with these values of its series.
+    `inputs_of` takes the number of the day's first interval, and the count of its intervals. The days that it returns
+    may have a look-ahead. `cut_with` returns the regions of the network with these values of its series.
 
     Raises CommitmentError, OfferError, InfeasibleError, SolverError, RoundLimitError.
     """
     last: PlannedDay | None = None
     for count, numbers in enumerate(all_days := days(intervals), start=1):
-        own, inputs = intervals[numbers.start : numbers.stop], dict(inputs_of(numbers.start, len(numbers)))
-        if last is not None and last.intervals[-1].end_s == own[0].start_s:
+        inputs, cut_off = dict(inputs_of(numbers.start, len(numbers))), list[str]()
+        if last is not None and last.intervals[-1].end_s == intervals[numbers.start].start_s:
             for region, day in inputs.items():
                 assets = continued(day.assets, last.inputs[region].assets, last.stage.planned[region].plan)
                 inputs[region] = replace(day, assets=assets)
-        networks = [tuple(of_network(one.changes).items()) for one in own]
-        # A rehearsal only looks for limits, so the usual price caps serve every case.
-        session_of = {key: CouplingSession(cut_with(dict(key)), MarketRules()) for key in dict.fromkeys(networks)}
-        sessions = [session_of[key] for key in networks]
-        in_order = [inputs[region.name] for region in sessions[0].cut.regions]
-        last = PlannedDay(
-            own, inputs, plan_day(in_order, sessions, rules, _after(f"day {count} of {len(all_days)}: ", say))
-        )
+            states = {unit.name: state_after(unit, plan) for _, unit, plan in last.units}
+            cut_off = [
+                one.name for day in inputs.values() for one in day.assets.units if one.before != states[one.name]
+            ]
+        day_say = _after(f"day {count} of {len(all_days)}: ", say)
+        last = replace(planned_day(intervals[numbers.start :], inputs, cut_with, rules, day_say), cut_off=(*cut_off,))
         yield last
+
+
+def planned_day(
+    intervals: Sequence[MarketInterval],
+    inputs: Mapping[str, RegionDay],
+    cut_with: Callable[[Values], RegionCut],
+    rules: MarketRules,
+    say: Say = quiet,
+) -> PlannedDay:
+    """Plan the day with which these intervals begin. Raises the errors of `planned_days`."""
+    day = next(iter(inputs.values()))
+    networks = [tuple(of_network(one.changes).items()) for one in intervals[: day.horizon]]
+    # A rehearsal only looks for limits, so the usual price caps serve every case.
+    session_of = {key: CouplingSession(cut_with(dict(key)), MarketRules()) for key in dict.fromkeys(networks)}
+    sessions = [session_of[key] for key in networks]
+    in_order = [inputs[region.name] for region in sessions[0].cut.regions]
+    planned = PlannedDay(intervals[: day.assets.count], inputs, plan_day(in_order, sessions, rules, say))
+    say(str(planned.cost))
+    return planned
 
 
 def _after(heading: str, say: Say) -> Say:

@@ -32,6 +32,7 @@ MACHINERY = {
 AT = {"name": "new", "bus": "c"}
 HOMES = [{"name": "elm", "count": 1, "buses": ["c"], "flexible_share": 0.5}]
 EVENT = {"caller": "alpha", "households": "elm", "interval": 1, "premium_per_mwh": 900, "wanted_kw": 1}
+TWO_DAYS = {"start": hour(0), "minutes": 1440, "factors": [1, 1.6]}
 CHANGES = {
     "case": ("undated", {}),
     "allow_unread": (True, {}),
@@ -46,6 +47,7 @@ CHANGES = {
     "security": ("n-1", {}),
     "losses": (True, {}),
     "commitment": (True, {}),
+    "look_ahead_h": (0, {"case": "slow", "commitment": True, "load_profile": TWO_DAYS}),
     "day_ahead": (True, {}),
     "forecast_errors": ({"demand": 0.1}, {"day_ahead": True}),
     "real_time_minutes": (30, {"day_ahead": True}),
@@ -86,7 +88,7 @@ KEY_OF_OPTION = {
         "relax_minimum": "minimums",
         "group_size": "groups",
     },
-    **{"time": "start", "hours": "intervals", "asset": "market.asset"},
+    **{"look_ahead": "look_ahead_h", "time": "start", "hours": "intervals", "asset": "market.asset"},
     **{"window": "market.window_per_mwh", "round_limit": "market.round_limit"},
 }
 OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output"}
@@ -106,13 +108,14 @@ def cases(tmp_path_factory):
     wind = CostRow("wind", (0, 5))
     usual = Case(Grid("three", 100, buses, (*lines,), units), (wind, CostRow("gas", (0, 50))), (*series,))
     stored = replace(usual, stores=(StoreRow("lake", "c", 9, 5, 5, initial_mwh=4),))
-    folder = tmp_path_factory.mktemp("cases")
+    slow, folder = replace(units[1], ramp_mw_per_h=0.5), tmp_path_factory.mktemp("cases")
     for name, case in {
         "usual": usual,
         "undated": replace(usual, series=()),
         "dear": replace(usual, costs=(wind, CostRow("gas", (0, 9500)))),
         "curved": replace(usual, costs=(CostRow("wind", (0, 5, 0.1)), usual.costs[1])),
         "stored": stored,
+        "slow": replace(usual, series=(), grid=replace(usual.grid, resources=(units[0], slow))),
     }.items():
         write_csv_folder(case, folder / name)
     return folder, stored
@@ -269,6 +272,7 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
     for option in (None, *sorted(options - {"case"})):
         words = [flags[option]] if option in flags else [f"--{option}".replace("_", "-"), texts.get(option, "2")]
         words = [words[0], "30", "--day-ahead"] if option == "real_time_minutes" else words
+        words += ["--commitment"] * (option == "look_ahead")
         with suppress(_ReachedError):
             gridaccord(name, cases[0] / "usual", *words if option else ())
         assert option is None or seen[-1][KEY_OF_OPTION[option]] != seen[0][KEY_OF_OPTION[option]], option

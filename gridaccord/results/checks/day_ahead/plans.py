@@ -8,6 +8,7 @@ from dataclasses import replace
 from fractions import Fraction
 from itertools import accumulate, pairwise
 
+from coordinator.commitment.bands import begun
 from coordinator.commitment.model import State, Store, Unit, UnitPlan
 from coordinator.day_ahead.books import NAME, SidePayment
 from coordinator.day_ahead.history import PlannedDay
@@ -83,7 +84,7 @@ class DayAheadChecks:
         for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
             before, power_w = ends.get((planned.day.start_s, unit.name)), powers(unit.name)
             self._registered(region.name, day, unit, before)
-            real = replace(unit, before=before) if isinstance(before, State) else unit
+            real = begun(unit, before) if isinstance(before, State) else unit
             lasted = self._switches(region.name, intervals, real, own)
             for number, limit, excess_w in excesses_w(real, own, power_w):
                 self.limits.add_deviation(max(0, excess_w), intervals[number], region.name, f"{unit.name}, {limit}")
@@ -106,7 +107,7 @@ class DayAheadChecks:
         """Check that a plan rests on the owner's model, and begins where the day before has ended."""
         wanted = day.registered.get(model.name)
         if isinstance(wanted, Unit) and isinstance(model, Unit) and isinstance(before, State):
-            wanted = replace(wanted, before=replace(before, power_w=model.before.power_w))
+            wanted = begun(wanted, replace(before, power_w=model.before.power_w))
         if isinstance(wanted, Store) and isinstance(model, Store) and isinstance(before, Fraction):
             is_close = abs(model.initial_wh - min(before, Fraction(model.max_wh))) <= _STORE_WH
             wanted = replace(wanted, initial_wh=model.initial_wh if is_close else -1)

@@ -1,0 +1,64 @@
+"""Joins a day and its look-ahead into one horizon, and cuts the plan of a horizon back to the day."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from coordinator.commitment.disclosure import Disclosure
+from coordinator.commitment.model import Assets, Store, Unit, UnitPlan
+
+
+def whole(disclosure: Disclosure) -> Disclosure:
+    """Return a disclosure in which the intervals of the look-ahead follow those of the day."""
+    if (ahead := disclosure.ahead) is None:
+        return disclosure
+    assets, periods = joined(disclosure.assets, ahead.assets), disclosure.periods + ahead.periods
+    return replace(disclosure, assets=assets, periods=periods, ahead=None)
+
+
+def joined(day: Assets, ahead: Assets) -> Assets:
+    """Return the assets of both spans. The look-ahead gives only what varies with time, and the day all other rules."""
+    units = (_unit(*pair, day.count, ahead.count) for pair in zip(day.units, ahead.units, strict=True))
+    stores = map(_store, day.stores, ahead.stores)
+    return Assets(day.count + ahead.count, day.duration_s, tuple(units), tuple(stores))
+
+
+def _unit(day: Unit, ahead: Unit, count: int, more: int) -> Unit:
+    outputs = (*map(day.output, range(count)), *map(ahead.output, range(more)))
+    forced = [number for number in day.must_run_in if number < count] + [count + one for one in ahead.must_run_in]
+    return replace(day, outputs=outputs if len(set(outputs)) > 1 else outputs[:1], must_run_in=tuple(forced))
+
+
+def _store(day: Store, ahead: Store) -> Store:
+    return replace(
+        day,
+        charge_w=day.charge_w + ahead.charge_w,
+        discharge_w=day.discharge_w + ahead.discharge_w,
+        inflow_w=day.inflow_w + ahead.inflow_w,
+    )
+
+
+def lasting_unit(unit: Unit) -> Unit:
+    """Return the look-ahead of a unit that stays as it is in the last interval of its day."""
+    return replace(unit, outputs=unit.outputs[-1:], must_run_in=())
+
+
+def lasting_store(store: Store, count: int) -> Store:
+    """Return the look-ahead of a store that stays as it is in the last interval of its day."""
+    charge_w, discharge_w, inflow_w = (one[-1:] * count for one in (store.charge_w, store.discharge_w, store.inflow_w))
+    return replace(store, charge_w=charge_w, discharge_w=discharge_w, inflow_w=inflow_w)
+
+
+def binding_part(unit: Unit, plan: UnitPlan, count: int, next_reserve_w: int) -> UnitPlan:
+    """Return the first intervals of a horizon's plan, with the range in which they must end for the rest to follow.
+
+    `next_reserve_w` is the reserve that the unit is to hold in the first interval of the look-ahead.
+    """
+    day, last = UnitPlan(plan.on[:count], plan.power_w[:count], plan.reserve_w[:count]), unit.output(count - 1)
+    if count == len(plan.on) or last is None or not day.on[-1]:
+        return day
+    low_w, high_w = last.min_w, unit.stop_w
+    if plan.on[count]:
+        low_w = max(low_w, min(plan.power_w[count] + next_reserve_w - unit.ramp_up_w, day.power_w[-1]))
+        high_w = plan.power_w[count] + unit.ramp_down_w
+    return day if low_w == last.min_w and high_w >= last.max_w else replace(day, end_w=(low_w, min(high_w, last.max_w)))
