@@ -35,6 +35,7 @@ __all__ = [
     "Client",
     "Column",
     "Ed25519Signer",
+    "FlowBased",
     "GridAccordError",
     "Holder",
     "Home",
@@ -73,6 +74,7 @@ _HOMES = {
     "Client": "coordinator.node.network.client",
     "Column": "coordinator.ledger.formats.column",
     "Ed25519Signer": "coordinator.consensus.signing",
+    "FlowBased": "gridaccord.simulation.pricing",
     "Holder": "coordinator.ledger.formats.envelope",
     "Home": "coordinator.node.setup.home",
     "KeyClaim": "coordinator.ledger.formats.envelope",
@@ -134,7 +136,7 @@ if TYPE_CHECKING:
     from gridaccord.api.sweeping import sweep
     from gridaccord.scenario.scenario import Scenario
     from gridaccord.scenario.stores import Battery, Store
-    from gridaccord.simulation.pricing import Auction, Settlement, Zonal
+    from gridaccord.simulation.pricing import Auction, FlowBased, Settlement, Zonal
     from gridaccord.simulation.result import StudyResult
     from gridaccord.sweep.combinations import make_sweep
     from topology.grid import Case

@@ -10,6 +10,7 @@ series        time series, as one array for each quantity
 grid          buses, branches, controllable links and resources, in the units of the input files
 composites    converters with several operating points, and links with losses
 varying       the quantities that may vary in time, and the case of one interval
+emissions     the CO2 that units emit, and its price as a part of their costs
 validation    checks of a grid before anything is computed from it
 susceptances  fits bus couplers and other extreme branches into the range of integers
 dc            the linear (DC) power flow model in integers

@@ -214,7 +214,7 @@ class Resource:
     slack: bool = False
     """Whether the unit balances its island in that operating point."""
     co2_t_per_mwh: float | None = None
-    """The mean emission at full output, if the file gives it. The market does not use it."""
+    """The emission for each MWh of its power, if the file gives it (see `topology.emissions`)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,6 +266,10 @@ class Grid:
     named_outages: tuple[NamedOutage, ...] = ()
     voltage: ReactiveData | None = field(default=None, hash=False)
     """The data by which the market keeps feeders within their limits, or None if it ignores voltages."""
+    shift_keys: tuple[tuple[str, float], ...] = ()
+    """For flow-based pricing: buses, each with its weight in the export of its zone."""
+    borders: tuple[tuple[tuple[str, str], float], ...] = ()
+    """For zonal pricing: pairs of zones, each with the most MW that the first may send to the second."""
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:

@@ -51,12 +51,13 @@ class Quantity(NamedTuple):
 
 COSTS = ("fixed_cost", "marginal_cost", "quadratic_cost")
 """The series that replace the coefficients c0, c1 and c2."""
+CO2 = "co2_t_per_mwh"
 EFFICIENCIES = ("efficiency", *(f"efficiency_{output}" for output in range(2, 10)))
 """The series for the outputs of a converter, in their order."""
 REACTIVE_DEMAND = "demand_mvar"
 QUANTITIES: Mapping[str, Quantity] = {
     **dict.fromkeys(("demand", REACTIVE_DEMAND), Quantity("bus")),
-    **dict.fromkeys(("available", "must_take", *COSTS), Quantity("unit")),
+    **dict.fromkeys(("available", "must_take", *COSTS, CO2), Quantity("unit")),
     **dict.fromkeys(("committed", "unit_in_service"), Quantity("unit", is_switch=True)),
     **dict.fromkeys(("rating", "reverse_rating"), Quantity("branch", 0)),
     **dict.fromkeys(("reactance", "shift"), Quantity("branch")),
@@ -143,17 +144,20 @@ def extreme_intervals(series: Series) -> list[int]:
 
 
 def of_network(values: Values) -> dict[Key, float]:
-    """Return the values that change the network, as opposed to offers and demand."""
-    return {key: value for key, value in values.items() if QUANTITIES[key[0]].changes_network}
+    """Return the values that change the network, as opposed to offers. Only a flow-based market lists demand here."""
+    return {key: value for key, value in values.items() if QUANTITIES[key[0]].changes_network or key[0] == "demand"}
 
 
 def varied_grid(grid: Grid, values: Values) -> Grid:
-    """Return the grid with these values for its branches, links and converters."""
+    """Return the grid with these values for its buses, branches, links and converters."""
     names = {name for _, name in of_network(values)}
     if not names:
         return grid
     return replace(
         grid,
+        buses=tuple(
+            replace(one, demand_mw=values[key]) if (key := ("demand", one.id)) in values else one for one in grid.buses
+        ),
         branches=tuple(_branch(one, values) if one.id in names else one for one in grid.branches),
         links=tuple(
             _link(one, values, has_losses=one.to_bus in grid.link_ends and one.min_mw >= 0) for one in grid.links

@@ -98,8 +98,8 @@ class Study:
         """Simulate the market in this process, and return data frames. Raises GridAccordError.
 
         `strategies` maps the ids of units and the names of stores to objects or classes. Each one gets its own copy.
-        `pricing` is `nodal`, `zonal`, `pay-as-bid`, or a function from an `Auction` to a `Settlement`. By default,
-        it is the scenario's key `pricing`.
+        `pricing` is `nodal`, `zonal`, `flow-based`, `pay-as-bid`, or a function from an `Auction` to a `Settlement`.
+        By default, it is the scenario's key `pricing`.
         With `coupled`, the regions clear each interval as in a run. This is slower, and decides ties as a run does.
         With `groups`, they couple in a tree. Give the most members of a group, or nested lists of the regions' names.
         """
@@ -164,7 +164,7 @@ class Study:
             return run(scenario.model_copy(update={"case": case}), folder, in_process=in_process, listener=listener)
 
     def _rule(self, pricing: str | PricingRule | None) -> PricingRule:
-        return pricing_rule(self.scenario.pricing if pricing is None else pricing)
+        return pricing_rule(self.scenario.pricing if pricing is None else pricing, self.scenario.min_margin)
 
     def _steered(self, strategies: Mapping[str, object], rule: PricingRule, seed: int | None) -> Setting:
         scenario = self.scenario if seed is None else self.scenario.model_copy(update={"seed": seed})

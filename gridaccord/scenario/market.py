@@ -41,11 +41,13 @@ from gridaccord.scenario.horizon import (
 )
 from gridaccord.scenario.households import battery_sites, homes_of
 from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, Fault, FaultKind, Scenario
+from gridaccord.scenario.scenario import DEFAULT_MIN_MARGIN, DEFAULT_WINDOW_PER_MWH, Fault, FaultKind, Scenario
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
 from topology.case_files import choose_regions
+from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork, build_dc_network
+from topology.emissions import Emissions
 from topology.errors import suggestion
 from topology.grid import Case, Convention, Grid
 from topology.plausibility import convention_warnings, outage_warnings
@@ -105,8 +107,10 @@ class ScenarioMarket:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """The `notes`, and a bound for the error that the steps of quadratic costs cause on chains."""
-        return (*self.notes, *self.step_warnings(self.case.grid.resource_names.values()))
+        """The `notes`, the files that chains do not use, and a bound for the error of the steps of quadratic costs."""
+        grid = self.case.grid
+        unused = [name for name, rows in ((BORDERS, grid.borders), (SHIFT_KEYS, grid.shift_keys)) if rows]
+        return (*self.notes, *pricing_warnings(unused), *self.step_warnings(grid.resource_names.values()))
 
     def step_warnings(self, units: Iterable[str]) -> tuple[str, ...]:
         """Return a bound for the error that steps cause, if no clearing refines those of these resources."""
@@ -231,6 +235,8 @@ def market_of(
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses)
     network, is_saved = build_dc_network(case.grid), keeps_saved(scenario, case)
+    if scenario.co2_price:
+        case, intervals = _with_co2_price(scenario, case, intervals, is_saved=is_saved)
     if is_saved:
         case, scenario = at_saved_point(case, network), scenario.model_copy(update={"minimums": "kept"})
     # The tables of a run also value the energy in stores that follow a plan, so chains need these as devices.
@@ -275,12 +281,35 @@ def market_of(
     return (market if choices else market.focused()).with_fleets(parameters.stores) if with_plans else market
 
 
+def _with_co2_price(
+    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], *, is_saved: bool
+) -> tuple[Case, list[MarketInterval]]:
+    """Return the case, and some of its intervals, with the price of CO2 in their costs."""
+    emissions, price = Emissions(case), scenario.co2_price
+    for is_wrong, problem in (
+        (not emissions.usual_t_per_mwh, f"no unit in {scenario.shown_case} emits CO2; give units a `co2_t_per_mwh`"),
+        (is_saved, "the units keep their saved dispatch, whatever they cost; set `saved` to false"),
+        (scenario.plan, "PyPSA's results do not know this price; leave out `plan`"),
+    ):
+        if is_wrong:
+            raise ConfigurationError(f"co2_price: {problem}")
+    priced = [replace(one, changes=emissions.priced_values(one.changes, price)) for one in intervals]
+    return emissions.priced_case(price), priced
+
+
+def pricing_warnings(unused: Sequence[str]) -> list[str]:
+    """Return a warning for each of these files and keys for zones."""
+    rules = {name: "zonal" if name == BORDERS else "flow-based" for name in unused}
+    return [f"{name} is not used; it is for studies and sweeps with `pricing: {rule}`" for name, rule in rules.items()]
+
+
 def _check_keys(scenario: Scenario, on_chains: bool) -> None:
     """Raise ConfigurationError for a key that chains or the day-ahead stage cannot follow."""
     if (on_chains or scenario.commitment) and (scenario.segments or 0) > STEPS_MAX:
         raise ConfigurationError(f"segments: chains and plans take offers of up to {STEPS_MAX} steps; give no more")
     for key, is_set, problem in (
         (f"pricing {scenario.pricing}", scenario.pricing != "nodal", "a chain can verify only nodal prices"),
+        ("min_margin", scenario.min_margin != DEFAULT_MIN_MARGIN, "a chain can verify only nodal prices"),
         ("plan", scenario.plan, "chains cannot follow PyPSA's results"),
         ("market.window_per_mwh", scenario.market.window_per_mwh != DEFAULT_WINDOW_PER_MWH, "nodes keep their own"),
     ):

@@ -55,6 +55,7 @@ from topology.grid import Case, Convention
 
 DEFAULT_WINDOW_PER_MWH = 3.0
 LOOK_AHEAD_H, LOOK_AHEAD_MAX_H = 12, 24
+DEFAULT_MIN_MARGIN = 0.7
 Share = Annotated[float, Field(ge=0, le=1)]
 _Model = TypeVar("_Model", bound=BaseModel)
 
@@ -272,6 +273,7 @@ MARKET_KEYS = (
     "saved",
     *("look_ahead_h", "day_ahead", "forecast_errors", "real_time_minutes"),
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
+    *("min_margin", "co2_price"),
     *STORE_KEYS,
     *("strategies", "households", "events", "devices.flexible_share", "market.round_limit", "market.window_per_mwh"),
 )
@@ -386,8 +388,12 @@ class Scenario(Strict):
     """
     idle_stores: bool = False
     """Whether the stores of the case make no offers. With `commitment`, they follow the day-ahead plan in any case."""
-    pricing: Literal["nodal", "zonal", "pay-as-bid"] = "nodal"
+    pricing: Literal["nodal", "zonal", "flow-based", "pay-as-bid"] = "nodal"
     """The rule that turns a dispatch into payments. A run refuses all rules but `nodal`."""
+    min_margin: Share = DEFAULT_MIN_MARGIN
+    """With `pricing: flow-based`, the share of each line's rating that trade between zones may always use."""
+    co2_price: Annotated[float, Field(ge=0, le=100_000)] = 0.0
+    """What units pay for each tonne of CO2 that they emit. It is a part of their costs and offers."""
     _held: _HeldCase | None = PrivateAttr(None)
 
     @model_validator(mode="after")

@@ -7,7 +7,8 @@ market       the coupling of all regions in one process
 book         the offers of an interval, as arrays
 offers       the offers of all intervals: from tables, or from stores and strategies
 clearing     the optimal dispatch and its LMPs
-zones        the market of price zones, which ignores the lines inside them
+flow_based   the margins of lines, and how the exports of zones use them
+zones        the market of price zones, within capacities or margins
 pricing      the rules that turn a dispatch into payments
 commitment   the costs of starts and the side payments of each planned day
 setting      all that a scenario fixes before the first interval

@@ -2,15 +2,15 @@
 
 A rule is a function from an `Auction` to a `Settlement`. It cannot change the dispatch, which is always the cheapest
 one that the grid allows, given the offers. Strategies see the rule's prices and profits, and may change their offers.
-Under `Zonal`, stores expect the zonal prices, and the day-ahead stage first plans without the lines inside zones.
+Under `Zonal` and `FlowBased`, stores expect the zonal prices, and the day-ahead stage first plans the zonal market.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field, fields
 from datetime import datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -18,12 +18,15 @@ from numpy.typing import ArrayLike
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.sites import values_at_sites
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.scenario import DEFAULT_MIN_MARGIN
 from gridaccord.simulation.book import Book
-from gridaccord.simulation.zones import ZonalMarket, zonal_grid
-from topology.arrays import FloatArray, IntArray
+from gridaccord.simulation.flow_based import FlowRules
+from gridaccord.simulation.zones import Borders, ZonalMarket, ZonalResult, zonal_grid
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
 from topology.errors import suggestion
-from topology.grid import Grid
+from topology.grid import ELECTRICITY, Grid
 from topology.units import W_PER_MW
 
 if TYPE_CHECKING:
@@ -41,6 +44,7 @@ class Venue:
     regions: tuple[str, ...]
     zonal_markets: dict[object, ZonalMarket] = field(default_factory=dict)
     grid: Grid | None = None
+    is_load: BoolArray | bool = False
 
 
 @dataclass(frozen=True)
@@ -71,6 +75,14 @@ class Auction:
     def resources(self) -> tuple[str, ...]:
         """The units, loads and stores."""
         return self.venue.resources
+
+    @property
+    def demand_mw(self) -> FloatArray:
+        """The demand of the loads at each of `buses`, before any is given up or shed."""
+        return (
+            np.bincount(self.venue.site, -self.book.fixed_w * self.venue.is_load, len(self.buses))[: len(self.buses)]
+            / W_PER_MW
+        )
 
     @property
     def offered_cost(self) -> FloatArray:
@@ -114,6 +126,8 @@ class Settlement:
     """Further money per hour that each resource receives. It is negative if the resource pays."""
     redispatch_mw: ArrayLike = 0.0
     """The dispatch of each resource, less what it had sold in the market."""
+    zonal: ZonalResult | None = None
+    """The figures of the zones, which only the built-in zonal rules give."""
 
 
 PricingRule = Callable[[Auction], Settlement]
@@ -150,38 +164,107 @@ class Zonal:
     """The zone of each bus. By default, each region is a zone."""
     tie_share: float = 1.0
     """The share of the ratings of the lines and links between zones that the market may use."""
+    borders: Borders | None = None
+    """The most MW that one zone may send to another, by the pair of their names. By default, those of the case."""
+    name: ClassVar[str] = "zonal"
 
     def __post_init__(self) -> None:
-        if not 0 <= self.tie_share < np.inf:
-            raise ConfigurationError(f"pricing zonal: tie_share is {self.tie_share}; give 0 or more")
+        self._check_range("tie_share", self.tie_share)
+        for pair, most_mw in () if self.borders is None else self.borders.items():
+            if not (isinstance(pair, tuple) and len(pair) == 2):
+                raise self._refusal(f"borders: {pair!r} is not a pair of zones; give keys such as ('north', 'south')")
+            self._check_range(f"borders{[*pair]}", most_mw)
 
     def __call__(self, auction: Auction) -> Settlement:
         venue, book, final_w = auction.venue, auction.book, np.rint(auction.power_mw * W_PER_MW)
         if self not in venue.zonal_markets:
             ends, extra_buses = (venue.grid.link_ends, _extra_buses(venue.grid)) if venue.grid else ({}, ())
             zones = self._zone_of_bus(auction.buses, extra_buses, venue.regions)
-            venue.zonal_markets[self] = ZonalMarket(venue.network, venue.site, zones, self.tie_share, venue.rules, ends)
-        first = auction.zonal_book or book
-        prices, sold_w = venue.zonal_markets[self].clear(first, final_w)
+            limits = self._limits(venue.grid, zones) if venue.grid else None
+            venue.zonal_markets[self] = ZonalMarket(
+                venue.network, venue.site, zones, self.tie_share, venue.rules, ends, limits
+            )
+        first, market = auction.zonal_book or book, venue.zonal_markets[self]
+        market.set_demand(auction.demand_mw * W_PER_MW)
+        prices, sold_w = market.clear(first, final_w)
         price = auction.at_resources(prices)
         extra = first.margin_per_h(sold_w, price) - book.margin_per_h(final_w, price)
-        return Settlement(prices, extra, (final_w - sold_w) / W_PER_MW)
+        result = market.result(prices, sold_w, venue.grid.branches) if venue.grid else None
+        return Settlement(prices, extra, (final_w - sold_w) / W_PER_MW, result)
 
     def grid(self, grid: Grid, region_of_site: Mapping[str, str]) -> Grid:
         """Return the grid as the zonal market sees it."""
         buses = tuple(grid.bus_position)
         zones = self._zone_of_bus(buses, _extra_buses(grid), [region_of_site[bus] for bus in buses])
-        return zonal_grid(grid, zones, self.tie_share)
+        return zonal_grid(grid, zones, self.tie_share, self._limits(grid, zones))
+
+    def _limits(self, grid: Grid, zone_of_bus: Sequence[str]) -> Borders | FlowRules:
+        given = dict(grid.borders) if self.borders is None else self.borders
+        borders = {(str(sender), str(receiver)): most_mw for (sender, receiver), most_mw in given.items()}
+        zone = dict(zip(grid.bus_position, zone_of_bus, strict=True))
+        ends = [(one.from_bus, one.to_bus) for one in grid.branches]
+        ends += ((one.from_bus, grid.link_ends.get(one.to_bus, one.to_bus)) for one in grid.links)
+        neighbours = [{zone[near], zone[far]} for near, far in ends if grid.carrier_of[near] == ELECTRICITY]
+        for sender, receiver in borders:
+            for name in (one for one in (sender, receiver) if one not in zone_of_bus):
+                raise self._refusal(f"borders: there is no zone {name}{suggestion(name, dict.fromkeys(zone_of_bus))}")
+            if sender == receiver or {sender, receiver} not in neighbours:
+                raise self._refusal(
+                    f"borders: no electric line or link joins {sender} and {receiver}; remove this border"
+                )
+        return borders
+
+    def _refusal(self, problem: str) -> ConfigurationError:
+        return ConfigurationError(f"pricing {self.name}: {problem}")
+
+    def _check_range(self, key: str, value: object, highest: float = np.inf) -> None:
+        if not (isinstance(value, int | float | np.number) and 0 <= value <= highest and np.isfinite(value)):
+            raise self._refusal(f"{key} is {value!r}; give 0 {'or more' if np.isinf(highest) else f'to {highest:g}'}")
 
     def _zone_of_bus(self, buses: Sequence[str], extra_buses: Sequence[str], regions: Sequence[str]) -> Sequence[str]:
         if self.zones is None:
             return regions
         zones = dict.fromkeys(extra_buses, "") | {str(bus): str(zone) for bus, zone in self.zones.items()}
         for bus in zones.keys() - set(buses):
-            raise ConfigurationError(f"pricing zonal: zones: there is no bus {bus}{suggestion(bus, buses)}")
+            raise self._refusal(f"zones: there is no bus {bus}{suggestion(bus, buses)}")
         for bus in (bus for bus in buses if bus not in zones):
-            raise ConfigurationError(f"pricing zonal: zones: bus {bus} has no zone; give a zone for every bus")
+            raise self._refusal(f"zones: bus {bus} has no zone; give a zone for every bus")
         return [zones[bus] for bus in buses]
+
+
+@dataclass(frozen=True, eq=False)
+class FlowBased(Zonal):
+    """Zones whose trade must fit into the margin of each critical line. `tie_share` applies to links and pipes."""
+
+    _: KW_ONLY
+    min_margin: float = DEFAULT_MIN_MARGIN
+    """The share of a line's rating that trade may always use, whatever its base flow is."""
+    shift_keys: Mapping[str, float] | None = None
+    """The weight of each bus in its zone's export. By default, those of the case, or else the capacity of the units."""
+    reliability_margin: float = 0.0
+    """The share of a line's rating that is kept back from trade."""
+    min_factor: float = 0.0
+    """A line inside a zone is critical only if it carries at least this share of the trade between some two zones."""
+    name: ClassVar[str] = "flow-based"
+
+    def __post_init__(self) -> None:
+        if self.borders is not None:
+            raise self._refusal("borders: margins limit this market; use `Zonal` for the capacities of borders")
+        super().__post_init__()
+        for key in ("min_margin", "reliability_margin", "min_factor"):
+            self._check_range(key, getattr(self, key), 1)
+        for bus, share in () if self.shift_keys is None else self.shift_keys.items():
+            self._check_range(f"shift_keys[{bus!r}]", share)
+
+    def _limits(self, grid: Grid, zone_of_bus: Sequence[str]) -> FlowRules:
+        keys, capacity_mw = np.zeros((2, len(zone_of_bus)))
+        for bus, share in grid.shift_keys if self.shift_keys is None else self.shift_keys.items():
+            if str(bus) not in grid.bus_position:
+                raise self._refusal(f"shift_keys: there is no bus {bus}{suggestion(str(bus), grid.bus_position)}")
+            keys[grid.bus_position[str(bus)]] = share
+        for unit in (one for one in grid.resources if one.in_service and one.bus in grid.bus_position):
+            capacity_mw[grid.bus_position[unit.bus]] += max(unit.max_mw, 0)
+        return FlowRules(keys, capacity_mw, self.min_margin, self.reliability_margin, self.min_factor)
 
 
 def _extra_buses(grid: Grid) -> Sequence[str]:
@@ -189,16 +272,33 @@ def _extra_buses(grid: Grid) -> Sequence[str]:
     return [*grid.link_ends, *grid.drawn_from]
 
 
-RULES: Mapping[str, PricingRule] = {"nodal": nodal, "zonal": Zonal(), "pay-as-bid": pay_as_bid}
+RULES: Mapping[str, PricingRule] = {
+    "nodal": nodal,
+    "zonal": Zonal(),
+    "flow-based": FlowBased(),
+    "pay-as-bid": pay_as_bid,
+}
 
 
-def pricing_rule(given: str | PricingRule) -> PricingRule:
-    """Return the rule with a name, or the given function. Raises ConfigurationError."""
+def pricing_rule(given: str | PricingRule, min_margin: float = DEFAULT_MIN_MARGIN) -> PricingRule:
+    """Return the given function, or the rule with a name and the scenario's `min_margin`. Raises ConfigurationError."""
     if callable(given):
         return given() if isinstance(given, type) else given
     if (name := str(given).replace("_", "-")) not in RULES:
         raise ConfigurationError(f"pricing: there is no rule {given}{suggestion(name, RULES)}")
-    return RULES[name]
+    is_changed = name == FlowBased.name and min_margin != DEFAULT_MIN_MARGIN
+    return FlowBased(min_margin=min_margin) if is_changed else RULES[name]
+
+
+def unused_inputs(rule: PricingRule, grid: Grid, min_margin: float) -> list[str]:
+    """Return the files and keys for zones that a study has, and that this rule does not use."""
+    flow_based = rule if isinstance(rule, FlowBased) else None
+    is_unused = {
+        BORDERS: grid.borders and not (isinstance(rule, Zonal) and not flow_based and rule.borders is None),
+        SHIFT_KEYS: grid.shift_keys and not (flow_based and flow_based.shift_keys is None),
+        "min_margin": min_margin not in (DEFAULT_MIN_MARGIN, flow_based and flow_based.min_margin),
+    }
+    return [name for name, applies in is_unused.items() if applies]
 
 
 def rule_name(rule: PricingRule) -> str:
@@ -206,13 +306,22 @@ def rule_name(rule: PricingRule) -> str:
     known = next((name for name, one in RULES.items() if one is rule), None)
     if known is None and isinstance(rule, Zonal):
         zones = "regions" if rule.zones is None else f"{len({zone for _, zone in rule.zones.items()})} zones"
-        return f"zonal ({zones}, tie_share {rule.tie_share:g})"
+        given = ((one.name, getattr(rule, one.name), one.default) for one in fields(rule)[2:])
+        others = (
+            f", {key} {value:g}" if usual is not None else f", {len(value)} {key}"
+            for key, value, usual in given
+            if value is not usual
+        )
+        return f"{rule.name} ({zones}, tie_share {rule.tie_share:g}{''.join(others)})"
     return known or str(getattr(rule, "__name__", type(rule).__name__))
 
 
-def settled(rule: PricingRule, auction: Auction) -> tuple[FloatArray, FloatArray, FloatArray]:
-    """Return the fields of a rule's settlement as complete arrays. Raises ConfigurationError if they are not valid."""
-    found: object = rule(auction)
+def settled(rule: PricingRule, auction: Auction, found: object = None) -> tuple[FloatArray, FloatArray, FloatArray]:
+    """Return the fields of a rule's settlement as complete arrays. Raises ConfigurationError if they are not valid.
+
+    `found` is what the rule has returned, if the caller has asked it already.
+    """
+    found = rule(auction) if found is None else found
 
     def refusal(problem: str) -> ConfigurationError:
         return ConfigurationError(f"pricing {rule_name(rule)}, interval {auction.start.isoformat()}: {problem}")

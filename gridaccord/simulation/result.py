@@ -13,12 +13,13 @@ from rich.progress import track
 
 from coordinator.market.limits import LimitResult
 from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.zones import ZonalResult
 from topology.arrays import FloatArray
 from topology.grid import INSIDE
 from topology.units import W_PER_MW
 
 _INTERVALS_WITH_PROGRESS = 1000
-_KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", "payment", "cost", "profit")
+_KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", "payment", "cost", "profit", "co2_t")
 
 
 @dataclass(frozen=True, eq=False)
@@ -51,6 +52,14 @@ class StudyResult:
     """The saving per MWh if a limit were wider: for each of `flows`, then for each other limit that ever binds."""
     overloads: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The MW by which a flow exceeds its limit, with the columns of `shadow_prices`."""
+    emissions: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The tonnes of CO2 from each unit."""
+    zonal_prices: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The price of electricity per MWh in each zone. Only a zonal or flow-based rule has zones."""
+    net_positions: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The MW that each zone exports in the market, before redispatch."""
+    margins: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The MW that flow-based trade may add to each critical line, in the directions `forward` and `reverse`."""
 
 
 def finished(simulation: Simulation) -> StudyResult:
@@ -58,10 +67,12 @@ def finished(simulation: Simulation) -> StudyResult:
     setting, intervals = simulation.setting, simulation.setting.market.intervals
     found: dict[str, FloatArray] = {}
     limits: list[tuple[int, LimitResult]] = []
+    zonal: list[ZonalResult] = []
     is_quiet = len(intervals) < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
     for number in track(range(len(intervals)), "simulating", console=Console(stderr=True), disable=is_quiet):
         outcome = simulation.step()
         limits += ((number, one) for one in outcome.cleared.limits)
+        zonal += [outcome.zonal] if outcome.zonal else []
         for key in _KEPT:
             values = getattr(outcome, key)
             if not number:
@@ -101,4 +112,17 @@ def finished(simulation: Simulation) -> StudyResult:
         strategies=simulation.strategies,
         shadow_prices=frame(shadow_prices, list(column), "limit"),
         overloads=frame(overloads, list(column), "limit"),
+        emissions=frame(found["co2_t"][:, setting.is_unit], resources[setting.is_unit]),
+        **(_zonal_frames(zonal, index, lines[: len(branches)]) if len(zonal) == len(index) else {}),
     )
+
+
+def _zonal_frames(results: Sequence[ZonalResult], index: pd.Index, branches: Sequence[str]) -> dict[str, pd.DataFrame]:
+    zones = pd.Index(results[0].zones, name="zone")
+    sides = pd.MultiIndex.from_product([("forward", "reverse"), branches], names=("direction", "line"))
+    margins = pd.DataFrame(np.array([one.margins_mw.ravel() for one in results]), index, sides)
+    return {
+        "zonal_prices": pd.DataFrame(np.array([one.prices for one in results]), index, zones),
+        "net_positions": pd.DataFrame(np.array([one.net_position_mw for one in results]), index, zones),
+        "margins": margins.dropna(axis="columns", how="all"),
+    }

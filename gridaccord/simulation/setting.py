@@ -11,15 +11,27 @@ from actors.fleet.plan import LOAD, STORES
 from coordinator.market.offers import MICRO
 from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.cases import MarketInterval, Row
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
 from gridaccord.scenario.groups import tree_of
-from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of
+from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario
+from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.offers import OfferTables
-from gridaccord.simulation.pricing import PricingRule, Zonal, pricing_rule
+from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, pricing_rule, unused_inputs
+from topology.arrays import FloatArray
+from topology.emissions import Emissions
 from topology.errors import suggestion
 from topology.grid import LINK_LOSSES, Case
+
+
+def _with_demand(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, ...]:
+    """Return the intervals with their demand among the changes of the grid, because it decides the margins."""
+    keys = (*intervals[0].changes, *(("demand", bus) for bus in intervals[0].demand_mw))
+    places = {key: place for place, key in enumerate(keys)}
+    return tuple(
+        replace(one, changes=Row(places, (*one.changes.values(), *one.demand_mw.values()))) for one in intervals
+    )
 
 
 class Setting:
@@ -46,7 +58,7 @@ class Setting:
         `is_steered` if agents repeat it with mark-ups. Raises ConfigurationError, GridError, OfferError, FleetError.
         """
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
-        self.rule = rule or pricing_rule(scenario.pricing)
+        self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
         market = replace(market, reshapes=tuple(reshapes))
         if self.groups is not None:
@@ -68,6 +80,8 @@ class Setting:
         self.market = first = market.with_plans(self.plans) if scenario.commitment else market
         if isinstance(self.rule, Zonal):
             first = replace(market, reshapes=(*market.reshapes, self.rule.grid))
+            if isinstance(self.rule, FlowBased) and (stores or scenario.commitment or has_quadratic_costs(market.case)):
+                first = replace(first, intervals=_with_demand(first.intervals))
             first = first.with_plans(first.planned_days()) if scenario.commitment else first
         self.tables = OfferTables(first, self._strategic, is_repeated=is_steered)
         self._name_resources(first)
@@ -87,7 +101,15 @@ class Setting:
         saved_mw = {self.units[one.id]: one.saved_mw for one in units if market.is_saved}
         self.saved_mw = np.array([saved_mw.get(name, np.nan) for name in names])
         fuel = {store.name: store.fuel_micro_per_mwh or 0 for store in stores}
+        self._emissions, place = Emissions(market.case), {name: number for number, name in enumerate(names)}
+        self._emitting = [place[self.units[unit]] for unit in self._emissions.usual_t_per_mwh]
         self.fuel_per_mwh = np.array([fuel.get(name, 0) / MICRO for name in names])
+
+    def co2_t_per_mwh(self, timed: MarketInterval) -> FloatArray:
+        """Return what each resource emits in an interval."""
+        rates = np.zeros(len(self.resources))
+        rates[self._emitting] = [*self._emissions.t_per_mwh(timed.changes).values()]
+        return rates
 
     def __deepcopy__(self, memo: object) -> Setting:
         return self
@@ -104,6 +126,7 @@ class Setting:
         keys = [key for key in SETTLEMENT_KEYS if getattr(self.scenario, key)]
         return (
             *self.market.notes,
+            *pricing_warnings(unused_inputs(self.rule, self.market.case.grid, self.scenario.min_margin)),
             *self.market.step_warnings(self.units[one] for one in stepped if one in self.units),
             *(text for day in self.plans.reached for text in day.warnings),
             *(f"`{key}` have no effect without chains; use `run`" for key in keys),

@@ -28,6 +28,7 @@ from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
 from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.zones import ZonalResult
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid
@@ -75,22 +76,35 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class ClearedOutcome(Outcome):
-    """An outcome with its origin: the offers that were cleared, the true costs, and the result of the clearing."""
+    """An outcome with its origin: the offers that were cleared, the true costs, and the result of the clearing.
+
+    `co2_t` has the emission of each resource, and `zonal` the market before redispatch, under a zonal rule.
+    """
 
     book: Book
     honest: Book
     cleared: Dispatch
+    co2_t: FloatArray
+    zonal: ZonalResult | None
 
 
 class _Network:
     """One state of the grid, and the ways to clear it."""
 
     def __init__(self, setting: Setting, values: Values) -> None:
-        market, self._setting, self.values = setting.market, setting, values
-        self._grid = grid = varied_grid(market.case.grid, values)
+        market, self.values = setting.market, values
+        grid = varied_grid(market.case.grid, values)
         network = market.network_of(grid)
         regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
-        self.venue = Venue(network, market.parameters.rules, setting.resources, setting.site, regions, grid=grid)
+        self.venue = Venue(
+            network,
+            market.parameters.rules,
+            setting.resources,
+            setting.site,
+            regions,
+            grid=grid,
+            is_load=setting.is_load,
+        )
         kinds = ((grid.branches, set(network.branch_ids)), (grid.links, set(network.link_ids)))
         self.in_service = np.array([one.id in ids for lines, ids in kinds for one in lines], np.bool_)
         self.coupled: CoupledClearing | None = None
@@ -98,10 +112,6 @@ class _Network:
     @cached_property
     def direct(self) -> DirectClearing:
         return DirectClearing(self.venue.network, self.venue.site, self.venue.rules)
-
-    @cached_property
-    def zonal(self) -> DcNetwork:
-        return self._setting.tables.market.network_of(self._grid)
 
 
 class Simulation:
@@ -130,6 +140,7 @@ class Simulation:
         self._sums = defaultdict[str, float](float)
         self._overload_w: Counter[str] = Counter()
         self._network: _Network | None = None
+        self._zonal: tuple[Values, DcNetwork] | None = None
 
     def __deepcopy__(self, memo: dict[int, object]) -> Simulation:
         """A solver cannot be copied. Both simulations get new ones, so that both choose alike among equal offers."""
@@ -191,12 +202,13 @@ class Simulation:
         is_zonal = setting.tables.market is not setting.market
         plan = setting.market.parameters.planned_in(timed) if is_zonal else {}
         book, honest = self._books(network.venue.network, plan, mark_up_per_mwh)
-        zonal_book = self._books(network.zonal, {}, mark_up_per_mwh)[0] if is_zonal else None
+        zonal_book = self._books(self._zonal_network(), {}, mark_up_per_mwh)[0] if is_zonal else None
         cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
         start = datetime.fromtimestamp(timed.start_s, UTC)
         auction = Auction(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
-        prices, extra, redispatch_mw = settled(self._rule, auction)
+        settlement = self._rule(auction)
+        prices, extra, redispatch_mw = settled(self._rule, auction, settlement)
         if setting.market.is_saved:
             redispatch_mw = np.nan_to_num(power_mw - setting.saved_mw).round(6)
         price_paid, (cost_per_h, value_per_h, forgone_per_h) = auction.at_resources(prices), honest.money_per_h(power_w)
@@ -225,9 +237,20 @@ class Simulation:
             cleared=cleared,
             book=book,
             honest=honest,
+            co2_t=setting.co2_t_per_mwh(timed) * power_mw * hours,
+            zonal=settlement.zonal,
         )
+        if settlement.zonal:
+            self._sums["redispatch_cost"] += float(extra.sum() + price_paid @ redispatch_mw) * hours
         self._count(outcome, hours)
         return outcome
+
+    def _zonal_network(self) -> DcNetwork:
+        market = self.setting.tables.market
+        values = of_network(market.intervals[self.number].changes)
+        if self._zonal is None or values != self._zonal[0]:
+            self._zonal = values, market.network_of(varied_grid(market.case.grid, values))
+        return self._zonal[1]
 
     def _books(self, network: DcNetwork, plan: Mapping[str, Offer], mark_up: FloatArray | None) -> tuple[Book, Book]:
         """Return the offers and the true costs. The steps of honest quadratic costs are narrowest at the optimum."""
@@ -262,6 +285,7 @@ class Simulation:
         sums = self._sums
         sums["flexed_cost"] += outcome.flexed_cost
         sums["shed_mwh"] += outcome.shed_mwh
+        sums["co2_t"] += float(outcome.co2_t.sum())
         sums["extra_payments"] += outcome.extra
         sums["redispatch_mwh"] += float(np.abs(outcome.redispatch_mw).sum()) * hours
         for limit in (one for one in outcome.cleared.limits if one.overload_w):
@@ -292,6 +316,8 @@ class Simulation:
             "stored_value": stored_value,
             "withdrawal_value": withdrawal_value,
             "net_cost": cost.sum() + sums["flexed_cost"] - stored_value - withdrawal_value,
+            "redispatch_cost": sums["redispatch_cost"],
+            "co2_t": sums["co2_t"],
         }
         return {name: float(total) + 0.0 for name, total in totals.items()}
 

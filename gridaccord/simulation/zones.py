@@ -1,21 +1,22 @@
-"""Clears a market of price zones. Lines inside a zone have no limit, and trade between zones follows no physics."""
+"""Clears a market of price zones. Their trade is limited by capacities, or by the margins of a flow-based domain."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
 from scipy.sparse.csgraph import connected_components
 
-from coordinator.market.direct.program import Rows, StepProgram
-from coordinator.market.offers import MarketRules
+from coordinator.market.direct.program import Optimum, Rows, StepProgram
+from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.sites import values_at_sites
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
+from gridaccord.simulation.flow_based import Domain, FlowRules, first_of
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork, build_dc_network
-from topology.grid import Branch, ControllableLink, Grid
+from topology.grid import ELECTRICITY, Branch, ControllableLink, Grid, Interface
 from topology.units import W_PER_MW
 
 _LESS_DEMAND_W = 50.0
@@ -23,50 +24,113 @@ _LESS_DEMAND_W = 50.0
 _PREFERENCE_PER_MWH = 1e-5
 """Among equal offers, the market prefers those that need no redispatch, by this amount."""
 _AMPLE_MW, _SHORT_PU = 1e6, 1e-3
+_NEW_LIMITS = 8
+"""A program gets this many of the exceeded margins at a time. Most lines never need a row."""
+
+Borders = Mapping[tuple[str, str], float]
+"""The most MW that one zone may send to another."""
+
+
+class ZonalResult(NamedTuple):
+    """The market before redispatch. Prices and net positions are those of electricity, for each of `zones`.
+
+    `margins_mw` has a forward and a reverse margin for each branch of the grid. They are NaN unless it is critical.
+    """
+
+    zones: tuple[str, ...]
+    prices: FloatArray
+    net_position_mw: FloatArray
+    margins_mw: FloatArray
 
 
 class _Trade(NamedTuple):
-    """The number of each bus's price zone, and the buses and limits of each line or link between two of them."""
+    """The number of each bus's price zone, and the buses and limits of each line or link between two of them.
+
+    The lines of the `domain` are not among these. `name` has the zone that users know, or None for another carrier.
+    """
 
     zone: IntArray
     start: IntArray
     end: IntArray
     low_w: FloatArray
     high_w: FloatArray
+    domain: Domain | None
+    name: list[str | None]
 
 
-def _trade(network: DcNetwork, zone_of_bus: Sequence[str], tie_share: float, link_ends: Mapping[str, str]) -> _Trade:
+def _trade(
+    network: DcNetwork,
+    zone_of_bus: Sequence[str],
+    tie_share: float,
+    link_ends: Mapping[str, str],
+    limits: Borders | FlowRules,
+) -> _Trade:
     """Parts of a zone that neither lines nor links join, such as two carriers, get their own prices."""
     position = {bus: place for place, bus in enumerate(network.bus_ids)}
     real = np.array([position[link_ends.get(bus, bus)] for bus in position], dtype=np.int64)
-    name, carrier = (np.unique(np.array(one), return_inverse=True)[1][real] for one in (zone_of_bus, network.carriers))
+    name, carrier = (np.array(one)[real] for one in (zone_of_bus, network.carriers))
     start, end = np.r_[network.from_bus, network.link_from], np.r_[network.to_bus, network.link_to]
     joined = connected_components(sp.coo_matrix((np.ones(len(start)), (start, real[end])), (len(real),) * 2))[1][real]
     # Between zones, a link keeps its losses, and so the extra bus at which it ends keeps a price of its own.
     is_between, apart = name[start] != name[end], np.full(len(real), -1)
     lossy = end[is_between & (real[end] != end)]
     apart[lossy] = lossy
-    zone = np.unique([name, carrier, joined, apart], axis=1, return_inverse=True)[1].ravel()
-    share, ties = np.where(is_between, tie_share, 1.0), zone[start] != zone[end]
-    low_w, high_w = (
-        (np.r_[flow_w, link_w].clip(-_AMPLE_MW * W_PER_MW, _AMPLE_MW * W_PER_MW) * share)[ties]
-        for flow_w, link_w in ((network.flow_min_w, network.link_min_w), (network.flow_max_w, network.link_max_w))
-    )
-    return _Trade(zone, start[ties], end[ties], low_w, high_w)
+    numbers = (np.unique(one, return_inverse=True)[1] for one in (name, carrier))
+    zone = np.unique([*numbers, joined, apart], axis=1, return_inverse=True)[1].ravel()
+    ties, is_electric, domain = zone[start] != zone[end], carrier == ELECTRICITY, None
+    ratings_w = np.array([np.r_[network.flow_min_w, network.link_min_w], np.r_[network.flow_max_w, network.link_max_w]])
+    ratings_w = ratings_w.clip(-_AMPLE_MW * W_PER_MW, _AMPLE_MW * W_PER_MW)
+    ends_w = ratings_w * np.where(is_between, tie_share, 1.0)
+    if isinstance(limits, FlowRules):
+        domain = Domain(network, zone, limits)
+        ties[: network.branch_count] &= ~is_electric[network.from_bus]
+    else:
+        for (sender, receiver), most_mw in limits.items():
+            # The lines and links of a border share its capacity by their ratings in this direction.
+            back, forth = ((name[a] == sender) & (name[b] == receiver) for a, b in ((end, start), (start, end)))
+            carries = np.array([back & (ratings_w[0] < 0), forth & (ratings_w[1] > 0)]) & is_electric[start]
+            ends_w[carries] = ratings_w[carries] * most_mw * W_PER_MW / np.abs(ratings_w[carries]).sum()
+            ends_w[0, carries[1]], ends_w[1, carries[0]] = ends_w.min(0)[carries[1]], ends_w.max(0)[carries[0]]
+    shown = [str(one) if counts else None for one, counts in zip(name, is_electric, strict=True)]
+    return _Trade(zone, start[ties], end[ties], ends_w[0, ties], ends_w[1, ties], domain, shown)
 
 
-def zonal_grid(grid: Grid, zone_of_bus: Sequence[str], tie_share: float) -> Grid:
-    """Return a grid whose LMPs are the zonal prices: lines without limits inside each zone, and links between zones."""
-    trade, ids = _trade(build_dc_network(grid), zone_of_bus, tie_share, grid.link_ends), list(grid.bus_position)
-    centre = np.unique(trade.zone, return_index=True)[1][trade.zone].tolist()
-    branches = (
-        Branch(bus, ids[at], bus, 0.0, _SHORT_PU) for bus, at in zip(ids, centre, strict=True) if ids[at] != bus
+def zonal_grid(grid: Grid, zone_of_bus: Sequence[str], tie_share: float, limits: Borders | FlowRules) -> Grid:
+    """Return a grid whose LMPs are the zonal prices: lines without limits inside each zone, and links between zones.
+
+    In a flow-based domain, one line carries the export of each zone, and interfaces keep the margins.
+    """
+    trade = _trade(network := build_dc_network(grid), zone_of_bus, tie_share, grid.link_ends, limits)
+    ids, centre, domain = network.bus_ids, first_of(trade.zone), trade.domain
+    ties = [*zip(trade.start, trade.end, trade.low_w / W_PER_MW, trade.high_w / W_PER_MW, strict=True)]
+    parent, interfaces = centre, tuple[Interface, ...]()
+    if domain:
+        ties += ((part, centre[part], -_AMPLE_MW, _AMPLE_MW) for part in np.setdiff1d(domain.centre, centre))
+        parent, interfaces = domain.centre.copy(), tuple(_interfaces(grid, network, domain))
+        parent[domain.start] = domain.end
+    branches = tuple(
+        Branch(bus, bus, ids[at], 0.0, _SHORT_PU) for bus, at in zip(ids, parent, strict=True) if ids[at] != bus
     )
-    links = (
-        ControllableLink(str(number), ids[start], ids[end], low_w / W_PER_MW, high_w / W_PER_MW)
-        for number, (start, end, low_w, high_w) in enumerate(zip(*(part.tolist() for part in trade[1:]), strict=True))
+    links = tuple(
+        ControllableLink(str(number), ids[start], ids[end], float(low_mw), float(high_mw))
+        for number, (start, end, low_mw, high_mw) in enumerate(ties)
     )
-    return Grid(grid.name, grid.base_mva, grid.buses, tuple(branches), grid.resources, tuple(links), grid.converters)
+    return Grid(
+        grid.name, grid.base_mva, grid.buses, branches, grid.resources, links, grid.converters, interfaces=interfaces
+    )
+
+
+def _interfaces(grid: Grid, network: DcNetwork, domain: Domain) -> Iterator[Interface]:
+    demand_w = np.array([bus.demand_mw + bus.shunt_mw for bus in grid.buses]) * W_PER_MW
+    margins_mw = (domain.margins_w(demand_w) / W_PER_MW).clip(max=_AMPLE_MW).T.tolist()
+    exports = [network.bus_ids[bus] for bus in domain.start]
+    for line, factors, (forward_mw, reverse_mw) in zip(
+        domain.critical, domain.factors.tolist(), margins_mw, strict=True
+    ):
+        if any(factors) and min(forward_mw, reverse_mw) < _AMPLE_MW:
+            yield Interface(
+                network.branch_ids[line], tuple(zip(exports, factors, strict=True)), -reverse_mw, forward_mw
+            )
 
 
 class ZonalMarket:
@@ -80,17 +144,37 @@ class ZonalMarket:
         tie_share: float,
         rules: MarketRules,
         link_ends: Mapping[str, str] | None = None,
+        limits: Borders | FlowRules | None = None,
     ) -> None:
-        """Trade may use `tie_share` of each line and link between two zones. `site` is that of each resource.
+        """Trade may use `tie_share` of each line and link between two zones, unless `limits` say otherwise.
 
-        `link_ends` is that of the grid.
+        `site` is that of each resource, and `link_ends` is that of the grid.
         """
-        self._zone, start, end, low_w, high_w = _trade(network, zone_of_bus, tie_share, link_ends or {})
+        trade = _trade(network, zone_of_bus, tie_share, link_ends or {}, limits or {})
+        self._zone, start, end, low_w, high_w, self._domain, name = trade
         self._site, self._sites, self._rules = site, len(network.site_ids), rules
+        self._ties, self._lines, self._margins_w = len(start), np.zeros(0, dtype=np.int64), np.zeros((2, 0))
+        if domain := self._domain:
+            start, end, ample_w = np.r_[start, domain.start], np.r_[end, domain.end], _AMPLE_MW * W_PER_MW
+            low_w, high_w = (
+                np.r_[one_w, [most_w] * len(domain.start)] for one_w, most_w in ((low_w, -ample_w), (high_w, ample_w))
+            )
+            self.set_demand(np.zeros(network.bus_count))
         in_zone = np.asarray(np.unique(self._zone)[:, None] == self._zone, dtype=np.float64)
-        zero = np.zeros(len(in_zone))
+        self._zero = zero = np.zeros(len(in_zone))
         balances = Rows(values_at_sites(network, in_zone), in_zone[:, end] - in_zone[:, start], zero, zero)
-        self._pricing, self._dispatching = (StepProgram(balances, low_w, high_w, 0.0) for _ in range(2))
+        penalty = rules.line_violation_micro_per_mwh / MICRO
+        self._pricing, self._dispatching = (StepProgram(balances, low_w, high_w, penalty) for _ in range(2))
+        is_own = np.array([bus not in (link_ends or {}) for bus in network.bus_ids])
+        self._names = tuple(one for one in dict.fromkeys(name) if one is not None)
+        in_named = np.array([[one == zone for one in name] for zone in self._names], np.float64).reshape(-1, len(name))
+        self._exports = values_at_sites(network, in_named)[:, site]
+        self._means = in_named * is_own / (in_named @ is_own)[:, None]
+
+    def set_demand(self, demand_w: FloatArray) -> None:
+        """Derive the margins of a flow-based domain from the demand at each bus."""
+        if self._domain:
+            self._margins_w = self._domain.margins_w(demand_w)
 
     def clear(self, book: Book, final_w: FloatArray) -> tuple[FloatArray, FloatArray]:
         """Return the price per MWh at each bus, and the power that each resource sells. Raises SolverError.
@@ -103,8 +187,38 @@ class ZonalMarket:
         demand_w = np.bincount(self._zone, -fixed_w[: len(self._zone)])[self._zone]
         lowered_w = fixed_w.copy()
         lowered_w[: len(self._zone)] *= 1 - _LESS_DEMAND_W / np.maximum(demand_w, _LESS_DEMAND_W)
-        prices = self._pricing.solve(site, width_w, price, lowered_w).duals[self._zone]
+        prices = self._solve(self._pricing, site, width_w, price, lowered_w).duals[self._zone]
         kept_w = accepted_columns_w(book, final_w)
         preferred = np.concatenate([price - _PREFERENCE_PER_MWH, price + _PREFERENCE_PER_MWH])
-        parts = self._dispatching.solve(np.tile(site, 2), np.r_[kept_w, width_w - kept_w], preferred, fixed_w)
+        parts = self._solve(self._dispatching, np.tile(site, 2), np.r_[kept_w, width_w - kept_w], preferred, fixed_w)
         return prices, np.rint(columns.power_w(parts.accepted_w.reshape(2, -1).sum(axis=0)))
+
+    def result(self, prices: FloatArray, sold_w: FloatArray, branches: Sequence[Branch]) -> ZonalResult:
+        """Return the figures of the zones, given what `clear` has returned and the branches of the grid."""
+        margins_mw = np.full((2, len(branches)), np.nan)
+        if self._domain:
+            margins_mw[:, np.flatnonzero([one.in_service for one in branches])[self._domain.critical]] = (
+                self._margins_w / W_PER_MW
+            )
+        return ZonalResult(self._names, self._means @ prices, self._exports @ sold_w / W_PER_MW, margins_mw)
+
+    def _solve(
+        self, program: StepProgram, site: IntArray, width_w: FloatArray, price: FloatArray, fixed_w: FloatArray
+    ) -> Optimum:
+        """Return the optimum within all margins. A line gets a row only after trade has exceeded its margin."""
+        forward_w, reverse_w = self._margins_w
+        while True:
+            low_w, high_w = np.r_[self._zero, -reverse_w[self._lines]], np.r_[self._zero, forward_w[self._lines]]
+            program.rows = program.rows._replace(low_w=low_w, high_w=high_w)
+            optimum = program.solve(site, width_w, price, fixed_w)
+            if self._domain is None:
+                return optimum
+            flow_w = self._domain.factors @ optimum.link_w[self._ties :]
+            excess_w = np.maximum(flow_w - forward_w, -flow_w - reverse_w)
+            excess_w[self._lines] = 0
+            worst = np.argsort(-excess_w, kind="stable")[:_NEW_LIMITS]
+            if not (new := worst[excess_w[worst] > 1]).size:
+                return optimum
+            self._lines, at_link = np.r_[self._lines, new], np.pad(self._domain.factors[new], ((0, 0), (self._ties, 0)))
+            for one in (self._pricing, self._dispatching):
+                one.add_limits(Rows(np.zeros((len(new), self._sites)), at_link, -reverse_w[new], forward_w[new]))

@@ -69,7 +69,7 @@ Planning = Annotated[
         "--plan/--no-plan",
         show_default=False,
         help="Whether stores, commitment, ramps and budgets of a PyPSA network follow PyPSA's results. "
-        "By default they do, unless you choose a rule for minimums.",
+        "By default they do, unless you choose a rule for minimums or a price of CO2.",
     ),
 ]
 Window = Annotated[
@@ -123,6 +123,9 @@ Saved = Annotated[
         help="Keep the dispatch that the case has saved, and change it as little as the limits demand. "
         "This is the default for a case without costs.",
     ),
+]
+Co2Price = Annotated[
+    float, typer.Option(min=0, max=100_000, help="What units pay for each tonne of CO2, on top of their costs.")
 ]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
 Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
@@ -187,6 +190,7 @@ def clear(
     day_ahead: TwoStages = False,
     real_time_minutes: RealTimeMinutes = None,
     look_ahead: LookAhead = LOOK_AHEAD_H,
+    co2_price: Co2Price = 0.0,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -206,6 +210,7 @@ def clear(
         day_ahead=day_ahead,
         real_time_minutes=real_time_minutes,
         look_ahead_h=look_ahead,
+        co2_price=co2_price,
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
@@ -265,6 +270,7 @@ def couple(
     day_ahead: TwoStages = False,
     real_time_minutes: RealTimeMinutes = None,
     look_ahead: LookAhead = LOOK_AHEAD_H,
+    co2_price: Co2Price = 0.0,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -285,6 +291,7 @@ def couple(
         day_ahead=day_ahead,
         real_time_minutes=real_time_minutes,
         look_ahead_h=look_ahead,
+        co2_price=co2_price,
     )
     scenarios = scenario_folders(case)
     if output is not None:
@@ -390,7 +397,8 @@ def _plans(plan: bool | None, settings: Settings) -> bool:
         raise typer.BadParameter("--look-ahead needs a day-ahead stage; add --commitment")
     if settings.real_time_minutes and not settings.day_ahead:
         raise typer.BadParameter("--real-time-minutes needs a market in two stages; add --day-ahead")
-    return settings.relax_minimum is None and not (settings.commitment or settings.saved) if plan is None else plan
+    is_own_market = settings.commitment or settings.saved or settings.co2_price
+    return settings.relax_minimum is None and not is_own_market if plan is None else plan
 
 
 def _progress(line: str, quiet: bool) -> None:

@@ -199,6 +199,7 @@ class IntervalResult:
     loss_surplus: float = 0.0
     """What prices collect per hour for marginal losses, beyond the cost of the losses."""
     limits: tuple[LimitFlow, ...] = ()
+    co2_t_per_h: float = 0.0
 
     @property
     def loss_mw(self) -> float:

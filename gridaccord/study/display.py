@@ -65,6 +65,7 @@ def clear_json(report: ClearReport, case: str) -> Json:
         "relaxed_minimum": report.relaxed_minimum,
         "objective": result.objective,
         "production_cost": result.production_cost,
+        "co2_t_per_h": result.co2_t_per_h,
         "rounds": result.rounds,
         "regions": len({region.name for region in result.regions}),
         "bytes": report.bytes_setup + result.bytes_sent,
@@ -110,6 +111,7 @@ def interval_json(result: IntervalResult) -> Json:
         "weight_h": result.interval.hours,
         "objective": result.objective,
         "production_cost": result.production_cost,
+        "co2_t_per_h": result.co2_t_per_h,
         "rounds": result.rounds,
         "bytes": result.bytes_sent,
         "gap": result.gap,
@@ -235,6 +237,7 @@ def show_clear(report: ClearReport, case: str) -> None:
         "case": f"{case} {result.interval.time}".rstrip(),
         "objective": f"{result.objective:,.2f} {asset}/h",
         "production cost": f"{result.production_cost:,.2f} {asset}/h",
+        **({"CO2": f"{result.co2_t_per_h:,.2f} t/h"} if result.co2_t_per_h else {}),
         "certified gap": f"{result.gap:.6f} {asset}/h ({_relative(result.gap_relative)} of the objective)",
     }
     if report.central is not None:
@@ -394,6 +397,7 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
         {
             "objective": f"{summary.objective:,.2f} {asset} in {summary.hours:g} hours",
             "production cost": f"{summary.production_cost:,.2f} {asset}",
+            **({"CO2": f"{summary.co2_t:,.2f} t"} if summary.co2_t else {}),
             "certified gap": f"at most {summary.gap_max:.6f} {asset}/h, "
             f"{_relative(summary.gap_relative_max)} of the objective",
             "rounds": f"mean {summary.rounds_mean:.2f}, max {summary.rounds_max}; "

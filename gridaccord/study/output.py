@@ -21,7 +21,8 @@ from topology.tables.text import as_text
 
 _COLUMNS: Mapping[str, str] = {
     "intervals": "time duration_s objective production_cost gap rounds bytes seconds disclosed_share flowgates"
-    " lmp_min lmp_weighted lmp_max shed_mw curtailed_mw violated_mw lmp_mean weight_h loss_mw loss_surplus",
+    " lmp_min lmp_weighted lmp_max shed_mw curtailed_mw violated_mw lmp_mean weight_h loss_mw loss_surplus"
+    " co2_t_per_h",
     "prices": "time bus region carrier lmp energy congestion loss",
     "dispatch": "time unit bus dispatched_mw offered_mw curtailed_mw",
     "flows": "time kind id from_bus to_bus flow_mw limit_mw shadow_price",
@@ -119,7 +120,7 @@ def _interval_row(result: IntervalResult) -> Sequence[_Cell]:
     counts = (result.rounds, result.bytes_sent, result.seconds, result.disclosed_share, result.flowgates)
     prices = (result.lmp_min, result.lmp_weighted, result.lmp_max)
     costs = (result.objective, result.production_cost, result.gap)
-    more = (result.lmp_mean, result.interval.hours, result.loss_mw, result.loss_surplus)
+    more = (result.lmp_mean, result.interval.hours, result.loss_mw, result.loss_surplus, result.co2_t_per_h)
     return (result.interval.duration_s, *costs, *counts, *prices, *unserved, *more)
 
 

@@ -50,13 +50,15 @@ class Settings:
     day_ahead: bool = False
     real_time_minutes: int | None = None
     look_ahead_h: int = LOOK_AHEAD_H
+    co2_price: float = 0.0
 
     def scenario(self, name: str) -> Scenario:
         """Return the scenario of a case with these settings. The commands have checked their values."""
         market = {"window_per_mwh": self.window_per_mwh, "round_limit": self.round_limit, "asset": self.asset}
         same = ("regions", "convention", "segments", "seed", "security", "losses", "commitment", "day_ahead")
         keys = {
-            key: getattr(self, key) for key in (*same, "real_time_minutes", "look_ahead_h", "idle_stores", "saved")
+            key: getattr(self, key)
+            for key in (*same, "real_time_minutes", "look_ahead_h", "idle_stores", "saved", "co2_price")
         } | {
             "minimums": {None: None, True: "relaxed", False: "kept"}[None if self.commitment else self.relax_minimum],
             "groups": self.group_size,
@@ -135,8 +137,9 @@ class Study:
         coupled = CoupledInterval(cut, market.rules, interval, offers, book, own, outcome.cleared.coupling)
         # The offers of stores are no costs, so only the simulation knows the cost of production.
         cost = outcome.honest.cost_per_h(outcome.cleared.power_w)[self._simulation.setting.is_unit].sum()
-        result = replace(read_outcome(coupled), production_cost=float(cost))
-        return at_true_costs(result, offers, lost_decimals(self.case, interval, offers))
+        co2 = self._simulation.setting.co2_t_per_mwh(self.intervals[number]) @ outcome.power_mw
+        result = replace(read_outcome(coupled), production_cost=float(cost), co2_t_per_h=float(co2))
+        return at_true_costs(result, offers, lost_decimals(self.case, self.intervals[number], offers))
 
     def central(self, interval: MarketInterval) -> CentralReference:
         """Solve one interval centrally, with all data and the true costs. Raises OfferError, SolverError.
@@ -150,7 +153,7 @@ class Study:
         offers = refined(network, self._shown(market.offers(number)), demand_w, rules).offers
         losses = self._simulation.markets.latest.losses if interval is self._coupled else None
         solution = true_optimum(network, offers, demand_w, rules, losses)
-        lost = lost_decimals(self.case, interval, offers)
+        lost = lost_decimals(self.case, self.intervals[number], offers)
         more = lost_centrally(network, _book(self.case, interval, offers, rules), rules, lost) if lost.any() else 0.0
         return CentralReference(solution.objective_micro_per_h / MICRO + more, solution.seconds)
 

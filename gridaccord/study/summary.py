@@ -78,6 +78,7 @@ class RunSummary:
     """How long each limit after an outage was binding."""
     loss_mwh: float = 0.0
     loss_surplus: float = 0.0
+    co2_t: float = 0.0
     limit_hours: dict[str, float] = field(default_factory=dict)
     """How long each limit of a further kind, such as an interface, was binding."""
 
@@ -126,7 +127,7 @@ def summarize(
     tie_hours, outage_hours, limit_hours, curtailed, shed, violations = (
         defaultdict[str, float](float) for _ in range(6)
     )
-    loss_mwh = loss_surplus = 0.0
+    loss_mwh = loss_surplus = co2_t = 0.0
     unit_of = {unit.id: unit for unit in units}
     previous: IntervalResult | None = None
     names: tuple[str, ...] = ()
@@ -141,6 +142,7 @@ def summarize(
         for other in result.limits:
             limit_hours[other.name] += hours
         loss_mwh, loss_surplus = loss_mwh + result.loss_mw * hours, loss_surplus + result.loss_surplus * hours
+        co2_t += result.co2_t_per_h * hours
         for energy, powers in ((curtailed, result.curtailed), (shed, result.shed), (violations, result.violations)):
             _add_energy(energy, powers, hours)
         previous = result
@@ -170,6 +172,7 @@ def summarize(
         limit_hours=dict(limit_hours),
         loss_mwh=loss_mwh,
         loss_surplus=loss_surplus,
+        co2_t=co2_t,
         curtailed_mwh=dict(curtailed),
         shed_mwh=dict(shed),
         violation_mwh=dict(violations),

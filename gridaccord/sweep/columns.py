@@ -78,6 +78,8 @@ FIGURES = (
     Column("operator_surplus", _REAL, _MONEY, "what all resources paid, less what they received"),
     Column("extra_payments", _REAL, _MONEY, "payments beyond price times energy: redispatch and side payments"),
     Column("redispatch_mwh", _REAL, _ENERGY, "energy that the operator ordered after the market, up and down"),
+    Column("redispatch_cost", _REAL, _MONEY, "what the operator paid for redispatch under a zonal or flow-based rule"),
+    Column("co2_t", _REAL, "t", "CO2 that units emitted"),
     Column("warnings", _TEXT, "", "what the market left out, approximated or overloaded, a line for each; or null"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")

@@ -29,6 +29,7 @@ _BRANCHES = _layout(
     "id from_bus to_bus resistance_pu reactance_pu",
     "outage_group",
 )
+SHIFT_KEYS, BORDERS = "shift_keys.csv", "borders.csv"
 LAYOUTS: Mapping[str, Layout] = {
     "system.csv": _layout("key value", "key value"),
     "carriers.csv": _layout("carrier unit kwh_per_unit", "carrier unit kwh_per_unit"),
@@ -41,6 +42,8 @@ LAYOUTS: Mapping[str, Layout] = {
     ),
     "interfaces.csv": _layout("id branch weight min_mw max_mw", "id branch"),
     "contingencies.csv": _layout("id kind element", "id kind element"),
+    SHIFT_KEYS: _layout("bus share", "bus share"),
+    BORDERS: _layout("from_zone to_zone max_mw", "from_zone to_zone max_mw"),
     "units.csv": _layout(
         "id bus carrier kind min_mw max_mw ramp_mw_per_h in_service",
         "id bus min_mw max_mw",
@@ -49,7 +52,7 @@ LAYOUTS: Mapping[str, Layout] = {
     "converters.csv": _layout(
         "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service",
         "id from_bus max_mw to_bus efficiency",
-        "min_mw saved_mw",
+        "min_mw saved_mw co2_t_per_mwh",
     ),
     "stores.csv": _layout(" ".join(StoreRow._fields), "id bus max_mwh charge_mw discharge_mw"),
     "costs.csv": _layout("unit power_mw cost_per_h", "unit power_mw cost_per_h"),
@@ -76,6 +79,8 @@ TEXT_COLUMNS = frozenset(
         "to_bus_2",
         "to_bus_3",
         "outage_group",
+        "from_zone",
+        "to_zone",
     }
 )
 """A cell such as 1.2 in these columns says nothing about the file's decimal mark."""

@@ -5,19 +5,21 @@ Each value is checked as it is read, so that an error names the file, the line, 
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import get_args
+from typing import TypeVar, get_args
 
 from topology.account import Account, Use
 from topology.composites import Mix, lossy_link, mix
 from topology.csv_folder.commitment import with_commitment
 from topology.csv_folder.costs import read_costs
 from topology.csv_folder.layout import (
+    BORDERS,
     LAYOUTS,
     OUTPUT_COLUMNS,
     SERIES,
+    SHIFT_KEYS,
     WH_PER_KWH,
 )
 from topology.csv_folder.reactive import with_reactive
@@ -51,6 +53,7 @@ _NOWHERE = Bus("")
 """A placeholder for an unknown bus. Validation reports the error later."""
 _KEYS = ("base_mva", "name", "convention", "time_zone", "date_order", "decimal", "encoding", "converters", "costs")
 _READ_APART = ("system.csv", "carriers.csv", SERIES)
+_Key = TypeVar("_Key")
 
 
 def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
@@ -88,6 +91,8 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
         convention=_choice(system, "convention", get_args(Convention)) or "pglib",
         interfaces=tuple(interfaces),
         named_outages=tuple(outages),
+        shift_keys=_amounts(tables[SHIFT_KEYS], "share", lambda row: row.known("bus", bus_of)),
+        borders=_amounts(tables[BORDERS], "max_mw", lambda row: (row.text("from_zone"), row.text("to_zone"))),
     )
     converter_rows = [row for rows, _ in mixes for row in rows]
     unit_rows = (*tables["units.csv"], *converter_rows)
@@ -132,6 +137,17 @@ def _outages(rows: Iterable[Row]) -> dict[NamedOutage, Row]:
         failing = (tuple(row.text("element") for row in own if row.choice("kind", kinds) == kind) for kind in kinds)
         found[NamedOutage(name, *failing)] = own[0]
     return found
+
+
+def _amounts(rows: Iterable[Row], column: str, key_of: Callable[[Row], _Key]) -> tuple[tuple[_Key, float], ...]:
+    """Return the key of each row, which must be distinct, and its number, which must not be negative."""
+    found: dict[_Key, Row] = {}
+    for row in rows:
+        if (first := found.setdefault(key_of(row), row)) is not row:
+            raise row.error(f"line {first.line} has given this {column} already", "keep one of the two rows")
+        if row.number(column) < 0:
+            raise row.error(f"{column} {row.text(column)} is negative", "give 0 or more")
+    return tuple((key, row.number(column)) for key, row in found.items())
 
 
 def _shared_limit(rows: Iterable[Row], column: str) -> float | None:
@@ -315,6 +331,7 @@ def _converters(rows: Iterable[Row], bus_of: Mapping[str, Bus]) -> Iterator[tupl
             kind=first.text("kind", "converter"),
             in_service=first.flag("in_service", True),
             saved_mw=first.optional("saved_mw"),
+            co2_t_per_mwh=first.optional("co2_t_per_mwh"),
         )
         points = [_outputs(row) for row in (first, *others)]
         yield (first, first, *others) if others else (first,), mix(unit, from_bus, bus.area, points)
@@ -328,7 +345,7 @@ def _check_points(first: Row, others: Iterable[Row]) -> None:
             problem = f"converter {row.text('id')}: this operating point is given twice"
             raise row.error(problem, "remove the row, or change the id if it is another converter")
         known.add(_outputs(row))
-        for column in ("kind", "from_bus", "min_mw", "max_mw", "in_service", "saved_mw"):
+        for column in ("kind", "from_bus", "min_mw", "max_mw", "in_service", "saved_mw", "co2_t_per_mwh"):
             cell, shared = row.cells.get(column), first.cells.get(column)
             if cell and cell != shared:
                 problem = f"{column} is {cell}, but {shared or 'blank'} in line {first.line}"

@@ -11,8 +11,10 @@ from topology.composites import with_single_circuits
 from topology.csv_folder import reactive
 from topology.csv_folder.commitment import FOLDER, commitment_tables
 from topology.csv_folder.layout import (
+    BORDERS,
     LAYOUTS,
     OUTPUT_COLUMNS,
+    SHIFT_KEYS,
     UNLIMITED,
     WH_PER_KWH,
     Layout,
@@ -73,12 +75,13 @@ def write_csv_folder(case: Case, path: Path) -> None:
         "stores.csv": case.stores,
         "series.csv": case.series,
     }
-    if grid.interfaces or (path / "interfaces.csv").exists():
-        tables["interfaces.csv"] = [
-            (one.id, *term, one.min_mw, one.max_mw) for one in grid.interfaces for term in one.weights
-        ]
-    if grid.named_outages or (path / "contingencies.csv").exists():
-        tables["contingencies.csv"] = [(one.id, *element) for one in grid.named_outages for element in one.elements]
+    optional: dict[str, Sequence[Sequence[_Cell]]] = {
+        "interfaces.csv": [(one.id, *term, one.min_mw, one.max_mw) for one in grid.interfaces for term in one.weights],
+        "contingencies.csv": [(one.id, *element) for one in grid.named_outages for element in one.elements],
+        SHIFT_KEYS: grid.shift_keys,
+        BORDERS: [(*zones, most_mw) for zones, most_mw in grid.borders],
+    }
+    tables |= {name: rows for name, rows in optional.items() if rows or (path / name).exists()}
     path.mkdir(parents=True, exist_ok=True)
     for name, rows in tables.items():
         _write(path / name, *_without_blank_columns(LAYOUTS[name], rows))
@@ -141,6 +144,7 @@ def _converter_rows(grid: Grid, unit_at: Mapping[str, Resource]) -> Iterator[Seq
             unit.in_service,
             unit.min_mw or None,
             unit.saved_mw,
+            unit.co2_t_per_mwh,
         )
 
 

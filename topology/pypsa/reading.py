@@ -44,7 +44,7 @@ from topology.pypsa.reactive import reactive_of
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores
 from topology.validation import counted, store_remedy, validate
-from topology.varying import COSTS, EFFICIENCIES
+from topology.varying import CO2, COSTS, EFFICIENCIES
 
 BASE_MVA = 100.0
 NETCDF = ".nc"
@@ -123,6 +123,7 @@ class _Reader:
         self._converters: list[Converter] = []
         self._costs: list[CostRow] = []
         self._at_buses: dict[str, Element] = {}
+        self._carriers = {one.name: one for one in elements.of("carriers")}
         self._commitment = CommitmentReader(self._snapshots)
 
     def case(self, name: str) -> Case:
@@ -195,9 +196,26 @@ class _Reader:
         bus, name = self._buses[element.text("bus")], _unique(element.name, kind, self._units)
         unit = Resource(name, bus.id, 0.0, 0.0, bus.carrier, element.text("carrier") or kind)
         unit = replace(unit, saved_mw=_saved_mw(element, element["sign"]), slack=element.text("control") == "Slack")
+        if (rate := self._co2_t_per_mwh(element)).any():
+            unit = replace(unit, co2_t_per_mwh=self._snapshots.vary(CO2, name, rate))
         self._add_unit(unit, self._in_mw(operation, element["sign"]))
         self._at_buses[name] = element
         return name
+
+    def _co2_t_per_mwh(self, element: Element, *, bids: bool = False) -> FloatArray:
+        """Return the emission as in PyPSA's limits on primary energy. A store emits by the content that it loses."""
+        carrier, efficiency = self._carriers.get(element.text("carrier")), element.optional("efficiency", 1.0)
+        is_cyclic = element["e_cyclic"].any() or element["cyclic_state_of_charge"].any()
+        if carrier is None or not (emitted := carrier.result("co2_emissions")).any() or is_cyclic:
+            return np.zeros(1)
+        per_mwh = efficiency * element["sign"]
+        is_linear = (np.abs(per_mwh) > 0).all() and not (
+            "efficiency" in element.curves or element["standing_loss"].any()
+        )
+        if bids or element.kind == "storage_units" or not is_linear:
+            self._named["emissions left out, because they do not follow from power alone"].append(element.name)
+            return np.zeros(1)
+        return emitted / per_mwh
 
     def _add_unit(self, unit: Resource, operation: Operation) -> None:
         """Add a unit with the limits and costs of an operation.
@@ -302,6 +320,7 @@ class _Reader:
                 self._named[f"stores left out ({remedy})"].append(row.id)
                 continue
             rows[row.id] = row
+            self._co2_t_per_mwh(store, bids=True)
             for field, values in fields.items():
                 self._snapshots.vary(field, row.id, values)
         return tuple(rows.values())

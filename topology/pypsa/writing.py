@@ -16,6 +16,7 @@ import numpy as np
 
 from topology.arrays import FloatArray
 from topology.dc import UNLIMITED_W, DcNetwork, build_dc_network
+from topology.emissions import Emissions
 from topology.errors import GridError
 from topology.grid import ELECTRICITY, Branch, Bus, Case, ControllableLink, Grid, Resource, StoreRow
 from topology.pypsa.elements import compact
@@ -26,10 +27,11 @@ from topology.series import SECONDS_PER_HOUR, Series
 from topology.tables.text import as_text
 from topology.units import W_PER_MW
 from topology.validation import counted
-from topology.varying import EFFICIENCIES, QUANTITIES, varied, varied_grid
+from topology.varying import CO2, EFFICIENCIES, QUANTITIES, varied, varied_grid
 
 _Row = dict[str, str | float | FloatArray]
 """The attributes of an element. An array has one value, or one for each snapshot."""
+_NEARLY_ZERO = 1e-12
 _CONSTANT_IN_PYPSA = ("branch_in_service", "reactance", "max_mwh")
 _UNLIMITED_MW = 1e6
 """The rating of a phase shifter without a limit. PyPSA relates a transformer's reactance to its rating."""
@@ -53,6 +55,7 @@ def write_pypsa(case: Case, path: Path) -> tuple[str, ...]:
     models = _Models.of(case)
     (generators, links), branches = _units(case, models), dict(_branches(case.grid, models))
     elements = {
+        "Carrier": _carriers(generators),
         "Bus": {bus.id: _bus(bus) for bus in case.grid.buses},
         "Load": dict(_loads(case)),
         "Line": {name: row for name, row in branches.items() if "phase_shift" not in row},
@@ -181,7 +184,8 @@ def _units(case: Case, models: _Models) -> tuple[dict[str, _Row], dict[str, _Row
         for number, piece in enumerate(pieces, start=1):
             name, row = unit.id if number == 1 else f"{unit.id} ({number})", _operation(unit.kind, piece)
             if converter is None:
-                generators[name] = row | {"bus": unit.bus, "sign": 1.0}
+                rate = _values(series, CO2, unit.id, unit.co2_t_per_mwh or 0.0)
+                generators[name] = row | {"bus": unit.bus, "sign": 1.0, CO2: rate}
             else:
                 pairs = zip(converter.outputs, EFFICIENCIES, strict=False)
                 outputs = [(end.bus, _values(series, element, converter.id, end.efficiency)) for end, element in pairs]
@@ -190,8 +194,23 @@ def _units(case: Case, models: _Models) -> tuple[dict[str, _Row], dict[str, _Row
             # This generator always runs and injects nothing. PyPSA's `stand_by_cost` would need whole-number variables.
             row = _operation("fixed cost", Operation(one, one, linear=fixed))
             bus = unit.bus if converter is None else converter.from_bus
-            generators[f"{unit.id} (fixed cost)"] = row | {"bus": bus, "sign": 0.0}
+            generators[f"{unit.id} (fixed cost)"] = row | {"bus": bus, "sign": 0.0, CO2: 0.0}
     return generators, links
+
+
+def _carriers(generators: Mapping[str, _Row]) -> dict[str, _Row]:
+    """Return the carriers that emit, and replace the emission of each generator by the efficiency that gives it."""
+    rates = {name: np.atleast_1d(row.pop(CO2)).astype(np.float64) for name, row in generators.items()}
+    emitted: dict[str, float] = {}
+    for name, rate in rates.items():
+        if rate.any():
+            emitted.setdefault(str(generators[name]["carrier"]), float(rate[np.abs(rate).argmax()]))
+    for name, row in generators.items():
+        usual = emitted.get(str(row["carrier"]), 0.0)
+        if usual and not rates[name].any():
+            row["carrier"], usual = f"{row['carrier']} without CO2", 0.0
+        row["efficiency"] = usual / np.where(rates[name] == 0, usual * _NEARLY_ZERO, rates[name]) if usual else 1.0
+    return {carrier: {"co2_emissions": rate} for carrier, rate in emitted.items()}
 
 
 def _ends(from_bus: str, outputs: Sequence[tuple[str, FloatArray]], ports: int) -> _Row:
@@ -230,5 +249,9 @@ def _warnings(case: Case, models: _Models) -> Iterator[str]:
         yield counted("interfaces left out", [one.id for one in grid.interfaces])
     if grid.named_outages:
         yield counted("named outages left out", [one.id for one in grid.named_outages])
+    if grid.shift_keys or grid.borders:
+        yield "shift keys and the capacities of borders are left out"
+    if emitting := [unit for unit in Emissions(case).usual_t_per_mwh if unit in {one.id for one in grid.converters}]:
+        yield counted("converters whose emissions are left out", emitting)
     if grid.measures:
         yield counted("carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures])

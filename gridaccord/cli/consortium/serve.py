@@ -56,6 +56,9 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     """Create a consortium: a folder with keys, certificates and genesis files for each organization."""
     from coordinator.node.setup.consortium import Consortium, create_consortium
     from coordinator.node.setup.home import Home, read_settings
+    from gridaccord.scenario.market import pricing_warnings
+    from topology.case_files import case_files
+    from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 
     settings = read_settings(consortium, Consortium)
     created = create_consortium(settings, output, datetime.datetime.now(datetime.UTC), consortium.parent)
@@ -64,7 +67,9 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     for chain in created.chains:
         genesis = Home(output / created.seats(chain)[0]).genesis(chain.name)
         typer.echo(f"chain {chain.name}  {genesis.chain_id.hex()}")
-    for warning in created.warnings:
+    files = case_files(consortium.parent / settings.intervals.grid) if settings.intervals else ()
+    unused = sorted({file.name.lower() for file in files} & {BORDERS, SHIFT_KEYS})
+    for warning in (*created.warnings, *pricing_warnings(unused)):
         typer.echo(f"warning: {warning}", err=True)
 
 

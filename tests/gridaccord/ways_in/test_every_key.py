@@ -58,6 +58,8 @@ CHANGES = {
     "idle_stores": (True, {"case": "stored"}),
     "groups": (2, {}),
     "pricing": ("pay-as-bid", {}),
+    "min_margin": (1, {"pricing": "flow-based", "regions": "2"}),
+    "co2_price": (30, {}),
     "batteries": ([AT | {"power_mw": 5, "energy_mwh": 9}], {}),
     "vehicles": ([AT | {"power_mw": 5, "energy_mwh": 9, "used_mwh": 1, "arrives": 18, "leaves": 6}], {}),
     "heat_pumps": (
@@ -77,10 +79,10 @@ CHANGES = {
     "market.window_per_mwh": (40, {}),
 }
 """For each key of the market: a value, and the other keys with which it matters."""
-REFUSED_BY_RUNS = {"plan", "pricing", "market.window_per_mwh"}
+REFUSED_BY_RUNS = {"plan", "pricing", "min_margin", "market.window_per_mwh"}
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
-    **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes")},
+    **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes", "co2_price")},
     **{
         "commitment": "commitment",
         "idle_stores": "idle_stores",
@@ -102,7 +104,7 @@ def cases(tmp_path_factory):
         Branch(near + far, near, far, r, 0.1, ratings=Ratings(45))
         for near, far, r in (("a", "b", 0.03), ("b", "c", 0), ("a", "c", 0))
     ]
-    units = (Resource("wind", "a", 0, 100, saved_mw=20), Resource("gas", "c", 35, 100, slack=True))
+    units = (Resource("wind", "a", 0, 100, saved_mw=20), Resource("gas", "c", 35, 100, slack=True, co2_t_per_mwh=0.4))
     values = (("demand", "c", (50, 90)), ("marginal_cost", "wind", (10, 12)))
     series = [SeriesRow(hour(number), element, name, own[number]) for element, name, own in values for number in (0, 1)]
     wind = CostRow("wind", (0, 5))
@@ -188,6 +190,7 @@ def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path,
             seen.append(way(given, key, tmp_path / name))
         return list(seen)
 
+    others = {} if key == "min_margin" and way is prepared else others
     usual = outcome(others, "usual", is_refused=key == "cap_offers")
     changed = outcome(others | {key: value}, "changed", is_refused=key in REFUSED_BY_RUNS)
     assert changed != usual
