@@ -41,6 +41,7 @@ LONG_WALKS = [
     ["tutorial", "guides/compare-variants", "guides/python", "guides/repeat"],
     ["guides/own-grid"],
     ["guides/saved-point"],
+    ["guides/zones"],
     ["guides/carriers"],
     ["guides/ac-check"],
     ["guides/faults"],
