@@ -183,8 +183,9 @@ class _Conversion:
         for row, (tail, head) in self._connected("lines", "bus1_id", "bus2_id"):
             self._add_line(row, tail, head, self._ratings(row, {"ONE": tail, "TWO": head}))
 
-    def _add_line(self, row: _Row, tail: Bus, head: Bus, ratings: Ratings) -> None:
-        base_ohm = tail.base_kv * head.base_kv / BASE_MVA
+    def _add_line(self, row: _Row, tail: Bus, head: Bus, ratings: Ratings, far: Bus | None = None) -> None:
+        """Half of a tie-line has the base impedance of the whole line, which ends at `far`."""
+        base_ohm = tail.base_kv * (far or head).base_kv / BASE_MVA
         line = Branch(_name(row), tail.id, head.id, row["r"] / base_ohm, row["x"] / base_ohm, ratings=ratings)
         self._draft.add_branch(line, base_ohm * (row["b"] if "b" in row else row["b1"] + row["b2"]))
 
@@ -214,10 +215,15 @@ class _Conversion:
     def add_boundaries(self) -> None:
         """Add the lines to boundary points. The exchange is fixed, unless the file has the other side too."""
         generation_mw = {row["id"]: row["target_p"] for row in rows(self._network, "boundary_lines_generation")}
-        for row, (bus,) in self._connected("boundary_lines", "bus_id"):
+        halves = [*self._connected("boundary_lines", "bus_id")]
+        ends: dict[str, dict[str, Bus]] = {}
+        for row, (bus,) in () if self._draft.as_before else halves:
+            ends.setdefault(row["tie_line_id"] or row["id"], {})[row["id"]] = bus
+        for row, (bus,) in halves:
+            far = next((end for half, end in ends.get(row["tie_line_id"], {}).items() if half != row["id"]), None)
             name = f"{row['tie_line_id'] or _name(row)}:boundary"
             point = Bus(name, area=bus.area, base_kv=bus.base_kv, name=row["pairing_key"])
-            self._add_line(row, bus, self._draft.buses.setdefault(name, point), self._ratings(row, {"NONE": bus}))
+            self._add_line(row, bus, self._draft.buses.setdefault(name, point), self._ratings(row, {"NONE": bus}), far)
             self._draft.add_reactive(name, 0.0 if row["paired"] else _or_zero(row["q0"]))
             if not row["paired"]:
                 self._draft.add_demand(name, row["p0"] - generation_mw.get(row["id"], 0.0))

@@ -97,6 +97,15 @@ def test_three_windings_phase_shifters_and_boundary_points():
     assert all(branch.ratings.normal_mw for branch in grid.branches)
 
 
+def test_a_tie_line_between_380_and_400_kv_is_one_line():
+    network = pypowsybl.network.create_micro_grid_be_network()
+    network.merge(pypowsybl.network.create_micro_grid_nl_network())
+    grid = case_of(network, buses_of(network), Draft(Path("both"))).grid
+    grid = replace(grid, buses=tuple(replace(bus, shunt_mw=0) for bus in grid.buses))
+    ours, theirs = powsybl_flows_mw(network, grid)
+    assert ours == pytest.approx(theirs, abs=1e-2)
+
+
 def test_a_folder_of_packed_profiles(tmp_path):
     pypowsybl.network.create_four_substations_node_breaker_network().save(tmp_path / "grid", "CGMES")
     plain = read_case(tmp_path)
