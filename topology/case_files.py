@@ -10,11 +10,11 @@ from pathlib import Path
 from topology.account import check_account
 from topology.composites import with_single_circuits
 from topology.csv_folder.commitment import FOLDER, with_commitment
-from topology.csv_folder.layout import LAYOUTS, SERIES
+from topology.csv_folder.layout import ACTUAL, LAYOUTS, SERIES
 from topology.csv_folder.reactive import with_reactive, with_usable_reactive
 from topology.csv_folder.reading import read_csv_folder
 from topology.csv_folder.rows import csv_files
-from topology.csv_folder.series import with_series
+from topology.csv_folder.series import with_actual, with_series
 from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.grid import Case, Commitment, Grid
@@ -23,7 +23,7 @@ from topology.imports.pandapower import read_pandapower
 from topology.imports.pglib_uc import is_pglib_uc, read_pglib_uc
 from topology.imports.psse import read_psse
 from topology.imports.psse.early import read_raw_as_before
-from topology.imports.rts_gmlc import read_rts_gmlc, rts_gmlc_files, source_folder
+from topology.imports.rts_gmlc import read_rts_gmlc, real_time_files, rts_gmlc_files, source_folder
 from topology.matpower import read_matpower
 from topology.plausibility import check_plausibility
 from topology.pypsa.reading import is_pypsa, read_pypsa
@@ -82,7 +82,8 @@ def _check_sizes(path: Path) -> None:
 def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool) -> Case:
     def completed(case: Case, folder: Path, *, with_own_series: bool = False) -> Case:
         case = replace(_as_before(case), commitment=Commitment()) if as_before else case
-        return with_reactive(with_commitment(case if with_own_series else with_series(case, folder), folder), folder)
+        case = with_actual(case if with_own_series else with_series(case, folder), folder)
+        return with_reactive(with_commitment(case, folder), folder)
 
     readers: dict[str, Callable[[Path], Case]] = {
         ".m": partial(read_matpower, ideal_dc_lines=as_early_release),
@@ -91,11 +92,12 @@ def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool) 
         **dict.fromkeys((".zip", ".xml"), partial(read_cgmes, as_before=as_before)),
     }
     if is_pglib_uc(path):
-        return read_pglib_uc(path)
+        return with_actual(read_pglib_uc(path), path.parent)
     if (read := readers.get(path.suffix.lower())) and not path.is_dir():
         return completed(read(path), path.parent)
     if is_pypsa(path):
-        case = with_reactive(read_pypsa(path, plan=plan), path if path.is_dir() else path.parent)
+        folder = path if path.is_dir() else path.parent
+        case = with_actual(with_reactive(read_pypsa(path, plan=plan), folder), folder)
         return _as_before(case, has_resistances=False) if as_before else case
     if not path.is_dir():
         problem = "has an unknown format" if path.exists() else "does not exist"
@@ -155,6 +157,14 @@ def commitment_files(path: Path) -> dict[str, Path]:
     """Return the files of a case that only the day-ahead stage uses, by their paths within the case."""
     files = csv_files((path if path.is_dir() else path.parent) / FOLDER)
     return {f"{FOLDER}/{file.name}": file for file in files.values()}
+
+
+def actual_files(path: Path) -> dict[str, Path]:
+    """Return the files of a case that say what happens in real time, by their names."""
+    if file := csv_files(path if path.is_dir() else path.parent).get(ACTUAL):
+        return {file.name: file}
+    is_rts = path.is_dir() and _is_foreign(path) and source_folder(path)
+    return {file.name: file for file in real_time_files(path)} if is_rts else {}
 
 
 def input_files(case: Path, regions: str) -> tuple[Path, ...]:

@@ -17,7 +17,7 @@ from math import inf
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from topology.account import Entry, reported
-from topology.series import WHOLE_CASE, Key, Series
+from topology.series import WHOLE_CASE, Actual, Key, Series
 from topology.series import SeriesRow as SeriesRow
 from topology.units import W_PER_MW
 
@@ -389,6 +389,7 @@ class UnitRules(NamedTuple):
     hours_before: float | None = None
     power_before_mw: float | None = None
     start_costs: tuple[tuple[float, float], ...] = ()
+    quick: bool | None = None
 
 
 RESERVE = ("reserve", WHOLE_CASE)
@@ -537,6 +538,7 @@ class Case:
     """Whether `costs` are a convention of the format, because the file has none."""
     account: tuple[Entry, ...] = field(default=(), compare=False)
     """What became of each kind of record in the file, and of each column."""
+    actual: Actual | None = field(default=None, compare=False)
 
     @property
     def has_costs(self) -> bool:

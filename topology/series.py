@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
@@ -84,7 +84,7 @@ class Series(Sequence[SeriesRow]):
         """The hours that each interval stands for in totals."""
         return self.columns.get(WEIGHT, np.array(self.durations_s) / SECONDS_PER_HOUR)
 
-    def completed(self, source: str) -> Series:
+    def completed(self, source: str, file: str = "series.csv") -> Series:
         """Return the series with a value at every time. Raises GridError, which names `source`, if one is missing.
 
         A series may be coarser than the others, such as hourly among quarter-hours. Each value then holds for its step.
@@ -96,7 +96,7 @@ class Series(Sequence[SeriesRow]):
                 continue
             if not (is_given[0] and self._has_equal_steps(np.flatnonzero(is_given).tolist())):
                 problem = f"{key[0]} of {key[1]} has no value at {self.times[int(is_given.argmin())]}"
-                raise GridError(source, "series.csv", problem, "add the row; a series needs a value at every time")
+                raise GridError(source, file, problem, "add the row; a series needs a value at every time")
             columns[key] = values[is_given][np.cumsum(is_given) - 1]
         return Series(self.times, columns)
 
@@ -145,6 +145,24 @@ class Series(Sequence[SeriesRow]):
     @cached_property
     def _rows(self) -> tuple[SeriesRow, ...]:
         return tuple(self)
+
+
+@dataclass(frozen=True, eq=False)
+class Actual:
+    """The values that occur in real time, where the series of a case are forecasts. They are read when first needed."""
+
+    name: str
+    """What messages call them, such as `actual.csv`."""
+    read: Callable[[], tuple[Series, Sequence[str]]]
+    """Returns the series and the warnings about them. Raises GridError."""
+
+    @cached_property
+    def content(self) -> tuple[Series, Sequence[str]]:
+        return self.read()
+
+    @property
+    def series(self) -> Series:
+        return self.content[0]
 
 
 def _start_s(time: str) -> int:

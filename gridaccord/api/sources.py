@@ -12,13 +12,15 @@ import pandas as pd
 
 from coordinator.node.setup.errors import ConfigurationError
 from topology.case_files import accepted, read_case
-from topology.csv_folder.layout import LAYOUTS, SERIES
+from topology.csv_folder.commitment import COMMITMENT_LAYOUTS, FOLDER
+from topology.csv_folder.layout import ACTUAL, LAYOUTS, SERIES
 from topology.errors import GridError, suggestion
 from topology.grid import Case
 from topology.pypsa.reading import case_of_network
 
 _FRAMES = "data frames"
-_TABLES = tuple(name.removesuffix(".csv") for name in LAYOUTS)
+_LAYOUTS = {**LAYOUTS, ACTUAL: LAYOUTS[SERIES], **{f"{FOLDER}/{name}": one for name, one in COMMITMENT_LAYOUTS.items()}}
+_TABLES = tuple(name.removesuffix(".csv") for name in _LAYOUTS)
 _WITH_DEFAULT = {
     "system": f"key,value\nbase_mva,100\nname,{_FRAMES}\n",
     "branches": ",".join(sorted(LAYOUTS["branches.csv"].required)) + "\n",
@@ -43,10 +45,12 @@ def case_of(source: object, *, plan: bool = False, allow_unread: bool = False) -
 def _case_of_frames(frames: Mapping[str, object]) -> Case:
     """Pass the frames through the reader of CSV files, so that they get the same checks and messages."""
     with TemporaryDirectory() as folder:
+        (Path(folder) / FOLDER).mkdir()
         for name, text in (_WITH_DEFAULT | {name: _as_csv(name, frame) for name, frame in frames.items()}).items():
             (Path(folder) / f"{name}.csv").write_text(text, encoding="utf-8")
         try:
             case = read_case(Path(folder))
+            _ = case.actual and case.actual.series  # Reads them while the folder exists.
         except GridError as error:
             raise ConfigurationError(str(error).replace(folder, _FRAMES)) from None
     return replace(case, warnings=tuple(warning.replace(folder, _FRAMES) for warning in case.warnings))
@@ -59,6 +63,6 @@ def _as_csv(name: str, frame: object) -> str:
         raise ConfigurationError(f"{_FRAMES}: {name} is a {type(frame).__name__}; give a pandas DataFrame")
     if isinstance(frame.columns, pd.MultiIndex):
         frame = frame.set_axis([":".join(map(str, levels)) for levels in frame.columns], axis="columns")
-    key = LAYOUTS[f"{name}.csv"].columns[0]
-    is_key = isinstance(frame.index, pd.DatetimeIndex) or f"{name}.csv" != SERIES
+    key = _LAYOUTS[f"{name}.csv"].columns[0]
+    is_key = isinstance(frame.index, pd.DatetimeIndex) or key != "time"
     return frame.to_csv(index=key not in frame.columns and is_key, index_label=key)

@@ -19,8 +19,9 @@ from topology.tables.text import Notation
 
 FOLDER = "commitment"
 UNITS, STARTS = "units.csv", "starts.csv"
+_RULES = UnitRules._fields[: UnitRules._fields.index("start_costs")]
 COMMITMENT_LAYOUTS = {
-    UNITS: Layout(UnitRules._fields[:-1], frozenset({"id"})),
+    UNITS: Layout((*_RULES, "quick"), frozenset({"id"}), ("quick",)),
     STARTS: Layout(("unit", "off_h", "cost"), frozenset({"unit", "cost"})),
     SERIES: LAYOUTS[SERIES],
 }
@@ -68,7 +69,8 @@ def _rules(row: Row) -> UnitRules:
             return row.flag(column, default)
         return row.optional(column) if default is None else row.number(column, default)
 
-    return UnitRules._make([row.text("id"), *map(cell, UnitRules._fields[1:-1]), ()])
+    quick = row.flag("quick", False) if row.cells.get("quick") else None
+    return UnitRules._make([row.text("id"), *map(cell, _RULES[1:]), (), quick])
 
 
 def _checked(rules: UnitRules, unit: Resource, row: Row) -> UnitRules:
@@ -114,9 +116,11 @@ def _series(folder: Folder, case: Case) -> dict[Key, tuple[float, ...]]:
 def commitment_tables(case: Case) -> Mapping[str, tuple[Sequence[str], Iterable[Sequence[str | float | bool | None]]]]:
     """Return the columns and rows of each file."""
     units, series = case.commitment.units, case.commitment.series
+    columns = {name: layout.columns for name, layout in COMMITMENT_LAYOUTS.items()}
+    columns |= {UNITS: _RULES} if all(unit.quick is None for unit in units) else {}
     rows: dict[str, Iterable[Sequence[str | float | bool | None]]] = {
-        UNITS: [unit[:-1] for unit in units],
+        UNITS: [[getattr(unit, column) for column in columns[UNITS]] for unit in units],
         STARTS: [(unit.id, *start) for unit in units for start in unit.start_costs],
         SERIES: [(time, *key, series[key][place]) for place, time in enumerate(case.table.times) for key in series],
     }
-    return {name: (layout.columns, rows[name]) for name, layout in COMMITMENT_LAYOUTS.items()}
+    return {name: (own, rows[name]) for name, own in columns.items()}

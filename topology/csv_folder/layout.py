@@ -61,7 +61,7 @@ LAYOUTS: Mapping[str, Layout] = {
 }
 WH_PER_KWH = 1000
 OUTPUT_COLUMNS = (("to_bus", "efficiency"), ("to_bus_2", "efficiency_2"), ("to_bus_3", "efficiency_3"))
-SERIES = "series.csv"
+SERIES, ACTUAL = "series.csv", "actual.csv"
 REQUIRED_FILES = frozenset({"system.csv", "buses.csv", "branches.csv", "units.csv"})
 UNLIMITED = "unlimited"
 TEXT_COLUMNS = frozenset(
@@ -69,6 +69,7 @@ TEXT_COLUMNS = frozenset(
         "id",
         "branch",
         "element",
+        "direction",
         "area",
         "name",
         "owner",

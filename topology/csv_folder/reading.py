@@ -15,6 +15,7 @@ from topology.composites import Mix, lossy_link, mix
 from topology.csv_folder.commitment import with_commitment
 from topology.csv_folder.costs import read_costs
 from topology.csv_folder.layout import (
+    ACTUAL,
     BORDERS,
     LAYOUTS,
     OUTPUT_COLUMNS,
@@ -24,7 +25,7 @@ from topology.csv_folder.layout import (
 )
 from topology.csv_folder.reactive import with_reactive
 from topology.csv_folder.rows import Choice, Folder, Row
-from topology.csv_folder.series import series_in
+from topology.csv_folder.series import series_in, with_actual
 from topology.errors import GridError
 from topology.grid import (
     ELECTRICITY,
@@ -106,12 +107,11 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     stores = _stores(grid, tables["stores.csv"])
     series = series_in(folder, grid, stores)
     unread = Account()
-    unread.add(
-        Use.UNUSED, "files in the folder", "", (f.name for name, f in folder.files.items() if name not in LAYOUTS)
-    )
+    unknown = (file.name for name, file in folder.files.items() if name not in (*LAYOUTS, ACTUAL))
+    unread.add(Use.UNUSED, "files in the folder", "", unknown)
     assumed = _choice(system, "costs", ("given", "assumed")) == "assumed"
     case = folder.entered(Case(grid, costs, series, stores=stores, costs_assumed=assumed).with_account(unread.entries))
-    case = replace(case, warnings=(*case.warnings, *problems))
+    case = with_actual(replace(case, warnings=(*case.warnings, *problems)), path, folder.notation)
     return with_reactive(with_commitment(case, path, folder.notation), path)
 
 

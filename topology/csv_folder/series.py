@@ -1,4 +1,4 @@
-"""Reads `series.csv`. A long table has a row for each value, and a wide table has a column for each element."""
+"""Reads `series.csv` and `actual.csv`. A long table has a row for each value, a wide one a column for each element."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ from numpy.typing import NDArray
 
 from topology.arrays import FloatArray
 from topology.csv_folder.layout import (
+    ACTUAL,
     LAYOUTS,
     SERIES,
 )
-from topology.csv_folder.rows import Folder, quantity
+from topology.csv_folder.rows import Folder, csv_files, quantity
 from topology.errors import suggestion
 from topology.grid import (
     Case,
@@ -27,7 +28,7 @@ from topology.grid import (
     Measure,
     StoreRow,
 )
-from topology.series import WHOLE_CASE, Key, Series
+from topology.series import WHOLE_CASE, Actual, Key, Series
 from topology.tables.clock import Instants, Seconds, read_instants, rows_by_group, zone_of
 from topology.tables.numbers import CellError, NumberReader
 from topology.tables.table import Table, is_notes
@@ -60,18 +61,31 @@ def with_series(case: Case, path: Path) -> Case:
     return folder.entered(replace(case, series=series if SERIES in folder.files else case.table))
 
 
+def with_actual(case: Case, path: Path, notation: Notation | None = None) -> Case:
+    """Return the case with the `actual.csv` of this folder, if there is one."""
+    if ACTUAL not in csv_files(path):
+        return case
+    read = partial(_actual, path.absolute(), notation or Notation(), case.grid, case.stores)
+    return replace(case, actual=Actual(ACTUAL, read))
+
+
+def _actual(path: Path, notation: Notation, grid: Grid, stores: Iterable[StoreRow]) -> tuple[Series, list[str]]:
+    folder = Folder(path, notation)
+    return series_of(folder, series_ids(grid, stores), grid.measures, ACTUAL), folder.warnings
+
+
 def series_in(folder: Folder, grid: Grid, stores: Iterable[StoreRow]) -> Series:
     """Return the time series of a case, and add their warnings to those of the folder."""
     return series_of(folder, series_ids(grid, stores), grid.measures)
 
 
-def series_of(folder: Folder, ids: _Ids, measures: Sequence[Measure]) -> Series:
+def series_of(folder: Folder, ids: _Ids, measures: Sequence[Measure], file: str = SERIES) -> Series:
     """Return the time series of a folder. `ids` has the valid quantities, each with the ids of its elements."""
-    if SERIES not in folder.files:
+    if file not in folder.files:
         return Series()
-    table = _with_usual_names(folder.table(SERIES, (*LAYOUTS[SERIES].columns, *_TIME_NAMES)))
+    table = _with_usual_names(folder.table(file, (*LAYOUTS[SERIES].columns, *_TIME_NAMES)))
     times = [place for place in (table.find("date"), table.position("time")) if place is not None]
-    instants = _instants(folder, table, times)
+    instants = _instants(folder, table, times, file)
     if {"element", "id", "value_mw"} & set(table.keys):
         layout = LAYOUTS[SERIES]
         folder.columns(table, layout._replace(columns=(*layout.columns, *(table.keys[place] for place in times))))
@@ -89,12 +103,12 @@ def _with_usual_names(table: Table) -> Table:
     return replace(table, names=tuple(names))
 
 
-def _instants(folder: Folder, table: Table, columns: Sequence[int]) -> Instants:
+def _instants(folder: Folder, table: Table, columns: Sequence[int], file: str) -> Instants:
     cells = table.labels(*columns)
     moments = table.converted(cells, TimeReader(cells.texts, table.notation))
     if moments and not table.notation.time_zone and not any(moment.tzinfo for moment in moments):
         remedy = table.notation.remedy("add the offset to each time", "time_zone", "Europe/Berlin (for example)")
-        folder.warnings.append(f"the times in {SERIES} have no offset and were read as UTC; to change this, {remedy}")
+        folder.warnings.append(f"the times in {file} have no offset and were read as UTC; to change this, {remedy}")
         table = replace(table, notation=table.notation._replace(time_zone="UTC"))
     return read_instants(table, cells)
 

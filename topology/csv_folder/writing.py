@@ -11,9 +11,11 @@ from topology.composites import with_single_circuits
 from topology.csv_folder import reactive
 from topology.csv_folder.commitment import FOLDER, commitment_tables
 from topology.csv_folder.layout import (
+    ACTUAL,
     BORDERS,
     LAYOUTS,
     OUTPUT_COLUMNS,
+    SERIES,
     SHIFT_KEYS,
     UNLIMITED,
     WH_PER_KWH,
@@ -45,7 +47,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
 
     Branches between areas go to tie_lines.csv, so they come last when the folder is read back. All files are written,
     some with only a header, so that no file of an earlier case remains. Warnings are not written, because the reader
-    regenerates them.
+    regenerates them. Actual values are written if they come from `actual.csv`.
     """
     case = with_single_circuits(case)
     grid = case.grid
@@ -85,6 +87,8 @@ def write_csv_folder(case: Case, path: Path) -> None:
     path.mkdir(parents=True, exist_ok=True)
     for name, rows in tables.items():
         _write(path / name, *_without_blank_columns(LAYOUTS[name], rows))
+    if case.actual is not None and case.actual.name == ACTUAL:
+        _write(path / ACTUAL, LAYOUTS[SERIES].columns, case.actual.series)
     for folder, own, is_needed in (
         (path / FOLDER, commitment_tables(case), case.commitment != Commitment()),
         (path / reactive.FOLDER, reactive.reactive_tables(case.reactive), case.reactive != ReactiveData()),

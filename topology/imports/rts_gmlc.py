@@ -1,7 +1,8 @@
 """Reads the source tables of RTS-GMLC, the test system of the Grid Modernization Laboratory Consortium.
 
-`timeseries_pointers.csv` names the files of the series. Those of the day-ahead simulation are read, or if there are
-none, those of real time. Their values are in MW already, so the pointers' scaling factors do not apply.
+`timeseries_pointers.csv` names the files of the series. Those of the day-ahead simulation are the case's series, and
+those of real time are its actual values. Without the former, the latter are the series. All values are in MW already,
+so the pointers' scaling factors do not apply.
 """
 
 from __future__ import annotations
@@ -9,8 +10,10 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Container, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import count, takewhile
 from pathlib import Path
 
@@ -36,10 +39,10 @@ from topology.grid import (
     UnitRules,
 )
 from topology.imports.draft import Draft
-from topology.series import SECONDS_PER_HOUR, Key, Series
+from topology.series import SECONDS_PER_HOUR, Actual, Key, Series
 from topology.tables.table import Table, header_with, read_table
 from topology.tables.text import Notation, keyword
-from topology.validation import store_remedy
+from topology.validation import counted, store_remedy
 
 _POINTERS = "timeseries_pointers.csv"
 _REQUIRED_COLUMNS = {
@@ -94,6 +97,12 @@ def rts_gmlc_files(path: Path) -> tuple[Path, ...]:
     return (*(file for name, file in folder.files.items() if name in _REQUIRED_COLUMNS), *sorted(series))
 
 
+def real_time_files(path: Path) -> list[Path]:
+    """Return the files of the actual values, as far as they exist."""
+    folder = Folder(source_folder(path) or path, Notation())
+    return sorted({*_real_time(folder, _rows(folder, _POINTERS)).values()})
+
+
 def read_rts_gmlc(path: Path) -> Case:
     """Read the grid, the costs, the series and the rules of commitment. Raises GridError."""
     folder, draft = Folder(source_folder(path) or path, Notation()), Draft(path)
@@ -112,13 +121,18 @@ def read_rts_gmlc(path: Path) -> Case:
     slacks = {row.text("bus_id") for row in tables["bus.csv"] if row.text("bus_type", "").lower() == "ref"}
     stores = _add_units(draft, tables["gen.csv"], {row.text("gen_uid"): row for row in reservoirs}, slacks)
     pointers = _pointers(tables[_POINTERS])
-    series = _series(folder, pointers, draft, {row.text("storage"): row.text("gen_uid") for row in reservoirs})
+    unit_of_reservoir = {row.text("storage"): row.text("gen_uid") for row in reservoirs}
+    series = _series(folder, pointers, draft, unit_of_reservoir)
     commitment = _commitment(folder, tables, draft, series)
     draft.warnings += folder.warnings
     case = draft.case()
     for store in stores:
         if remedy := store_remedy(store, case.grid):
             raise GridError(str(path), f"store {store.id}", "is not valid", remedy)
+    if _real_time(folder, tables[_POINTERS]):
+        case = replace(
+            case, actual=Actual("REAL_TIME", partial(_actual, folder.path.absolute(), draft, unit_of_reservoir))
+        )
     return replace(case, series=series, stores=tuple(stores), commitment=commitment)
 
 
@@ -286,6 +300,29 @@ def _requirement_mw(folder: Folder, pointer: Row, series: Series) -> FloatArray 
 def _pointers(rows: Sequence[Row]) -> list[Row]:
     day_ahead, real_time = ([row for row in rows if keyword(row.text("simulation")) == one] for one in _SIMULATIONS)
     return day_ahead or real_time
+
+
+def _real_time(folder: Folder, rows: Sequence[Row]) -> dict[int, Path]:
+    """Return the files of actual values that exist, by the line of their pointer."""
+    found = {}
+    for row in _later_pointers(rows):
+        with suppress(GridError):
+            found[row.line] = _data_file(folder, row)
+    return found
+
+
+def _later_pointers(rows: Sequence[Row]) -> list[Row]:
+    forecasts = {row.line for row in _pointers(rows)}
+    later = (row for row in rows if keyword(row.text("simulation")) == _SIMULATIONS[1] and row.line not in forecasts)
+    return [*filter(_is_read, later)]
+
+
+def _actual(path: Path, draft: Draft, unit_of_reservoir: Mapping[str, str]) -> tuple[Series, list[str]]:
+    folder = Folder(path, Notation())
+    pointers, files = _later_pointers(rows := _rows(folder, _POINTERS)), _real_time(folder, rows)
+    missing = sorted({row.text("data_file").rpartition("/")[2] for row in pointers if row.line not in files})
+    warnings = [counted("real-time files that are missing, so that their forecasts hold", missing)] if missing else []
+    return _series(folder, [row for row in pointers if row.line in files], draft, unit_of_reservoir), warnings
 
 
 def _is_read(pointer: Row) -> bool:
