@@ -392,6 +392,29 @@ class UnitRules(NamedTuple):
     quick: bool | None = None
 
 
+class ReserveRow(NamedTuple):
+    """A reserve that the day-ahead market buys. A series with its id replaces `required_mw`.
+
+    The holders in its `areas` and its `units` count for it. Without both, all holders do.
+    """
+
+    id: str
+    is_down: bool = False
+    required_mw: float = 0.0
+    areas: tuple[str, ...] = ()
+    units: tuple[str, ...] = ()
+
+
+class ReserveOffer(NamedTuple):
+    """The most reserve that a unit, store or load holds in each direction, and its price for each MW and hour."""
+
+    id: str
+    up_mw: float | None = None
+    down_mw: float | None = None
+    up_price: float = 0.0
+    down_price: float = 0.0
+
+
 RESERVE = ("reserve", WHOLE_CASE)
 MINIMUM = "minimum"
 
@@ -400,11 +423,14 @@ MINIMUM = "minimum"
 class Commitment:
     """The data that only the day-ahead stage uses.
 
-    `series` has a value for each time of the case's series: the required `RESERVE`, and each `MINIMUM` that varies.
+    `series` has a value for each time of the case's series: the required `RESERVE`, each of the further `reserves`
+    that varies, and each `MINIMUM` that varies.
     """
 
     units: tuple[UnitRules, ...] = ()
     series: Mapping[Key, tuple[float, ...]] = field(default_factory=dict)
+    reserves: tuple[ReserveRow, ...] = ()
+    reserve_offers: tuple[ReserveOffer, ...] = ()
 
 
 POWER_FACTOR = 0.95

@@ -36,7 +36,7 @@ from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.market.sites import electric_shares
-from coordinator.node.network.day_ahead_calls import read_day_ahead, register, set_plan
+from coordinator.node.network.day_ahead_calls import read_day_ahead, register, set_plan, sign_result
 from coordinator.node.network.node_calls import NodeCalls, event_proof
 from coordinator.node.network.reading_intake import RefusedReading
 from coordinator.node.setup.home import GRID, Home
@@ -115,21 +115,21 @@ class _SignedSchedule:
     height: int
 
 
+def _hub_name(home: Home) -> str:
+    return next(chain.name for chain in home.settings.chains if home.genesis(chain.name).has_module(HUB))
+
+
 class TieFlows:
     """Reads the scheduled power of a region's tie-lines from the hub. The simulated meters measure this power."""
 
     def __init__(self, home: Path, region: str) -> None:
         """Raises ConfigurationError if the organization's folder `home` is not usable."""
         opened = Home(home)
-        sections: dict[str, Any] = {
-            chain.name: opened.genesis(chain.name).content["modules"] for chain in opened.settings.chains
-        }
-        hub = next(name for name, modules in sections.items() if HUB in modules)
+        hub = _hub_name(opened)
+        modules: Any = opened.genesis(hub).content["modules"]
         self._calls = NodeCalls(home, hub, _STANDSTILL_S)
         self._height = 1
-        self._signs = [
-            (tie["name"], (tie["to"] == region) - (tie["from"] == region)) for tie in sections[hub][HUB]["ties"]
-        ]
+        self._signs = [(tie["name"], (tie["to"] == region) - (tie["from"] == region)) for tie in modules[HUB]["ties"]]
         """Each tie-line in genesis order, with a sign: 1 if it ends in this region, -1 if it starts here, else 0."""
 
     async def close(self) -> None:
@@ -171,7 +171,7 @@ class RegionGateway:
 
         `hub_home` is the folder of its node with the hub, if that is another node.
         """
-        self.region = region
+        self.region, self._hub_home = region, hub_home or home
         self._calls = NodeCalls(home, region, _STANDSTILL_S)
         self._fleets = tuple(fleets)
         self._delivery = ReadingDelivery(home, self._calls, meter_keys)
@@ -197,10 +197,16 @@ class RegionGateway:
             await self._tie_flows.close()
 
     async def set_plan(self, planned: DayPlan) -> None:
-        """Register the units and stores of a day, and set their plan. Raises DayAheadRefused, CallFailed."""
+        """Register the resources of a day, and set their plan. Raises DayAheadRefused, CallFailed."""
         if (await read_day_ahead(self._calls)).plan(planned.day) != planned:
-            await register(self._calls, planned.day, planned.assets)
+            await register(self._calls, planned.day, planned.assets, planned.models.bids, planned.models.holders)
             await set_plan(self._calls, planned)
+        if planned.priced is not None:
+            hub = NodeCalls(self._hub_home, _hub_name(Home(self._hub_home)), _STANDSTILL_S)
+            try:
+                await sign_result(hub, planned, harmless="gate_closed")
+            finally:
+                await hub.close()
 
     async def open_ties(self, from_s: int, until_s: int | None, only: str | None) -> None:
         """Announce an outage of tie-lines. It starts at `from_s` and ends at `until_s`, if that is given.

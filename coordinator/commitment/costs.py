@@ -7,8 +7,9 @@ consumers of the unit's region pay the rest, because that region decided to run 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Output, Unit
 from coordinator.market.fixed_point import divide_half_even
 
 
@@ -49,6 +50,23 @@ def day_cost_micro(unit: Unit, on: Sequence[bool], power_w: Sequence[int], durat
     running = ((unit.output(number), power_w[number]) for number, is_on in enumerate(on) if is_on)
     per_h = sum(cost_micro_per_h(output, power) for output, power in running if output is not None)
     return sum(switching_costs_micro(unit, on)) + divide_half_even(per_h * duration_s, SECONDS_PER_HOUR)
+
+
+def as_operated(unit: Unit, planned_on: Sequence[bool], power_w: Sequence[int | None]) -> tuple[Unit, list[bool]]:
+    """Return a unit in the intervals of real time, which may be shorter, and when it has run. None is no schedule.
+
+    It has run if it had power, or if it was planned to and has no minimum. Its last step lasts up to any power.
+    """
+    parts, outputs, on = len(power_w) // len(planned_on), [], []
+    for number, own_w in enumerate(power_w):
+        output = unit.output(number // parts)
+        on.append(bool(own_w) or (planned_on[number // parts] and (own_w is None or not (output and output.min_w))))
+        outputs.append(
+            output and replace(output, steps=(*output.steps, *((NO_LIMIT_W, p) for _, p in output.steps[-1:])))
+        )
+    start_costs = tuple((intervals_off * parts, cost) for intervals_off, cost in unit.start_costs)
+    before = replace(unit.before, intervals=unit.before.intervals * parts)
+    return replace(unit, outputs=tuple(outputs), before=before, start_costs=start_costs), on
 
 
 def side_payment_micro(

@@ -6,6 +6,7 @@ in the intervals in which a solution comes close to it.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -15,6 +16,8 @@ from coordinator.commitment.disclosure import FACTOR_ONE, Bounds, Disclosure, Ru
 from coordinator.commitment.horizon import whole
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
 from coordinator.commitment.program import Program, Solved, Terms, times
+from coordinator.commitment.reserve_rows import add_awards
+from coordinator.commitment.reserves import total_requirements
 from coordinator.commitment.unit_rows import StoreColumns, UnitColumns
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -81,6 +84,7 @@ class DayProgram:
         self.step_columns: list[list[list[int]]] = [[] for _ in disclosures]
         self._factors = [_factors(disclosures, network) for network in range(len(disclosures[0].networks))]
         self._limits = [self._add_interval(number) for number in range(count)]
+        self._add_requirements()
 
     def relaxed(self) -> Solved:
         """Return the optimum without integrality, within all limits. Raises InfeasibleError, SolverError."""
@@ -154,6 +158,18 @@ class DayProgram:
         least_mw = required_mw + doubt_mw + self._room_mw - offered_mw
         self.program.row([*reserve, *times(-1, offered), (no_room, 1)], least_mw)
         self._not_produced.append(no_room)
+
+    def _add_requirements(self) -> None:
+        """Require the reserves that the day-ahead market buys."""
+        held = defaultdict[tuple[str, int], Terms](list)
+        for region in zip(self.disclosures, self.units, self.stores, self.step_columns, strict=True):
+            for name, number, award in add_awards(self.program, *region):
+                held[name, number] += award
+        for one in total_requirements(own.reserves for own in self.disclosures if own.reserves):
+            for number, least_w in enumerate(one.required_w):
+                if least_w:
+                    least_mw = least_w / MILLION + self._room_mw
+                    self._add_soft_row(number, held[one.name, number], least_mw, np.inf, _MISSED_RESERVE)
 
     def _sum(self, terms: Terms) -> int:
         """Return a column that equals an expression."""

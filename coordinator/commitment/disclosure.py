@@ -15,6 +15,7 @@ import numpy as np
 
 from coordinator.commitment.check import check_plan
 from coordinator.commitment.model import INTERVALS_MAX, Assets, CommitmentError, Plan, Store, Unit, Worth
+from coordinator.commitment.reserves import Requirement, Reserves
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
 from coordinator.market.offers import Offer
@@ -69,17 +70,19 @@ class Ahead(Record):
 
     assets: Assets
     periods: tuple[Period, ...]
+    requirements: tuple[Requirement, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Disclosure(Record):
     """All that a region publishes. `sites` has the site of each unit, and then of each store.
 
-    `worths` has an entry for each store, or none if what is left in them has no value.
+    `worths` has an entry for each store, or none if what is left in them has no value. `reserves` is there if the
+    day is to get prices. Its holders are numbered: the units, the stores, and then the sites, with all their steps.
     """
 
     MAGIC = b"disclosure"
-    ADDED = 2
+    ADDED = 3
     region: str
     assets: Assets
     site_count: Uint32
@@ -88,6 +91,7 @@ class Disclosure(Record):
     periods: tuple[Period, ...]
     ahead: Ahead | None = None
     worths: tuple[Worth, ...] = ()
+    reserves: Reserves | None = None
 
     @property
     def spans(self) -> tuple[Disclosure | Ahead, ...]:
@@ -101,6 +105,9 @@ class Disclosure(Record):
             len(self.sites) == len(self.assets.units) + len(self.assets.stores)
             and len({(one.assets.duration_s, len(one.assets.units), len(one.assets.stores)) for one in self.spans}) == 1
             and all(len(span.periods) == span.assets.count for span in self.spans)
+            and (
+                not self.ahead or all(len(one.required_w) == self.ahead.assets.count for one in self.ahead.requirements)
+            )
             and len(self.worths) in (0, len(self.assets.stores))
             and all(width_wh > 0 for worth in self.worths for width_wh, _ in worth.steps)
             and all(site < self.site_count for site in sites)
@@ -148,6 +155,8 @@ class RegionDay:
     all else in the region, including its demand. `reserve_w` is the region's part of the required reserve.
 
     `ahead` has the same for the look-ahead, with the same units and stores. `worth_of` values what is left after it.
+
+    A day with `reserves` gets prices and positions. These reserves replace `reserve_w`, which is then 0.
     """
 
     region: str
@@ -157,6 +166,7 @@ class RegionDay:
     reserve_w: Sequence[int]
     ahead: RegionDay | None = None
     worth_of: Mapping[str, Worth] = field(default_factory=dict)
+    reserves: Reserves | None = None
 
     @property
     def horizon(self) -> int:
@@ -191,11 +201,8 @@ LOSS_DOUBT = 0.05
 def disclose(day: RegionDay, networks: Sequence[PrivateRows], states: Sequence[GridState]) -> bytes:
     """Return a region's disclosure. `states` has an entry for each interval of the day and of its look-ahead."""
     unit_order, store_order = _order(day.assets.units), _order(day.assets.stores)
-    stores = [day.assets.stores[place].name for place in store_order]
-    placed = [day.site_of[name] for name in (*(day.assets.units[place].name for place in unit_order), *stores)]
-    every = (*day.offers, *(day.ahead.offers if day.ahead else ()))
-    offering = (offer.bus for offers in every for offer in offers if offer.steps)
-    alias = {site: number for number, site in enumerate(dict.fromkeys([*placed, *offering]))}
+    names, alias = disclosed_order(day), site_aliases(day)
+    later = day.ahead.reserves.requirements if day.ahead and day.ahead.reserves else ()
 
     def assets(span: RegionDay) -> Assets:
         units = tuple(_nameless(span.assets.units[place]) for place in unit_order)
@@ -209,12 +216,34 @@ def disclose(day: RegionDay, networks: Sequence[PrivateRows], states: Sequence[G
         day.region,
         assets(day),
         len(alias),
-        tuple(alias[site] for site in placed),
-        tuple(_rows(network, list(alias)) for network in networks),
+        tuple(alias[day.site_of[name], ""] for name in names),
+        tuple(_rows(network, [site for site, _ in alias]) for network in networks),
         periods(day, states[: day.assets.count]),
-        Ahead(assets(day.ahead), periods(day.ahead, states[day.assets.count :])) if day.ahead else None,
-        tuple(day.worth_of.get(name, Worth()) for name in stores if day.worth_of),
+        Ahead(assets(day.ahead), periods(day.ahead, states[day.assets.count :]), later) if day.ahead else None,
+        tuple(day.worth_of.get(name, Worth()) for name in names[len(unit_order) :] if day.worth_of),
+        day.reserves and _numbered(day.reserves, [*names, *(holder for _, holder in alias)]),
     ).encode()
+
+
+def disclosed_order(day: RegionDay) -> list[str]:
+    """Return the names of the units, and then of the stores, in the order of the disclosure."""
+    units, stores = day.assets.units, day.assets.stores
+    return [*(units[place].name for place in _order(units)), *(stores[place].name for place in _order(stores))]
+
+
+def site_aliases(day: RegionDay) -> dict[tuple[str, str], int]:
+    """Return the number of each disclosed site, by (site, ""). An offer that holds reserve has its own: (site, id)."""
+    holders = {one.name for one in day.reserves.holders if one.counts_for} if day.reserves else set()
+    every = (offer for offers in (*day.offers, *(day.ahead.offers if day.ahead else ())) for offer in offers)
+    offering = ((one.bus, one.id if one.id in holders else "") for one in every if one.steps)
+    placed = ((day.site_of[name], "") for name in disclosed_order(day))
+    return {site: number for number, site in enumerate(dict.fromkeys([*placed, *offering]))}
+
+
+def _numbered(reserves: Reserves, names: Sequence[str]) -> Reserves:
+    holder_of = {one.name: one for one in reserves.holders if one.counts_for}
+    holders = (replace(holder_of[name], name=str(place)) for place, name in enumerate(names) if name in holder_of)
+    return replace(reserves, holders=tuple(holders))
 
 
 def _nameless(asset: _Asset) -> _Asset:
@@ -233,14 +262,18 @@ def _rows(network: PrivateRows, sites: Sequence[str]) -> Rows:
 
 
 def _period(
-    offers: Sequence[Offer], reserve_w: int, state: GridState, network: PrivateRows, alias: Mapping[str, int]
+    offers: Sequence[Offer],
+    reserve_w: int,
+    state: GridState,
+    network: PrivateRows,
+    alias: Mapping[tuple[str, str], int],
 ) -> Period:
     site_w, widths = np.zeros(len(network.site_position)), Counter[tuple[int, int]]()
     site_w[: len(state.loss_w)] -= state.loss_w
     for offer in offers:
         site_w[network.site_position[offer.bus]] += offer.fixed_w
         for width_w, price in offer.steps:
-            widths[alias[offer.bus], price] += width_w
+            widths[alias[offer.bus, offer.id if (offer.bus, offer.id) in alias else ""], price] += width_w
     fixed_w = np.rint(network.site_factors @ site_w + network.fixed_w).astype(np.int64)
     steps = tuple((site, width_w, price) for (site, price), width_w in sorted(widths.items()))
     return Period(state.network, tuple(fixed_w.tolist()), steps, reserve_w, round(LOSS_DOUBT * state.loss_w.sum()))

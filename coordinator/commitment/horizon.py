@@ -13,7 +13,13 @@ def whole(disclosure: Disclosure) -> Disclosure:
     if (ahead := disclosure.ahead) is None:
         return disclosure
     assets, periods = joined(disclosure.assets, ahead.assets), disclosure.periods + ahead.periods
-    return replace(disclosure, assets=assets, periods=periods, ahead=None)
+    if reserves := disclosure.reserves:
+        later_w, none_w = {one.name: one.required_w for one in ahead.requirements}, (0,) * ahead.assets.count
+        both = (
+            replace(one, required_w=one.required_w + later_w.get(one.name, none_w)) for one in reserves.requirements
+        )
+        reserves = replace(reserves, requirements=tuple(both))
+    return replace(disclosure, assets=assets, periods=periods, ahead=None, reserves=reserves)
 
 
 def joined(day: Assets, ahead: Assets) -> Assets:

@@ -41,7 +41,7 @@ class Program:
 
     def __init__(self) -> None:
         self._highs = _solver()
-        self._column_count = 0
+        self._column_count = self._row_count = 0
         self._columns: list[tuple[float, float, float]] = []
         self._sides: list[tuple[float, float]] = []
         self._starts: list[int] = []
@@ -64,8 +64,8 @@ class Program:
         known = [column for column in columns if column < len(solved.values)]
         return float(np.array(self._highs.getLp().col_cost_)[known] @ solved.values[known])
 
-    def row(self, terms: Terms, low: float = -np.inf, high: float = np.inf) -> None:
-        """Add a constraint. A column may appear several times."""
+    def row(self, terms: Terms, low: float = -np.inf, high: float = np.inf) -> int:
+        """Add a constraint, and return its position. A column may appear several times."""
         summed: dict[int, float] = {}
         for column, value in terms:
             summed[column] = summed.get(column, 0.0) + value
@@ -75,6 +75,12 @@ class Program:
             if abs(value) > _SMALLEST:
                 self._indices.append(column)
                 self._values.append(value)
+        self._row_count += 1
+        return self._row_count - 1
+
+    def duals(self) -> FloatArray:
+        """Return the shadow price of each row in the last optimum of `relaxed`. It is positive at a lower limit."""
+        return np.array(self._highs.getSolution().row_dual)
 
     def bound(self, columns: IntArray, low: FloatArray, high: FloatArray) -> None:
         self._pass_on()

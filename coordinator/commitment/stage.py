@@ -17,7 +17,10 @@ from coordinator.commitment.day_program import LIMIT_DOUBT
 from coordinator.commitment.disclosure import Disclosure, RegionDay, Turn, disclose, own_plan
 from coordinator.commitment.horizon import joined, lasting_unit
 from coordinator.commitment.model import CommitmentError, Plan
+from coordinator.commitment.pricing.result import Priced, with_positions
+from coordinator.commitment.pricing.step import bids_of, price_day
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, rehearsal, rehearse
+from coordinator.commitment.reserves import check_reserves
 from coordinator.commitment.turn import MessageError, dispatch_again, read_disclosures, required_reserve_w, take_turn
 from coordinator.commitment.unit_rows import check_possible, is_possible
 from coordinator.consensus.errors import DecodeError
@@ -38,13 +41,15 @@ def quiet(line: str) -> None:
 class Planned(NamedTuple):
     """A region's checked plan, the last turn, and the reserve that all regions together require.
 
-    The plan `is_settled` if its rehearsal found no new limit, and the losses that were expected.
+    The plan `is_settled` if its rehearsal found no new limit, and the losses that were expected. If the day is
+    `priced`, the plan has the positions and the upward awards.
     """
 
     plan: Plan
     turn: Turn
     reserve_w: tuple[int, ...]
     is_settled: bool
+    priced: Priced | None = None
 
 
 def region_stage(
@@ -62,6 +67,8 @@ def region_stage(
     """
     check_assets(day.assets, rules)
     check_possible(day.assets)
+    if day.reserves:
+        check_reserves(day.reserves, {*day.site_of, *bids_of(day)}, day.assets.count, rules)
     day, known = _with_possible_ahead(day, rules), KnownGrid()
     known.learn((yield rehearsal(day, None)))
     messages = yield disclose(day, known.networks, known.states)
@@ -80,7 +87,12 @@ def region_stage(
             before.cost_micro
         ):
             turn = yield from _turns(day.region, order, messages, disclosures, turn, rules, say, is_plain)
-    return Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
+    planned = Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
+    if day.reserves is None:
+        return planned
+    priced = yield from price_day(day, order[0], disclosures, turn.plans, (known.networks, known.states), rules)
+    turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
+    return planned._replace(plan=with_positions(planned.plan, priced.positions), turn=turn, priced=priced)
 
 
 def _with_possible_ahead(day: RegionDay, rules: MarketRules) -> RegionDay:

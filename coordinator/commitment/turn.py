@@ -18,6 +18,7 @@ from coordinator.commitment.disclosure import Decision, Disclosure, Running, Tur
 from coordinator.commitment.horizon import binding_part
 from coordinator.commitment.model import MILLION, CommitmentError, Plan, Unit, UnitPlan
 from coordinator.commitment.program import Solved, Terms
+from coordinator.commitment.reserves import check_reserves
 from coordinator.commitment.rounding import store_plan, unit_plan, with_required_reserve
 from coordinator.commitment.unit_rows import UnitColumns
 from coordinator.consensus.errors import DecodeError
@@ -48,8 +49,13 @@ def read_disclosures(messages: Mapping[str, bytes], own: str, rules: MarketRules
             found[region] = one = Disclosure.decode(messages[region])
             for span in one.spans:
                 check_assets(span.assets, rules)
+            if one.reserves:
+                holders = {*map(str, range(len(one.sites) + one.site_count))}
+                check_reserves(one.reserves, holders, one.assets.count, rules)
         except (DecodeError, CommitmentError) as error:
             raise MessageError(region, str(error)) from None
+        if (one.reserves is None) != (found[own].reserves is None):
+            raise MessageError(region, f"of this region and {own}, only one wants day-ahead prices")
         if one.region != region or _shared(one) != _shared(found[own]):
             raise MessageError(region, f"its name, intervals or limits differ from those that region {own} knows")
     return [found[region] for region in sorted(found)]

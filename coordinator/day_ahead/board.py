@@ -10,6 +10,7 @@ day before the others come.
 Transactions, signed by the region's operator
 day_ahead_message  `Post`
 day_ahead_leave    `Leave`: the region has its plan, or gives up
+day_ahead_result   `Result`: see `results`
 
 Change (it needs a quorum of the validators)
 day_ahead_rules    `BoardChange`
@@ -25,6 +26,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
+from coordinator.day_ahead.results import RESULT, Result, accept_result
 from coordinator.interval.statements.changes import WAIT_MAX_S
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.topics import Interval
@@ -33,6 +35,7 @@ from coordinator.ledger.formats.codec import Long, Record, Uint32
 from coordinator.ledger.machine.genesis_section import number_of, objects_of, text_of
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import VERSION_3
 from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "day_ahead_hub"
@@ -153,6 +156,12 @@ def _on_leave(context: Context, content: bytes) -> None:
         _put_day(context, leave.day, _without(rounds, [leave.region]))
 
 
+def _on_result(context: Context, content: bytes) -> None:
+    result = Result.decode(content)
+    _check_operator(context, result.region)
+    accept_result(context, result)
+
+
 def _check_operator(context: Context, region: str) -> None:
     if (region, context.signer) not in Board(context.records).rules.operators:
         raise Rejected("not_operator", f"{context.signer} is not the operator of a region named {region[:60]!r}")
@@ -224,7 +233,8 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
 
 DAY_AHEAD_HUB = Module(
     name=NAME,
-    handlers={POST: _on_post, LEAVE: _on_leave},
+    handlers={POST: _on_post, LEAVE: _on_leave, RESULT: _on_result},
+    since={RESULT: VERSION_3},
     changes={RULES: _change_rules},
     end_of_block=_end_of_block,
     genesis=_genesis,

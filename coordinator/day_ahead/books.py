@@ -3,10 +3,11 @@
 A day is an `Interval` that spans all intervals of a plan. It may begin at any interval.
 
 Key                     entry
-model/<name>            Models with one unit or store: the latest that the resource's owner has registered
+model/<name>            Models of one resource: the latest that its owner has registered
 plan/<day>              DayPlan; kept until its side payments are made and no later plan can continue it
 released/<day><name>    the first interval in which the resource no longer follows the plan
 fitted                  the last interval whose offers were fitted to a plan
+due/<interval>          present from its schedule to its first bill, if the interval's positions count
 billed/<interval>       Deliveries; kept until the side payments of the day are made
 withdrawn/<day><owner>  the energy in Wh that an owner's resources have withdrawn so far; kept as long
 paid/<day>              present once the side payments of the day are made
@@ -18,6 +19,8 @@ from dataclasses import dataclass, replace
 
 from coordinator.commitment.bands import begun, state_after
 from coordinator.commitment.model import Assets, Plan, Powers, Store, Unit
+from coordinator.commitment.pricing.result import Bid, Priced
+from coordinator.commitment.reserves import Holder
 from coordinator.commitment.storage import energies_wh
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Int128, Record
@@ -30,32 +33,66 @@ MODELS, PLAN, RELEASE = "day_ahead_models", "day_ahead_plan", "day_ahead_release
 FITTED_EVENT, RELEASED_EVENT, PAID_EVENT = "fitted_offer", "released", "side_payments"
 MODEL_KEY, PLAN_KEY, RELEASED_KEY, FITTED_KEY = b"model/", b"plan/", b"released/", b"fitted"
 BILLED_KEY, WITHDRAWN_KEY, PAID_KEY = b"billed/", b"withdrawn/", b"paid/"
+SETTLED_EVENT, DUE_KEY = "settled_positions", b"due/"
 ASSETS_MAX = 1000
 """The most units and stores in a plan. Each may need an event in one block."""
 
 
 @dataclass(frozen=True, slots=True)
 class Models(Record):
-    """The transaction `day_ahead_models`: the costs and limits of the signer's units and stores on one day."""
+    """The transaction `day_ahead_models`: the costs and limits of the signer's units and stores on one day.
 
+    For a day with prices, it also has the `bids` of the signer's other resources, and the offers of reserve. The
+    operator decides what these count for.
+    """
+
+    ADDED = 2
     day: Interval
     assets: Assets
+    bids: tuple[Bid, ...] = ()
+    holders: tuple[Holder, ...] = ()
+
+    def singles(self) -> dict[str, Models]:
+        """Return the models of each resource, by its name."""
+        none = replace(self.assets, units=(), stores=())
+        found = {one.name: Models(self.day, replace(none, units=(one,))) for one in self.assets.units}
+        found |= {one.name: Models(self.day, replace(none, stores=(one,))) for one in self.assets.stores}
+        found |= {one.name: Models(self.day, none, (one,)) for one in self.bids}
+        return found | {
+            one.name: replace(found[one.name], holders=(replace(one, counts_for=()),)) for one in self.holders
+        }
 
 
 @dataclass(frozen=True, slots=True)
 class DayPlan(Record):
-    """The transaction `day_ahead_plan`. `reserve_w` is the region's share of the reserve that all regions need."""
+    """The transaction `day_ahead_plan`. `reserve_w` is the region's share of the reserve that all regions need.
 
+    A plan that is `priced` has the region's result of the day-ahead market.
+    """
+
+    ADDED = 1
     day: Interval
     assets: Assets
     plan: Plan
     reserve_w: Powers
+    priced: Priced | None = None
+
+    @property
+    def models(self) -> Models:
+        """All that owners must have registered for this plan."""
+        if self.priced is None:
+            return Models(self.day, self.assets)
+        book = self.priced.book
+        return Models(self.day, self.assets, tuple(one for one in book.bids if one.name), book.reserves.holders)
 
     @property
     def intervals(self) -> list[Interval]:
         """The intervals of the day."""
-        length_s = self.assets.duration_s
-        return [Interval(self.day.start_s + number * length_s, length_s) for number in range(self.assets.count)]
+        return self.intervals_of(self.assets.duration_s)
+
+    def intervals_of(self, length_s: int) -> list[Interval]:
+        """Return the market's intervals. They may be shorter than those of a priced plan."""
+        return [Interval(start_s, length_s) for start_s in range(self.day.start_s, self.day.end_s, length_s)]
 
     @property
     def names(self) -> list[str]:
@@ -108,13 +145,42 @@ class SidePayments(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Delivery(Record):
-    """A unit's schedule in an interval, and the metered energy in its first bill."""
+class SettledLine(Record):
+    """The `Payment` of a resource, in micro-units."""
 
+    resource: str
+    day_ahead: Int128
+    bought_back: Int128
+    reserve: Int128
+    reserve_charge: Int128
+    reserve_cost: Int128
+
+    @property
+    def total(self) -> int:
+        return self.day_ahead + self.bought_back + self.reserve + self.reserve_charge
+
+
+@dataclass(frozen=True, slots=True)
+class Settled(Record):
+    """The event `settled_positions`. An interval with many lines has several events."""
+
+    interval: Interval
+    lines: tuple[SettledLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery(Record):
+    """A unit's schedule in an interval, and the metered energy in its first bill.
+
+    `earned` is what its position and its reserves have brought in besides, less the offered cost of these reserves.
+    """
+
+    ADDED = 1
     owner: str
     power_w: Int64
     price: Int64
     metered_wh: Int64
+    earned: Int128 = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,17 +217,24 @@ class DayAhead:
         """Return the first interval in which a resource no longer follows the plan of a day, or None."""
         return self.records.find(RELEASED_KEY + day.encode() + name.encode(), Interval)
 
+    def models(self, day: Interval, duration_s: int) -> Models:
+        """Return all that is registered for a day with intervals of this length, by name."""
+        registered = (Models.decode(value) for _, value in self.records.items(MODEL_KEY))
+        found = [one for one in registered if (one.day, one.assets.duration_s) == (day, duration_s)]
+        units = tuple(unit for one in found for unit in one.assets.units)
+        stores = tuple(store for one in found for store in one.assets.stores)
+        bids, holders = tuple(bid for one in found for bid in one.bids), tuple(h for one in found for h in one.holders)
+        return Models(day, Assets(day.duration_s // duration_s, duration_s, units, stores), bids, holders)
+
     def assets(self, day: Interval, duration_s: int) -> Assets:
         """Return the units and stores that are registered for a day, by name.
 
         If a plan ends as the day begins, they begin in the state in which that plan leaves them.
         """
-        registered = (Models.decode(value) for _, value in self.records.items(MODEL_KEY))
-        models = [one.assets for one in registered if one.day == day]
-        units = {unit.name: unit for assets in models for unit in assets.units}
-        stores = {store.name: store for assets in models for store in assets.stores}
+        registered = self.models(day, duration_s).assets
+        units, stores = {one.name: one for one in registered.units}, {one.name: one for one in registered.stores}
         earlier = self.plan_at(day.start_s - 1)
-        if earlier is not None and earlier.day.end_s == day.start_s:
+        if earlier is not None and (earlier.day.end_s, earlier.assets.duration_s) == (day.start_s, duration_s):
             self._continue(earlier, units, stores)
         return Assets(day.duration_s // duration_s, duration_s, tuple(units.values()), tuple(stores.values()))
 

@@ -2,6 +2,8 @@
 
 An owner keeps its own prices, but only for the power within the unit's band. If its offer is missing or lies outside
 the band, the unit offers the band at its registered costs. A store offers exactly its planned power.
+
+A plan with day-ahead prices changes no offer. Its positions bind by what it costs to deviate from them.
 """
 
 from __future__ import annotations
@@ -36,6 +38,8 @@ def fit_offers(context: Context) -> None:
     if planned is None or gate is None or not are_offers_final(context.view, gate):
         return
     context.records.put(FITTED_KEY, gate.encode())
+    if planned.priced is not None:
+        return
     given = region.offers(gate)
     for name, output in _planned_offers(planned, planned.intervals.index(gate)):
         resource, released = resource_at_gate(region, gate, name), DayAhead(context.records).released(planned.day, name)

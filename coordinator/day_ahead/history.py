@@ -10,12 +10,14 @@ from coordinator.day_ahead.books import (
     PAID_EVENT,
     PLAN,
     RELEASED_EVENT,
+    SETTLED_EVENT,
     DayPlan,
     Models,
     Released,
+    Settled,
+    SettledLine,
     SidePayment,
     SidePayments,
-    names_of,
 )
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.receipt import Receipt
@@ -33,6 +35,8 @@ class PlannedDay:
     """The first interval in which a resource did not follow the plan."""
     lines: list[SidePayment] | None = None
     """The side payments, or None if they are not made yet."""
+    offered: dict[str, Models] = field(default_factory=dict)
+    """All that each resource had registered, with its bid and its offer of reserve."""
 
     def binds(self, name: str, interval: Interval) -> bool:
         """Return whether a resource had to follow the plan in an interval."""
@@ -44,12 +48,14 @@ class DayAheadHistory:
     """The planned days of a region, in order."""
 
     days: dict[Interval, PlannedDay] = field(default_factory=dict)
-    _models: dict[str, tuple[Interval, Unit | Store]] = field(default_factory=dict)
+    settled: dict[Interval, list[SettledLine]] = field(default_factory=dict)
+    """The payments of each interval whose positions were paid."""
+    _models: dict[str, Models] = field(default_factory=dict)
 
     def add(self, transaction: Transaction, receipt: Receipt) -> None:
         """Add the next transaction that was carried out."""
         if transaction.kind == MODELS:
-            self._add_models(Models.decode(transaction.content))
+            self._models |= Models.decode(transaction.content).singles()
         elif transaction.kind == PLAN:
             self._add_plan(DayPlan.decode(transaction.content))
         for event in receipt.events:
@@ -59,12 +65,13 @@ class DayAheadHistory:
             elif event.kind == PAID_EVENT:
                 paid = SidePayments.decode(event.payload)
                 self.days[paid.day].lines = [*(self.days[paid.day].lines or ()), *paid.lines]
-
-    def _add_models(self, models: Models) -> None:
-        given: list[Unit | Store] = [*models.assets.units, *models.assets.stores]
-        self._models |= {name: (models.day, one) for name, one in zip(names_of(models.assets), given, strict=True)}
+            elif event.kind == SETTLED_EVENT:
+                settled = Settled.decode(event.payload)
+                self.settled.setdefault(settled.interval, []).extend(settled.lines)
 
     def _add_plan(self, planned: DayPlan) -> None:
         self.days = {day: one for day, one in self.days.items() if day.start_s < planned.day.start_s}
-        registered = {name: model for name, (day, model) in self._models.items() if day == planned.day}
-        self.days[planned.day] = PlannedDay(planned, registered)
+        offered = {name: one for name, one in self._models.items() if one.day == planned.day}
+        registered: dict[str, Unit | Store] = {unit.name: unit for one in offered.values() for unit in one.assets.units}
+        registered |= {store.name: store for one in offered.values() for store in one.assets.stores}
+        self.days[planned.day] = PlannedDay(planned, registered, offered=offered)

@@ -8,6 +8,7 @@ day_ahead_release  `Release`, from the owner, the agent or the operator
 Events
 fitted_offer       `Offers` with the offer that replaces one that did not follow the plan
 released           `Released`
+settled_positions  `Settled`
 side_payments      `SidePayments`
 
 An interval without a plan is cleared from its offers alone.
@@ -21,7 +22,8 @@ from coordinator.day_ahead.books import MODELS, NAME, PLAN, RELEASE
 from coordinator.day_ahead.fitting import fit_offers, guard_schedule
 from coordinator.day_ahead.paying import on_billed
 from coordinator.day_ahead.planning import on_models, on_plan, on_release
-from coordinator.interval.chain.region import BILLED_EVENT, INTERVAL_REGION
+from coordinator.day_ahead.settling import on_dispatch
+from coordinator.interval.chain.region import BILLED_EVENT, DISPATCH_EVENT, INTERVAL_REGION
 from coordinator.interval.statements.signed import STATEMENT
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.state import Module
@@ -37,8 +39,8 @@ DAY_AHEAD = Module(
     name=NAME,
     handlers={MODELS: on_models, PLAN: on_plan, RELEASE: on_release},
     guards={STATEMENT: guard_schedule},
-    listeners={BILLED_EVENT: on_billed},
+    listeners={DISPATCH_EVENT: on_dispatch, BILLED_EVENT: on_billed},
     end_of_block=fit_offers,
     genesis=_genesis,
 )
-"""The ledger module. It needs `interval_region`, and must come after `sealing`, which ends the opening of offers."""
+"""The ledger module. It needs `interval_region`, and must come after `sealing` and `recovery`."""

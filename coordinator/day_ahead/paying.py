@@ -4,6 +4,8 @@ A unit receives its registered costs for the day, less the value of its schedule
 receives nothing if it was released, or if it delivered less than 90 % of its scheduled energy. The region's consumers
 pay, in proportion to the energy that they withdrew during the day. From protocol version 3 on, their shares follow
 later versions of bills (`region/charges.py`). What the units receive stays the same.
+
+With day-ahead prices, a unit's revenue includes its position and its reserves, and its schedules say when it ran.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import compress
 
-from coordinator.commitment.costs import day_cost_micro, shares_micro
+from coordinator.commitment.costs import as_operated, day_cost_micro, shares_micro
 from coordinator.commitment.model import Unit
 from coordinator.day_ahead.books import (
     BILLED_KEY,
@@ -26,6 +28,7 @@ from coordinator.day_ahead.books import (
     SidePayment,
     SidePayments,
 )
+from coordinator.day_ahead.settling import settle
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.chain.region import Billed, RegionIntervals, pay
@@ -61,8 +64,9 @@ def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
     if context.records.get(BILLED_KEY + interval.encode()) is not None:
         return
     positions = RegionIntervals(context).positions(interval)
-    found = (positions.get(unit.name) for unit in planned.assets.units)
-    units = tuple(Delivery(one.owner, one.power_w, one.price, one.metered_wh) if one else None for one in found)
+    earned = {name: one.revenue - one.reserve_cost for name, one in settle(context, planned, interval).items()}
+    found = ((positions.get(unit.name), earned.get(unit.name, 0)) for unit in planned.assets.units)
+    units = tuple(one and Delivery(one.owner, one.power_w, one.price, one.metered_wh, more) for one, more in found)
     context.records.put(BILLED_KEY + interval.encode(), Deliveries(units).encode())
     for owner, energy_wh in withdrawals_wh(positions.values()).items():
         key = WITHDRAWN_KEY + planned.day.encode() + owner.encode()
@@ -75,18 +79,20 @@ def _is_complete(context: Context, planned: DayPlan) -> bool:
     last = region.scheduled_topic
     if last is None or last.interval.end_s < planned.day.end_s:
         return False
-    unbilled = (one for one in planned.intervals if context.records.get(BILLED_KEY + one.encode()) is None)
+    intervals = planned.intervals_of(region.parameters.duration_s)
+    unbilled = (one for one in intervals if context.records.get(BILLED_KEY + one.encode()) is None)
     return not any(any(region.records.items(SCHEDULE_KEY + one.encode())) for one in unbilled)
 
 
 def _pay(context: Context, planned: DayPlan) -> None:
-    records, day = context.records, planned.day
-    billed = [records.find(BILLED_KEY + one.encode(), Deliveries) for one in planned.intervals]
+    records, day, length_s = context.records, planned.day, RegionIntervals(context).parameters.duration_s
+    intervals = planned.intervals_of(length_s)
+    billed = [records.find(BILLED_KEY + one.encode(), Deliveries) for one in intervals]
     prefix = WITHDRAWN_KEY + day.encode()
     withdrawn_wh = {key[len(prefix) :].decode(): money(records, key) for key, _ in records.items(prefix)}
     lines = []
     for place, (unit, own) in enumerate(zip(planned.assets.units, planned.plan.units, strict=True)):
-        line = _claim(unit, own.on, [one.units[place] if one else None for one in billed], planned.assets.duration_s)
+        line = _claim(planned, unit, own.on, [one.units[place] if one else None for one in billed], length_s)
         if line is not None:
             is_due = bool(withdrawn_wh) and DayAhead(records).released(day, unit.name) is None
             lines.append(line if is_due else replace(line, amount=0))
@@ -98,36 +104,39 @@ def _pay(context: Context, planned: DayPlan) -> None:
         if line.amount:
             pay(RegionIntervals(context), line.owner, line.amount)
     if any(shares) and in_force(context.view, VERSION_3):
-        _keep_lines(RegionIntervals(context), planned, lines, [one is not None for one in billed])
+        _keep_lines(RegionIntervals(context), day, lines, list(compress(intervals, billed)))
     for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
         context.emit(PAID_EVENT, SidePayments(day, tuple(lines[first : first + _LINES_PER_EVENT])).encode())
-    for key in (*(key for key, _ in records.items(prefix)), *(BILLED_KEY + one.encode() for one in planned.intervals)):
+    for key in (*(key for key, _ in records.items(prefix)), *(BILLED_KEY + one.encode() for one in intervals)):
         records.delete(key)
     records.put(PAID_KEY + day.encode(), b"\x01")
 
 
 def _keep_lines(
-    region: RegionIntervals, planned: DayPlan, lines: Sequence[SidePayment], billed: Sequence[bool]
+    region: RegionIntervals, day: Interval, lines: Sequence[SidePayment], intervals: Sequence[Interval]
 ) -> None:
     """Note the payments with the day's last bill, and let the shares follow the corrections that came before."""
-    intervals = list(compress(planned.intervals, billed))
     for line in lines:
         reason = Reason.SIDE_PAYMENT if line.resource else Reason.SHARE_OF_SIDE_PAYMENTS
-        note(region, reason, intervals[-1], line.owner, Charge(line.amount, planned.day.start_s, line.withdrawn_wh))
+        note(region, reason, intervals[-1], line.owner, Charge(line.amount, day.start_s, line.withdrawn_wh))
     if region.positions(intervals[0]):
         positions = (position for interval in intervals for position in region.positions(interval).values())
         share(region, Reason.SHARE_OF_SIDE_PAYMENTS, intervals[-1], withdrawals_wh(positions))
 
 
-def _claim(unit: Unit, on: Sequence[bool], billed: Sequence[Delivery | None], duration_s: int) -> SidePayment | None:
+def _claim(
+    planned: DayPlan, unit: Unit, on: Sequence[bool], billed: Sequence[Delivery | None], duration_s: int
+) -> SidePayment | None:
     """Return a unit's line, or None if it had no schedule. An interval without a schedule has no cost of production."""
     done = [one for one in billed if one is not None]
     if not done:
         return None
+    if planned.priced is not None:
+        unit, on = as_operated(unit, on, [one.power_w if one else None for one in billed])
     outputs = tuple(unit.output(number) if one else None for number, one in enumerate(billed))
     cost = day_cost_micro(replace(unit, outputs=outputs), on, [one.power_w if one else 0 for one in billed], duration_s)
     worth = sum(one.power_w * one.price for one in done) * duration_s
-    revenue = divide_half_even(worth, WATT_SECONDS_PER_MWH << PRICE_BITS)
+    revenue = divide_half_even(worth, WATT_SECONDS_PER_MWH << PRICE_BITS) + sum(one.earned for one in done)
     scheduled_ws = sum(one.power_w for one in done) * duration_s
     delivered_ws = sum(min(one.metered_wh * WATT_SECONDS_PER_WH, one.power_w * duration_s) for one in done)
     has_delivered = 100 * delivered_ws >= DELIVERED_PERCENT * scheduled_ws

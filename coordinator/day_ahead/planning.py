@@ -5,7 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from coordinator.commitment.check import check_assets, check_plan
-from coordinator.commitment.model import Assets, CommitmentError, Unit
+from coordinator.commitment.model import INTERVALS_MAX, Assets, CommitmentError, Unit
+from coordinator.commitment.pricing.certificate import check_bid, check_region, check_terms
+from coordinator.commitment.pricing.result import Priced
+from coordinator.commitment.reserves import Reserves, check_reserves
 from coordinator.day_ahead.books import (
     ASSETS_MAX,
     MODEL_KEY,
@@ -26,7 +29,7 @@ from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.state_tree import KEY_MAX
-from coordinator.ledger.machine.versions import refuse_additions
+from coordinator.ledger.machine.versions import VERSION_3, in_force, refuse_additions
 from coordinator.ledger.machine.view import Context
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
@@ -40,8 +43,10 @@ def on_models(context: Context, content: bytes) -> None:
     """Store the models of the signer's resources. They replace earlier ones, but change no plan."""
     region, models = RegionIntervals(context), Models.decode(content)
     day, assets = models.day, models.assets
-    _check_day(region, day, assets)
-    for name in names_of(assets):
+    refuse_additions(context.view, models)
+    _check_day(region, day, assets, may_be_longer=in_force(context.view, VERSION_3))
+    _check_sold(models)
+    for name in models.singles():
         if len(name.encode()) > _NAME_BYTES_MAX:
             raise Rejected("bad_model", f"{name[:60]!r}: a name of over {_NAME_BYTES_MAX} bytes can have no offers")
         resource = region.resource(name)
@@ -53,19 +58,36 @@ def on_models(context: Context, content: bytes) -> None:
         _check_connection(region, unit.name, 0, max((one.max_w for one in unit.outputs if one), default=0))
     for store in assets.stores:
         _check_connection(region, store.name, -max(store.charge_w), max(store.discharge_w))
-    singles = [replace(assets, units=(unit,), stores=()) for unit in assets.units]
-    for single in (*singles, *(replace(assets, units=(), stores=(store,)) for store in assets.stores)):
-        context.records.put(MODEL_KEY + names_of(single)[0].encode(), Models(day, single).encode())
+    for bid in models.bids:
+        lowest_w, highest_w = min(one.min_w for one in bid.outputs), max(one.max_w for one in bid.outputs)
+        _check_connection(region, bid.name, lowest_w, highest_w)
+    for name, single in models.singles().items():
+        context.records.put(MODEL_KEY + name.encode(), single.encode())
 
 
-def _check_day(region: RegionIntervals, day: Interval, assets: Assets) -> None:
-    """Raise Rejected unless the assets are well-formed, and the day consists of their intervals, all still open."""
+def _check_sold(models: Models) -> None:
+    """Raise Rejected unless the bids and the offers of reserve are well-formed."""
+    names, count = [*names_of(models.assets), *(one.name for one in models.bids)], models.assets.count
+    holders = tuple(replace(one, counts_for=()) for one in models.holders)
+    try:
+        if len({*names}) < len(names):
+            raise CommitmentError("give each resource once: as a unit, as a store or with a bid")
+        check_reserves(Reserves((), holders), {*names}, count, MarketRules())
+        for bid in models.bids:
+            check_bid(bid, count, MarketRules())
+    except CommitmentError as error:
+        raise Rejected("bad_model", str(error)) from None
+
+
+def _check_day(region: RegionIntervals, day: Interval, assets: Assets, *, may_be_longer: bool) -> None:
+    """Raise Rejected unless the assets are well-formed, and the day consists of their intervals, all still open.
+
+    If their intervals `may_be_longer`, each of them consists of several of the market's.
+    """
     length_s, opens_s, names = region.parameters.duration_s, region.parameters.opens_s, names_of(assets)
-    if (assets.duration_s, assets.count * length_s, (day.start_s - opens_s) % length_s) != (
-        length_s,
-        day.duration_s,
-        0,
-    ):
+    is_long = may_be_longer and not assets.duration_s % length_s and 0 < day.duration_s <= INTERVALS_MAX * 7 * length_s
+    fits = (is_long or assets.duration_s == length_s) and assets.count * assets.duration_s == day.duration_s
+    if not fits or (day.start_s - opens_s) % length_s:
         raise Rejected("no_such_interval", f"a day consists of intervals of {length_s} s, which begin at {opens_s} s")
     if day.start_s < region.first_open_s:
         raise Rejected("gate_closed", f"the gate of the interval at {day.start_s} s is closed; plan a later day")
@@ -101,17 +123,20 @@ def on_plan(context: Context, content: bytes) -> None:
     refuse_additions(context.view, given)
     if context.signer != region.parameters.operator:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may set its plan")
-    _check_day(region, day, assets)
+    _check_day(region, day, assets, may_be_longer=given.priced is not None)
     earlier = [other for other in books.days() if other.start_s < day.start_s]
     if earlier and earlier[-1].end_s > day.start_s:
         raise Rejected("planned", f"an earlier plan lasts until {earlier[-1].end_s} s; begin the day there")
     if sum(other.start_s >= region.first_open_s for other in earlier) >= PLANS_AHEAD_MAX:
         raise Rejected("too_early", f"{PLANS_AHEAD_MAX} plans have not begun yet; submit again later")
-    _check_registered(assets, books.assets(day, assets.duration_s))
+    _check_sold(given.models)
+    _check_registered(given, books)
     if len(given.reserve_w) != assets.count or min(given.reserve_w) < 0:
         raise Rejected("bad_plan", "give a required reserve of 0 W or more for each interval")
     try:
         check_plan(assets, given.plan)
+        if given.priced is not None:
+            _check_priced(region, given, given.priced)
     except CommitmentError as error:
         raise Rejected("bad_plan", str(error)) from None
     for other in books.days():
@@ -121,10 +146,29 @@ def on_plan(context: Context, content: bytes) -> None:
     context.records.put(PLAN_KEY + day.encode(), content)
 
 
-def _check_registered(assets: Assets, registered: Assets) -> None:
-    known = dict(zip(names_of(registered), (*registered.units, *registered.stores), strict=True))
-    for name, model in zip(names_of(assets), (*assets.units, *assets.stores), strict=True):
-        if known.get(name) != model:
+def _check_priced(region: RegionIntervals, given: DayPlan, priced: Priced) -> None:
+    """Raise CommitmentError unless the certificate holds, and each position has the price of its resource's bus."""
+    for bid in (one for one in priced.book.bids if not one.name):
+        check_bid(bid, given.assets.count, MarketRules())
+    check_terms(priced.terms, MarketRules())
+    check_region(given.assets, given.plan, priced, MarketRules())
+    for position in (one for one in priced.positions if one.name):
+        if (resource := region.resource(position.name)) is None or resource.bus != position.site:
+            raise CommitmentError(f"{position.name} is not connected at {position.site[:60]!r}")
+
+
+def _check_registered(given: DayPlan, books: DayAhead) -> None:
+    """Compare a plan with the owners' models. A priced plan may also begin in the state that they have registered.
+
+    That is because real time may have left the plan of the day before.
+    """
+    registered = books.models(given.day, given.assets.duration_s)
+    continued = replace(registered, assets=books.assets(given.day, given.assets.duration_s))
+    allowed = (
+        [continued.singles(), registered.singles()] if given.priced else [Models(given.day, continued.assets).singles()]
+    )
+    for name, model in given.models.singles().items():
+        if all(known.get(name) != model for known in allowed):
             problem = "its owner has registered no such model for this day, or it begins in another state"
             raise Rejected("other_model", f"{name[:60]!r}: {problem}; plan again")
 

@@ -4,6 +4,7 @@ layout      the files and their columns
 rows        opens the files, checks their columns, and converts cells
 series      time series, with a row for each value or a column for each element
 costs       piecewise and polynomial costs
+reserves    the reserves of the day-ahead market, and their offers
 commitment  the subfolder with the data of the day-ahead stage
 reactive    the subfolder with the data of the AC check
 reading     builds the case

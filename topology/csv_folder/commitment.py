@@ -10,10 +10,11 @@ from pathlib import Path
 import numpy as np
 
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
+from topology.csv_folder.reserves import OFFERS, RESERVE_LAYOUTS, RESERVES, offers_of, reserve_rows, reserves_of
 from topology.csv_folder.rows import Folder, Row, rows_of
 from topology.csv_folder.series import series_of
 from topology.errors import GridError
-from topology.grid import MINIMUM, RESERVE, Case, Commitment, Resource, UnitRules
+from topology.grid import MINIMUM, RESERVE, Case, Commitment, ReserveRow, Resource, UnitRules
 from topology.series import Key
 from topology.tables.text import Notation
 
@@ -24,6 +25,7 @@ COMMITMENT_LAYOUTS = {
     UNITS: Layout((*_RULES, "quick"), frozenset({"id"}), ("quick",)),
     STARTS: Layout(("unit", "off_h", "cost"), frozenset({"unit", "cost"})),
     SERIES: LAYOUTS[SERIES],
+    **RESERVE_LAYOUTS,
 }
 _LARGEST = 1e9
 
@@ -50,7 +52,12 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None) ->
         found[name] = _checked(rules._replace(start_costs=costs), units[name], row)
     for name in found.keys() & earlier.keys():
         found[name] = found[name]._replace(start_costs=found[name].start_costs or earlier[name].start_costs)
-    commitment = Commitment(tuple((earlier | found).values()), {**case.commitment.series, **_series(folder, case)})
+    reserves, offers = reserves_of(_rows(folder, RESERVES, case), case), offers_of(_rows(folder, OFFERS, case), case)
+    replaced = {(RESERVE[0], one.id) for one in {*reserves} - {*case.commitment.reserves}}
+    series = {key: values for key, values in case.commitment.series.items() if key not in replaced}
+    commitment = Commitment(
+        tuple((earlier | found).values()), series | _series(folder, case, reserves), reserves, offers
+    )
     folder.warnings.sort()
     return folder.entered(replace(case, commitment=commitment))
 
@@ -95,8 +102,9 @@ def rules_remedies(rules: UnitRules, unit: Resource) -> Iterator[str]:
         yield "give each time off once, and start costs that do not fall with it"
 
 
-def _series(folder: Folder, case: Case) -> dict[Key, tuple[float, ...]]:
-    ids = {RESERVE[0]: frozenset(RESERVE[1:]), MINIMUM: frozenset(unit.id for unit in case.grid.resources)}
+def _series(folder: Folder, case: Case, reserves: Sequence[ReserveRow]) -> dict[Key, tuple[float, ...]]:
+    required = frozenset((RESERVE[1], *(one.id for one in reserves)))
+    ids = {RESERVE[0]: required, MINIMUM: frozenset(unit.id for unit in case.grid.resources)}
     series, source, found = series_of(folder, ids, case.grid.measures), str(folder.path / SERIES), {}
     if series.columns and not case.series:
         raise GridError(source, "", "the case has no series with these times", f"add {SERIES} to the case")
@@ -122,5 +130,7 @@ def commitment_tables(case: Case) -> Mapping[str, tuple[Sequence[str], Iterable[
         UNITS: [[getattr(unit, column) for column in columns[UNITS]] for unit in units],
         STARTS: [(unit.id, *start) for unit in units for start in unit.start_costs],
         SERIES: [(time, *key, series[key][place]) for place, time in enumerate(case.table.times) for key in series],
+        RESERVES: [*reserve_rows(case.commitment.reserves)],
+        OFFERS: case.commitment.reserve_offers,
     }
     return {name: (own, rows[name]) for name, own in columns.items()}

@@ -33,6 +33,8 @@ from topology.grid import (
     ControllableLink,
     CostRow,
     Ratings,
+    ReserveOffer,
+    ReserveRow,
     Resource,
     StoreRow,
     UnitData,
@@ -73,11 +75,11 @@ _KNOWN = {
     "storage.csv": Known("gen_uid storage *_volume_gwh position", "start_energy inflow_limit_gwh rating_mva"),
     _POINTERS: Known("simulation category object parameter data_file", "scaling_factor"),
     _RESERVES: Known(
-        "reserve_product timeframe_sec requirement_mw eligible_device_subcategories direction",
+        "reserve_product timeframe_sec requirement_mw eligible_regions eligible_device_subcategories direction",
         "eligible_device_categories",
-        unused="eligible_regions",
     ),
 }
+_DOWN = "down"
 _SIMULATIONS = ("day_ahead", "real_time")
 _T_PER_LB = 0.45359237e-3
 _TIME_COLUMNS = ("Year", "Month", "Day", "Period")
@@ -233,24 +235,52 @@ def _cost(row: Row, name: str, max_mw: float, fuel_price: float, other_per_mwh: 
 
 
 def _commitment(folder: Folder, tables: Mapping[str, Sequence[Row]], draft: Draft, series: Series) -> Commitment:
-    """The day-ahead stage has one reserve. It is the sum of all upward products, from the units that may give one."""
-    upward = [row for row in tables[_RESERVES] if keyword(row.text("direction")) == "up"]
-    downward = (row.text("reserve_product") for row in tables[_RESERVES] if row not in upward)
-    draft.account.add(Use.UNUSED, "downward reserves", "", downward)
+    """The products of each direction add up to one reserve. A product of some areas is also required in these."""
     pointers = {row.text("object"): row for row in _pointers(tables[_POINTERS]) if not _is_read(row)}
     products = {row.text("reserve_product") for row in tables[_RESERVES]}
     draft.account.add(Use.UNUSED, f"series of reserves that {_RESERVES} lacks", "", sorted(pointers.keys() - products))
-    reserve_mw = np.zeros(len(series.times))
-    for row in upward:
-        pointer = pointers.get(row.text("reserve_product"))
-        found = None if pointer is None else _requirement_mw(folder, pointer, series)
+    areas, required_mw = {bus.area for bus in draft.buses.values()}, dict[ReserveRow, FloatArray]()
+    for row in tables[_RESERVES]:
+        name, is_down = row.text("reserve_product"), keyword(row.text("direction")) != "up"
+        found = _requirement_mw(folder, pointers[name], series) if name in pointers else None
         if found is None:
-            draft.note("reserves without a series for all times, taken as constant", row.text("reserve_product"))
-        reserve_mw += row.number("requirement_mw", 0.0) if found is None else found
-    units = (row for row in tables["gen.csv"] if row.text("gen_uid") in draft.units)
-    rules = (_rules(row, draft.units[row.text("gen_uid")], upward) for row in units)
-    reserve = {RESERVE: tuple(reserve_mw.round(6).tolist())} if reserve_mw.any() else {}
-    return Commitment(tuple(one for one in rules if one != UnitRules(one.id)), reserve)
+            draft.note("reserves without a series for all times, taken as constant", name)
+            found = np.full(len(series.times), row.number("requirement_mw", 0.0))
+        own = tuple(area for area in _listed(row, "eligible_regions") if area in areas)
+        reserves = [ReserveRow(_DOWN if is_down else RESERVE[1], is_down)]
+        for reserve in (*reserves, ReserveRow(name, is_down, 0.0, own)) if set() < {*own} < areas else reserves:
+            required_mw[reserve] = required_mw.get(reserve, 0) + found
+    upward = [row for row in tables[_RESERVES] if keyword(row.text("direction")) == "up"]
+    downward = [row for row in tables[_RESERVES] if row not in upward]
+    units = [(row, draft.units[name]) for row in tables["gen.csv"] if (name := row.text("gen_uid")) in draft.units]
+    rules = [one for row, unit in units if (one := _rules(row, unit, upward)) != UnitRules(one.id)]
+    offers = [ReserveOffer(unit.id, None, _reserve_mw(row, unit, downward)) for row, unit in units if downward]
+    stores = (row for row in tables["gen.csv"] if row.text("gen_uid") not in draft.units)
+    offers += [ReserveOffer(row.text("gen_uid"), 0.0, 0.0) for row in stores if products and not _times_s(row, upward)]
+    wanted = {one: tuple(values.round(6).tolist()) for one, values in required_mw.items() if values.any()}
+    return Commitment(
+        tuple(rules),
+        {(RESERVE[0], one.id): values for one, values in wanted.items()},
+        tuple(one for one in wanted if one.id != RESERVE[1]),
+        tuple(offers),
+    )
+
+
+def _listed(row: Row, column: str) -> list[str]:
+    return re.split(r"\s*[(,)]\s*", row.text(column, ""))
+
+
+def _times_s(row: Row, reserves: Sequence[Row]) -> list[float]:
+    """Return the timeframes of the products for which a unit is eligible."""
+    own = (one for one in reserves if row.text("category", "") in _listed(one, "eligible_device_subcategories"))
+    return [one.number("timeframe_sec", math.inf) for one in own]
+
+
+def _reserve_mw(row: Row, unit: Resource, reserves: Sequence[Row]) -> float:
+    """Return what a unit can ramp within the longest timeframe of its products."""
+    times_s = _times_s(row, reserves)
+    reserve_mw = (unit.ramp_mw_per_h or math.inf) * max(times_s) / SECONDS_PER_HOUR if times_s else 0.0
+    return round(min(reserve_mw, unit.max_mw), 6)
 
 
 def _rules(row: Row, unit: Resource, reserves: Sequence[Row]) -> UnitRules:
@@ -261,18 +291,13 @@ def _rules(row: Row, unit: Resource, reserves: Sequence[Row]) -> UnitRules:
         cost = heat_mmbtu * row.number("fuel_price_mmbtu", 0.0) + row.number("non_fuel_start_cost", 0.0)
         off_h = max(row.number(f"start_time_{state}_hr", 0.0), row.number("min_down_time_hr", 0.0), *starts)
         starts[off_h] = max([round(cost, 6), *starts.values()])
-    times_s = [
-        one.number("timeframe_sec", math.inf)
-        for one in reserves
-        if row.text("category", "") in re.split(r"\s*[(,)]\s*", one.text("eligible_device_subcategories", ""))
-    ]
-    reserve_mw = (unit.ramp_mw_per_h or math.inf) * max(times_s) / SECONDS_PER_HOUR if times_s else 0.0
+    reserve_mw = _reserve_mw(row, unit, reserves)
     rules = UnitRules(
         unit.id,
         row.number("min_up_time_hr", 0.0),
         row.number("min_down_time_hr", 0.0),
         stop_cost=row.number("non_fuel_shutdown_cost", 0.0),
-        max_reserve_mw=round(reserve_mw, 6) if reserves and reserve_mw < unit.max_mw else None,
+        max_reserve_mw=reserve_mw if reserves and reserve_mw < unit.max_mw else None,
         start_costs=tuple(starts.items()) if any(starts.values()) else (),
     )
     for remedy in rules_remedies(rules, unit) if rules != UnitRules(unit.id) else ():

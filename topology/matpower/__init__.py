@@ -6,6 +6,7 @@ statements   follows the assignments of a file, and refuses all other code
 costs        the costs of generators and DC lines
 dc_lines     DC lines, with their losses and costs
 interfaces   limits on sums of flows
+reserves     zones of reserve, with the offers of their units
 extras       reactive data, rules of commitment, and the account of the file
 reading      builds a case from the tables
 """

@@ -19,6 +19,7 @@ from topology.matpower.costs import read_costs
 from topology.matpower.dc_lines import lossless_links, with_losses_and_costs
 from topology.matpower.extras import account_of, reactive_of, rules_of
 from topology.matpower.interfaces import interface_warnings, read_interfaces
+from topology.matpower.reserves import read_reserves
 from topology.matpower.statements import Fields, read_fields
 from topology.matpower.tables import WIDTH, Table, table_of
 from topology.validation import Element, counted, label, validate_source
@@ -73,6 +74,12 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
     case = Case(grid, tuple(cost for cost in read_costs(gencost, len(gen)) if cost.resource in kept), warnings=warnings)
     account = account_of(tables, fields.others)
     case = replace(case, commitment=Commitment(tuple(rules_of(gen, gencost, grid, account))))
+    try:
+        case = replace(
+            case, commitment=Commitment(case.commitment.units, {}, *read_reserves(fields.numbers, gen, grid))
+        )
+    except GridError as error:
+        case = replace(case, warnings=(*case.warnings, f"the reserves are ignored: {error}"))
     try:
         case = with_usable_reactive(replace(case, reactive=reactive_of(bus, gen, branch)))
     except GridError as error:

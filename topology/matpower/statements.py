@@ -15,9 +15,9 @@ import numpy as np
 
 from topology.errors import GridError
 from topology.matpower.expressions import MOST_CELLS, ExpressionError, Matrix, evaluate, indices
-from topology.matpower.tables import INDEX_FUNCTIONS, WIDTH
+from topology.matpower.tables import INDEX_FUNCTIONS, RESERVE_FIELDS, WIDTH
 
-NUMERIC = frozenset({"baseMVA", *WIDTH})
+NUMERIC = frozenset({"baseMVA", *WIDTH, *RESERVE_FIELDS})
 """The fields whose values are needed."""
 
 _TEXT = r"""(?<![\w\])}.])'(?:[^'\n]|'')*'|"[^"\n]*\""""
@@ -30,8 +30,8 @@ _ASSIGNMENT = re.compile(r"([A-Za-z][\w.]*)\s*(\(.*?\))?\s*=(?!=)\s*(.+)", re.DO
 _INDEX_NAMES = re.compile(rf"\[([\w\s,~]*)\]\s*=\s*({'|'.join(INDEX_FUNCTIONS)})(?:\(\))?")
 _RESULT = re.compile(r"function\s*\[?\s*(\w+)\s*\]?\s*=")
 _RESET = re.compile(r"clear( all)?|\w+\s*=\s*struct(\(\))?")
-_SWITCH_INTERFACES = re.compile(r"""(\w+)\s*=\s*toggle_iflims\(\s*\1\s*,\s*['"]on['"]\s*\)""")
-"""MATPOWER enforces interfaces only after this call. Here, a file's interfaces always count."""
+_SWITCH_INTERFACES = re.compile(r"""(\w+)\s*=\s*toggle_(?:iflims|reserves)\(\s*\1\s*,\s*['"]on['"]\s*\)""")
+"""MATPOWER enforces interfaces and reserves only after these calls. Here, they do not depend on them."""
 _WITHOUT_EFFECT = re.compile(rf"clc|close all|format( \w+)*|(disp|fprintf|warning)\(({_TEXT})\)")
 _PLAIN_ROW = re.compile(r"[-+0-9.eE,\s]*")
 _BLOCKS = ("if", "for", "parfor", "while", "switch", "try")

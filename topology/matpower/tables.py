@@ -31,6 +31,7 @@ INDEX_FUNCTIONS = {
 """The constants that each of MATPOWER's index functions returns, in its order. Columns are counted from 1."""
 WIDTH = {"bus": 13, "gen": 10, "branch": 13, "gencost": 5, "dcline": 17, "dclinecost": 5, "if.map": 2, "if.lims": 3}
 """The number of columns that each table needs."""
+RESERVE_FIELDS = tuple(f"reserves.{name}" for name in ("zones", "req", "cost", "qty"))
 _COLUMN = {
     "bus": INDEX_FUNCTIONS["idx_bus"],
     "gen": INDEX_FUNCTIONS["idx_gen"],

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
+from coordinator.day_ahead.settling import due_micro
 from coordinator.economy.contracts.books import (
     BUS,
     CONTRACT,
@@ -47,7 +48,7 @@ def on_dispatch(context: Context, payload: bytes) -> None:
                 wanted += max(0, payment(found.terms, interval, {}, Prices(mean), at_buses))
     transfer = books.escrow.expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset) or 0
     mark = (earlier or Mark()).following(interval.start_s, mean)
-    rent = congestion_rent(interval, positions.values(), transfer)
+    rent = congestion_rent(interval, positions.values(), transfer - (due_micro(context, interval) or 0))
     records.put(MARK, mark.encode())
     records.put(key, Prices(mean, mark.price, earlier, rent, wanted).encode())
 

@@ -10,6 +10,7 @@ transfers            Agreed: the final result of the coupling; kept only while t
 ended                Ended: how the last interval ended
 exact                present since the first interval that began under protocol version 3
 session              Session: a series of intervals that share their flowgates; absent after a failed coupling
+sales/<interval>     Sales: what regions have sold each other a day ahead; kept until the interval has ended
 opening/<topic>      an announcement that activated flowgates in the current session
 injected/<region>    the region's INJECT message (injections at boundary buses) in the current attempt
 held/<region>        the INJECT message from the region's last coupled interval; reused if the region is excluded
@@ -32,6 +33,7 @@ from coordinator.interval.chain.hub_state import Member, Running, Session, TreeR
 from coordinator.interval.statements.decisions import Agreed, Numbers
 from coordinator.interval.statements.grids import topology_with
 from coordinator.interval.statements.moment import Moment
+from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.topics import Interval, Step, Topic, netting_nonce
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Uint32
 from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
@@ -46,7 +48,7 @@ PREFIX = NAME.encode() + b"/"
 """Prefix of the module's entries in the state."""
 _RESTARTS_MAX = 2
 """A region may restart an interval twice with a summary: one from before its gate closed may still be on its way."""
-_INJECTED, _HELD, _TREE, _EXACT = b"injected/", b"held/", b"tree", b"exact"
+_INJECTED, _HELD, _TREE, _EXACT, _SALES = b"injected/", b"held/", b"tree", b"exact", b"sales/"
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
     b"running",
@@ -217,6 +219,10 @@ class HubIntervals:
         begun = self.last if self.running is None else self.running.interval
         return self.parameters.opens_s if begun is None else begun.end_s
 
+    def sales(self, interval: Interval) -> Sales | None:
+        """Return what regions have sold each other a day ahead, or None."""
+        return self.records.find(_SALES + interval.encode(), Sales)
+
     def openings(self, before: Topic) -> tuple[bytes, ...]:
         """Return the announcements that activated flowgates before this attempt began, oldest first."""
         end = _opening_key(replace(before, step=Step.DECISION, round=0))
@@ -321,9 +327,17 @@ class HubIntervals:
         self.put_running(running)
         for key in (_RUNNING, _TRANSFERS, *(key for key, _ in tuple(self.records.items(_INJECTED)))):
             self.records.delete(key)
+        for key, _ in self.records.items(_SALES):
+            if key > _SALES + running.interval.encode():
+                break
+            self.records.delete(key)
         ended = Ended(running.interval, coupled, running.excluded, self.context.block.height)
         self.records.put(_ENDED, ended.encode())
         return ended
+
+    def put_sales(self, interval: Interval, sales: Sales) -> None:
+        """Store the sales of an interval that has not begun."""
+        self.records.put(_SALES + interval.encode(), sales.encode())
 
     def put_injected(self, number: int, message: bytes) -> None:
         """Store a region's INJECT message until the interval ends."""

@@ -56,7 +56,8 @@ class HubDuty:
         if attempt is not None and attempt != self._attempt and running is not None:
             self._attempt, self._judged = attempt, {}
             self._use(books.grids.summaries(running.interval.start_s))
-            self._party.begin(attempt, books.ties_out(running.interval), books.market_rules(self._first.rules))
+            rules = books.market_rules(self._first.rules)
+            self._party.begin(attempt, books.ties_out(running.interval), rules, books.sales(running.interval))
         self._follow(books, running)
 
     def _use(self, summaries: Summaries) -> None:

@@ -13,7 +13,7 @@ decision          It must equal the validator's own.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from coordinator.consensus.errors import DecodeError
@@ -33,9 +33,10 @@ from coordinator.interval.statements.decisions import (
     Transfer,
     decode_hub_message,
 )
+from coordinator.interval.statements.positions import Border, Sales, for_positions
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.market.coupling.agreement import PublicOutcome
-from coordinator.market.coupling.congestion_rent import settle
+from coordinator.market.coupling.congestion_rent import RegionalTransfer, settle
 from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.hub import Decision, Hub
 from coordinator.market.coupling.public import PublicNetwork
@@ -93,16 +94,19 @@ class HubParty:
         self._proposed: tuple[Topic, bytes | None] | None = None
         self.fault = ""
         """The reason why this validator abstains or has no proposal, or an empty string."""
+        self._sales: Sales | None = None
         self.outcome: PublicOutcome | None = None
         """The agreed result of this attempt; None until a quorum has signed it."""
 
-    def begin(self, topic: Topic, ties_out: tuple[str, ...] = (), rules: MarketRules | None = None) -> None:
+    def begin(
+        self, topic: Topic, ties_out: tuple[str, ...] = (), rules: MarketRules | None = None, sales: Sales | None = None
+    ) -> None:
         """Begin an attempt. `topic` is its COMMIT topic, and `ties_out` lists the tie-lines out of service.
 
-        `rules` replace the known ones for this attempt.
+        `rules` replace the known ones for this attempt. `sales` are those of the day-ahead market.
         """
         self._messages, self._awaits, self._blame, self.fault = [], topic, None, ""
-        self._proposed = None
+        self._proposed, self._sales = None, sales
         self.outcome = None
         try:
             if ties_out != self._ties_out:
@@ -218,14 +222,14 @@ class HubParty:
             votes = [pb.Vote.FromString(data).intervals[0] for data in self._messages]
             return NextRound(tuple(k for k, vote in enumerate(votes) if not vote.accept), decision.opening)
         money = settle(self._public, hub.public_outcome(), interval.duration_s)
+        regions = self._transfers(money.transfers, hub.public_outcome(), interval.duration_s)
         uncovered = [
             number
-            for number, transfer in enumerate(money.transfers)
-            if -transfer.total > self._known.collateral and number not in self._at_zero_exchange
+            for number, transfer in enumerate(regions)
+            if -transfer.amount > self._known.collateral and number not in self._at_zero_exchange
         ]
         if uncovered:
             return Blamed(tuple(uncovered), f"would owe more than the reserved collateral of {self._known.collateral}")
-        regions = tuple(Transfer(transfer.region, transfer.total) for transfer in money.transfers)
         receipts = Counter(money.link_receipts)
         if abs(money.rounding) > ROUNDING_MAX * (len(regions) + len(receipts)):
             receipts[ROUNDED_FLOWS] += money.rounding
@@ -234,6 +238,20 @@ class HubParty:
         numbers = (agreement.objective_micro_per_h, agreement.gap_micro_per_h)
         ties = self._tie_schedules(hub.public_outcome()) if self._known.meters_ties else ()
         return Agreed(*numbers, regions, owners, ties, decision.opening)
+
+    def _transfers(
+        self, real_time: Sequence[RegionalTransfer], outcome: PublicOutcome, duration_s: int
+    ) -> tuple[Transfer, ...]:
+        """Return the transfers with the money of day-ahead sales. These lapse if one of their regions is excluded."""
+        more, excluded = {}, {real_time[number].region for number in self._excluded_numbers}
+        if self._sales is not None and excluded.isdisjoint(one.region for one in self._sales.regions):
+            pairs = zip(real_time, _exports_and_prices(self._public, outcome), strict=True)
+            more = for_positions(self._sales, {one.region: Border(*own, one.total) for one, own in pairs}, duration_s)
+        return tuple(
+            Transfer(one.region, one.total + (own.amount if own else 0), own)
+            for one in real_time
+            for own in [more.get(one.region)]
+        )
 
     def _tie_schedules(self, outcome: PublicOutcome) -> tuple[TieSchedule, ...]:
         """Return the schedules of all tie-lines, in the order of genesis. Those out of service carry nothing."""
@@ -291,6 +309,18 @@ class HubParty:
                 self._await_submissions(hub, topic, topic.round + 1)
             else:
                 self.outcome = hub.public_outcome()
+
+
+def _exports_and_prices(public: PublicNetwork, outcome: PublicOutcome) -> list[tuple[int, int]]:
+    """Return each region's net export in W, and the mean price at the ends of its tie-lines and links."""
+    shared, flows_w = public.interconnection, public.tie_flow_w(outcome.boundary_angle)
+    ends: list[list[tuple[int, int]]] = [[] for _ in shared.region_names]
+    for buses, sign in ((shared.tie_from, 1), (shared.tie_to, -1)):
+        for bus, flow_w in zip(buses.tolist(), flows_w.tolist(), strict=True):
+            ends[shared.boundary_region[bus]].append((sign * flow_w, int(outcome.boundary_price[bus])))
+    for end, price in zip(public.link_ends, outcome.link_end_price.tolist(), strict=True):
+        ends[end.region].append((-end.sign * int(outcome.link_w[end.link]), price))
+    return [(sum(w for w, _ in own), divide_half_even(sum(price for _, price in own), len(own) or 1)) for own in ends]
 
 
 def _in_order(messages: Mapping[int, bytes]) -> list[bytes]:

@@ -15,7 +15,15 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.party.dispatch import known_prices, offered, priced, scheduled, scheduled_losses
 from coordinator.interval.party.fallback import fixed_injection_w
-from coordinator.interval.statements.decisions import Agreed, Blamed, Committed, Computed, HubMessage, NextRound
+from coordinator.interval.statements.decisions import (
+    Agreed,
+    Blamed,
+    Committed,
+    Computed,
+    HubMessage,
+    NextRound,
+    Transfer,
+)
 from coordinator.interval.statements.schedules import Curve, Schedule
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.market.clearing import Clearing
@@ -197,17 +205,19 @@ class RegionParty:
             self._messages[_at(topic, Step.SUBMIT, topic.round + 1)] = agent.submit()
             self._awaits = _at(topic, Step.RESULT, topic.round + 1)
         elif isinstance(message, Agreed):
-            self._schedule(topic, message.regions[self._known.grid.index].amount, agent.clearing)
+            self._schedule(topic, message.regions[self._known.grid.index], agent.clearing)
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"
 
-    def _schedule(self, decision: Topic, transfer: int, clearing: Clearing) -> None:
+    def _schedule(self, decision: Topic, transfer: Transfer, clearing: Clearing) -> None:
         others = priced(self._unoffered, self._offered.network, clearing)
         rows = scheduled(self._offered, clearing)
         # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
         has_price = rows or any(abs(row.price) >> PRICE_BITS for row in others)
         losses = scheduled_losses(clearing, decision.interval.duration_s)
-        schedule = Schedule(transfer, rows, others if has_price else (), losses)
+        schedule = Schedule(
+            transfer.amount, rows, others if has_price else (), losses, for_positions=transfer.for_positions
+        )
         self._messages[_at(decision, Step.SCHEDULE)] = schedule.encode()
 
 

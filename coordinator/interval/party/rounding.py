@@ -144,7 +144,7 @@ def _suspects(message: bytes) -> Split:
 def _schedule(message: bytes) -> Split:
     schedule = Schedule.decode(message)
     rows = (*schedule.rows, *schedule.unoffered)
-    choices = schedule.transfer, len(schedule.rows), [replace(row, price=0) for row in rows]
+    choices = schedule.transfer, schedule.for_positions, len(schedule.rows), [replace(row, price=0) for row in rows]
     exact: list[object] = [choices]
     numbers = [(UNITS, [row.price for row in rows])]
     if losses := schedule.losses:

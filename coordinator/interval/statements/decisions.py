@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, ClassVar
 
+from coordinator.interval.statements.positions import ForPositions
 from coordinator.ledger.formats.codec import Hash, Int64, OneOf, Record, Rest, Size, Uint32, check_ascending
 
 _COUNT_MAX = 4096
@@ -56,10 +57,13 @@ class Transfer(Record):
     """The amount that a region or a link's owner receives for the interval, in micro-units.
 
     If the amount is negative, the region or owner pays. Owners of controllable links are paid on the hub's chain.
+    The amount includes that `for_positions` of a day-ahead market.
     """
 
+    ADDED: ClassVar[int] = 1
     name: str
     amount: Int64
+    for_positions: ForPositions | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from typing import Annotated, ClassVar
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.statements.connection_limits import ScheduledLimits
+from coordinator.interval.statements.positions import ForPositions
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import (
     Form,
@@ -170,7 +171,8 @@ class Schedule(Record):
     """SCHEDULE: the schedule of each resource, and the `transfer` that the region receives from the other regions.
 
     If the transfer is negative, the region pays. `unoffered` has the prices of the resources without an offer. These
-    get no instruction, and their metered energy is billed against a schedule of 0.
+    get no instruction, and their metered energy is billed against a schedule of 0. The transfer includes the amount
+    `for_positions`.
     """
 
     transfer: Int64
@@ -178,6 +180,7 @@ class Schedule(Record):
     unoffered: _Appended = ()
     losses: Annotated[ScheduledLosses | None, _if_marked(ScheduledLosses)] = None
     limits: Annotated[ScheduledLimits | None, _if_marked(ScheduledLimits)] = None
+    for_positions: Annotated[ForPositions | None, _if_marked(ForPositions)] = None
 
     def check(self) -> None:
         """Raise DecodeError unless resources are in ascending order."""

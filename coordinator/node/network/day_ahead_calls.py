@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Generator, Mapping
+from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from contextlib import suppress
 from typing import TypeVar
 
 from coordinator.commitment.model import Assets
+from coordinator.commitment.pricing.result import Bid
+from coordinator.commitment.reserves import Holder
 from coordinator.day_ahead import board, books
 from coordinator.day_ahead.board import Board, Leave, Post, Rounds, round_key
 from coordinator.day_ahead.books import DayAhead, DayPlan, Models
+from coordinator.day_ahead.results import RESULT, Result
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed, ServiceError
 
+_CONTENT_MAX = board.MESSAGE_MAX + 10_000
 _LOOK_S = 0.1
 _LOOK_MOST_S = 2.0
 _NOT_AWAITED = "not_awaited"
@@ -30,6 +34,9 @@ class DayAheadRefused(ServiceError):
 
 
 async def _submit(calls: NodeCalls, kind: str, content: bytes, harmless: str = "") -> None:
+    if len(content) > _CONTENT_MAX:
+        problem = f"{kind} has {len(content):,} bytes, and a chain carries {_CONTENT_MAX:,}"
+        raise DayAheadRefused(f"chain {calls.genesis.name}: {problem}; plan fewer intervals or resources at once")
     reply = await calls.send(kind, content)
     if reply.code not in ("", harmless):
         raise DayAheadRefused(f"chain {calls.genesis.name}: {kind}: {reply.code}: {reply.detail}")
@@ -41,9 +48,17 @@ async def read_day_ahead(region: NodeCalls) -> DayAhead:
     return DayAhead.of(await region.view(PROTOCOL, *(books.PREFIX + key for key in keys)))
 
 
-async def register(region: NodeCalls, day: Interval, assets: Assets) -> None:
-    """Register units and stores for a day. Raises DayAheadRefused, CallFailed."""
-    await _submit(region, books.MODELS, Models(day, assets).encode())
+async def register(
+    region: NodeCalls, day: Interval, assets: Assets, bids: Sequence[Bid] = (), holders: Sequence[Holder] = ()
+) -> None:
+    """Register resources for a day. Raises DayAheadRefused, CallFailed."""
+    await _submit(region, books.MODELS, Models(day, assets, tuple(bids), tuple(holders)).encode())
+
+
+async def sign_result(hub: NodeCalls, planned: DayPlan, harmless: str = "") -> None:
+    """Tell the hub the day-ahead result that a plan shares with other regions. Raises DayAheadRefused, CallFailed."""
+    if (priced := planned.priced) is not None and len(priced.terms.regions) > 1:
+        await _submit(hub, RESULT, Result(planned.day, priced.book.region, priced.terms).encode(), harmless)
 
 
 async def set_plan(region: NodeCalls, planned: DayPlan) -> None:

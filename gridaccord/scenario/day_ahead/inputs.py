@@ -6,7 +6,6 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from coordinator.commitment.costs import shares_micro
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import (
     INTERVALS_MAX,
@@ -22,9 +21,10 @@ from coordinator.commitment.model import (
 from coordinator.market.costs import DEFAULT_SEGMENTS, offer_from_cost
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, is_committable
+from gridaccord.scenario.day_ahead.reserves import region_reserves, required_parts_w, reserve_rows
 from gridaccord.scenario.stores import CaseStore
 from gridaccord.scenario.units import within_limits
-from topology.grid import ELECTRICITY, MINIMUM, RESERVE, Case, CostRow, Resource, StoreRow, UnitRules
+from topology.grid import ELECTRICITY, MINIMUM, RESERVE, Case, CostRow, ReserveRow, Resource, StoreRow, UnitRules
 from topology.units import watts
 from topology.varying import is_off, varied
 
@@ -76,12 +76,14 @@ def region_days(
     offers: Sequence[Sequence[Offer]],
     rules: MarketRules,
     segments: int | None = None,
+    *,
+    day_ahead: bool = False,
 ) -> dict[str, RegionDay]:
     """Return each region's inputs for the intervals of one day. Units begin in the state that the case gives.
 
     `offers` has the expected offers of all units and loads in each interval, under the names of their resources. Those
     of planned units are left out. Regions share the required reserve by their demand. The quadratic cost of a
-    planned unit gets `segments` equal steps.
+    planned unit gets `segments` equal steps. With `day_ahead`, the day gets prices, and buys all reserves of the case.
 
     Raises CommitmentError, OfferError.
     """
@@ -95,10 +97,10 @@ def region_days(
         ]
         for region in regions
     }
-    reserves_w = []
-    for number, interval in enumerate(intervals):
-        demand_w = [1 + sum(max(-one.fixed_w, 0) for one in own[region][number]) for region in regions]
-        reserves_w.append(shares_micro(watts(interval.day_ahead.get(RESERVE, 0.0)), demand_w))
+    rows = reserve_rows(case)
+    of_all = next((row for row in rows if row.id == RESERVE[1] and not day_ahead), ReserveRow(""))
+    reserve_w = required_parts_w(case, of_all, intervals, own, region_of_site)
+    bought = region_reserves(case, intervals, own, region_of_site, [unit for unit, _ in units]) if day_ahead else {}
     return {
         region: RegionDay(
             region,
@@ -110,9 +112,10 @@ def region_days(
             ),
             {name: site for name, site in site_of.items() if region_of_site[site] == region},
             own[region],
-            [shares[place] for shares in reserves_w],
+            list(reserve_w[region]),
+            reserves=bought.get(region),
         )
-        for place, region in enumerate(regions)
+        for region in regions
     }
 
 

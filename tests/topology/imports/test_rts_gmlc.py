@@ -5,7 +5,7 @@ import pytest
 from tests.topology.imports.flows import flows_mw
 from topology.case_files import case_files, read_case
 from topology.errors import GridError
-from topology.grid import RESERVE, Commitment, StoreRow, UnitRules
+from topology.grid import RESERVE, Commitment, ReserveOffer, ReserveRow, StoreRow, UnitRules
 
 LEAST = {
     "bus": "Bus ID,BaseKV,MW Load,Area\n1,220,0,1\n2,220,80,1\n",
@@ -61,8 +61,10 @@ COMMITTED = WHOLE | {
     "Start Heat Hot MBTU,Non Fuel Start Cost $,Fuel Price $/MMBTU,Output_pct_0,HR_avg_0,"
     "Emissions CO2 Lbs/MMBTU,MW Inj\n"
     "coal,1,Coal,200,40,4,8,2,12,6,2,300,200,100,7,2,1,10000,200,90\nwind,2,Wind,50,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0\n",
-    "reserves": "Reserve Product,Timeframe (sec),Requirement (MW),Eligible Device SubCategories,Direction\n"
-    'Spin,600,1,"(Coal,CSP)",Up\nReg,300,1,"(Coal)",Up\nFlex,300,4,"(Coal)",Up\nLower,300,9,"(Coal)",Down\n',
+    "bus": "Bus ID,MW Load,Area\n1,10,1\n2,30,2\n",
+    "reserves": "Reserve Product,Timeframe (sec),Requirement (MW),Eligible Device SubCategories,Direction,"
+    "Eligible Regions\n"
+    'Spin,600,1,"(Coal,CSP)",Up,1\nReg,300,1,"(Coal)",Up,"(1,2)"\nFlex,300,4,"(Coal)",Up,\nLower,300,9,"(Coal)",Down,\n',
     "timeseries_pointers": WHOLE["timeseries_pointers"] + "DAY_AHEAD,Reserve,Spin,Requirement,1,../Series/spin.csv\n"
     "DAY_AHEAD,Reserve,Reg,Requirement,1,../Series/reg.csv\n",
     "../Series/spin": "Year,Month,Day,Period,Spin\n2020,1,1,1,3\n2020,1,1,2,5\n",
@@ -74,8 +76,10 @@ def test_rules_reserves_and_emissions(tmp_path):
     case = read_case(written(tmp_path, COMMITTED))
     starts = (4, 207), (6, 407), (12, 607)
     rules = UnitRules("coal", 8, 4, max_reserve_mw=20, start_costs=starts), UnitRules("wind", max_reserve_mw=0)
-    assert case.commitment == Commitment(rules, {RESERVE: (3 + 1 + 4, 5 + 2 + 4)})
-    assert "ignored downward reserves: 1 (Lower)" in case.warnings
+    series = {RESERVE: (3 + 1 + 4, 5 + 2 + 4), ("reserve", "Spin"): (3, 5), ("reserve", "down"): (9, 9)}
+    reserves = ReserveRow("Spin", areas=("1",)), ReserveRow("down", is_down=True)
+    offers = ReserveOffer("coal", down_mw=10), ReserveOffer("wind", down_mw=0)
+    assert case.commitment == Commitment(rules, series, reserves, offers)
     coal = case.grid.resources[0]
     assert (coal.ramp_mw_per_h, coal.saved_mw, coal.co2_t_per_mwh) == (120, 90, pytest.approx(0.907185))
     assert read_case(tmp_path, as_before=True).commitment == Commitment()

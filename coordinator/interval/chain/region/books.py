@@ -7,6 +7,7 @@ gate                             the last interval whose gate is closed
 target                           the interval whose gate the stepper wants to close
 offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
+for_positions                    ForPositions of the last schedule, if its transfer has such a part
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 limit_rules                      LimitRules, if schedules give limits to connections
 limits/<interval><name>          LimitOrder of the connection with this first resource; kept like the schedule
@@ -42,6 +43,7 @@ from coordinator.interval.chain.region_ties import RegionTies
 from coordinator.interval.conduct.scores import RegionScores
 from coordinator.interval.conduct.suspects import RegionSuspects
 from coordinator.interval.statements.connection_limits import LimitOrder, LimitRules
+from coordinator.interval.statements.positions import ForPositions
 from coordinator.interval.statements.schedules import (
     BillTotals,
     Curve,
@@ -68,6 +70,7 @@ RULES, RESOURCE, CONNECTION = "interval_rules", "resource", "connection"
 DISPATCH_EVENT, BILLED_EVENT, EXCHANGED_EVENT, NEW_OWNER_EVENT = "dispatch", "billed", "exchanged", "new_owner"
 DELIVERED_EVENT, NEW_RULES_EVENT = "delivered", "new_rules"
 GRID_CHANGE, GRID_EVENT = "grid_change", "grid_changed"
+FOR_POSITIONS_KEY = b"for_positions"
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
@@ -245,6 +248,11 @@ class RegionIntervals:
         return [
             name.decode() for name in silent if (self.records.find(SINCE_KEY + name, Interval) or interval) <= interval
         ]
+
+    @property
+    def for_positions(self) -> ForPositions | None:
+        """The part of the last schedule's transfer that is due to a day-ahead market, or None."""
+        return self.records.find(FOR_POSITIONS_KEY, ForPositions)
 
     @property
     def scheduled_topic(self) -> Topic | None:

@@ -34,6 +34,8 @@ class Reason(IntEnum):
     SIDE_PAYMENT = 3
     SHARE_OF_SIDE_PAYMENTS = 4
     UNOPENED_OFFER = 5
+    POSITIONS = 6
+    RESERVE = 7
 
     @property
     def text(self) -> str:

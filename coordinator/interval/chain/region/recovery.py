@@ -21,7 +21,7 @@ pay.
 
 Key                  entry
 threshold            owners are charged only if the deficit exceeds this sum; in micro-units, from genesis
-received/<interval>  the amount due from other regions for the scheduled exchange; kept until the interval is billed
+received/<interval>  the amount due from other regions, less what day-ahead positions cost; kept until the first bill
 position             income minus payments, summed over all billed intervals, in micro-units
 returnable           what corrections have brought in, and has not yet been given back
 
@@ -69,6 +69,12 @@ def _on_dispatch(context: Context, payload: bytes) -> None:
     interval, books = Dispatch.decode(payload).interval, RegionIntervals.of(context.view)
     amount = books.escrow.expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset)
     set_sum(context.records, _RECEIVED + interval.encode(), amount or 0)
+
+
+def expect_payment(context: Context, interval: Interval, amount: int) -> None:
+    """Note that the neutral account pays this amount with the first bill of the interval that was just scheduled."""
+    records, key = context.of_module(RECOVERY.prefix).records, _RECEIVED + interval.encode()
+    set_sum(records, key, money(records, key) - amount)
 
 
 def _on_paid(context: Context, payload: bytes) -> None:

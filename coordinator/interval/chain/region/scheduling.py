@@ -9,6 +9,7 @@ from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import (
     DISPATCH_EVENT,
     FLOWS_KEY,
+    FOR_POSITIONS_KEY,
     LIMITS_EVENT,
     LIMITS_KEY,
     LOSS_SURPLUS_KEY,
@@ -69,6 +70,10 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     if schedule.transfer:
         books.escrow.put_expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset, schedule.transfer)
     books.records.put(SCHEDULED_KEY, topic.encode())
+    if schedule.for_positions:
+        books.records.put(FOR_POSITIONS_KEY, schedule.for_positions.encode())
+    elif books.for_positions:
+        books.records.delete(FOR_POSITIONS_KEY)
     if period := books.period(interval):
         for row in (*schedule.rows, *schedule.unoffered):
             update_ceiling(

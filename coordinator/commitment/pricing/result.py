@@ -1,0 +1,185 @@
+"""The records of the day-ahead market. Power is in W, and prices are in micro-units per MWh, or per MW and hour."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from hashlib import sha256
+from typing import Annotated
+
+from coordinator.commitment.disclosure import FACTOR_ONE, Bounds
+from coordinator.commitment.model import INTERVALS_MAX, Output, Plan, Powers
+from coordinator.commitment.reserves import Reserves
+from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
+from coordinator.market.fixed_point import divide_half_even
+
+Numbers = tuple[Int64, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Bid(Record):
+    """The offers of a resource that is neither a planned unit nor a store: one for each interval, or one for all.
+
+    The power may be negative. Nobody is paid for a bid without a name: the region's neutral account carries it.
+    """
+
+    name: str
+    outputs: Annotated[tuple[Output, ...], Size(1, INTERVALS_MAX)]
+
+    def output(self, number: int) -> Output:
+        return self.outputs[number if len(self.outputs) > 1 else 0]
+
+
+@dataclass(frozen=True, slots=True)
+class Book(Record):
+    """What a region brings besides its units and stores. Of its grid, it has only what the region has disclosed.
+
+    * factors  for each network and row, the factors of the `sites`, and then of the links
+    * fixed_w  for each interval and row, what the least power of all bids, the losses and phase shifters add
+    * other_w  the part of `fixed_w` that belongs to no bid
+    """
+
+    region: str
+    bids: tuple[Bid, ...]
+    reserves: Reserves
+    sites: tuple[str, ...]
+    factors: tuple[tuple[Numbers, ...], ...]
+    fixed_w: tuple[Numbers, ...]
+    other_w: tuple[Numbers, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Network(Record):
+    """The rows and links that all regions share. The first `balances` rows are balances, and the others are limits."""
+
+    balances: Uint32
+    rows: tuple[Bounds, ...]
+    links: tuple[Bounds, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Product(Record):
+    """A required reserve. All its holders also count for the requirements in `within`, which include itself."""
+
+    name: str
+    is_down: bool
+    within: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Cleared(Record):
+    """An interval: the shadow price of each row, the power of each link, and the shadow price of each product.
+
+    A shadow price is positive if the lower limit binds.
+    """
+
+    network: Uint32
+    row_prices: Numbers
+    link_w: Numbers
+    reserve_prices: Numbers
+
+    def price(self, factors: Sequence[int]) -> int:
+        """Return the price of a site or link with these factors on the rows."""
+        exact = sum(price * factor for price, factor in zip(self.row_prices, factors, strict=True))
+        return divide_half_even(exact, FACTOR_ONE)
+
+
+@dataclass(frozen=True, slots=True)
+class Flows(Record):
+    """What a region adds in an interval: to each row, to the price of each link, and to each product."""
+
+    export_w: Int64
+    row_w: Numbers
+    link_prices: Numbers
+    required_w: Numbers
+    held_w: Numbers
+
+
+Part = tuple[Flows, ...]
+"""A region's flows in each interval. They follow from the messages of the stage, so they reveal nothing more."""
+
+
+@dataclass(frozen=True, slots=True)
+class Terms(Record):
+    """The result that all `regions` share. `parts` has an entry for each of them."""
+
+    regions: tuple[str, ...]
+    duration_s: Uint32
+    networks: tuple[Network, ...]
+    products: tuple[Product, ...]
+    intervals: Annotated[tuple[Cleared, ...], Size(1, INTERVALS_MAX)]
+    parts: tuple[Part, ...] = ()
+
+    @property
+    def digest(self) -> bytes:
+        return sha256(self.encode()).digest()
+
+    @property
+    def missing_reserve_w(self) -> int:
+        """The most by which the awards miss a requirement."""
+        totals = map(self.total, range(len(self.intervals)))
+        return max(
+            (least - held for one in totals for least, held in zip(one.required_w, one.held_w, strict=True)), default=0
+        )
+
+    def total(self, number: int) -> Flows:
+        """Return the sum of all regions' flows in an interval."""
+        own = [part[number] for part in self.parts]
+        lists = zip(*((one.row_w, one.link_prices, one.required_w, one.held_w) for one in own), strict=True)
+        sums = (tuple(map(sum, zip(*each, strict=True))) for each in lists)
+        return Flows(sum(one.export_w for one in own), *sums)
+
+    def shadow_price(self, number: int, products: Sequence[str]) -> int:
+        """Return what an award earns if it counts for these products."""
+        prices = zip(self.products, self.intervals[number].reserve_prices, strict=True)
+        return sum(price for product, price in prices if product.name in products)
+
+
+@dataclass(frozen=True, slots=True)
+class Position(Record):
+    """The power that a resource has sold in each interval, and its awards of reserve.
+
+    `duals` has the shadow prices of its own constraints, by their position in its `Block`. In the intervals `one_way`,
+    it is decided whether a store charges or discharges, just as it is decided when units run.
+    """
+
+    name: str
+    site: str
+    power_w: Powers
+    up_w: Powers
+    down_w: Powers
+    duals: tuple[tuple[Uint32, Int64], ...] = ()
+    one_way: tuple[Uint32, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Priced(Record):
+    """A region's result. `positions` has its units, its stores, and then its bids. `prices` has each of its sites."""
+
+    book: Book
+    terms: Terms
+    positions: tuple[Position, ...]
+    prices: tuple[tuple[str, Powers], ...]
+
+    @property
+    def duration_s(self) -> int:
+        return self.terms.duration_s
+
+    @property
+    def reserve_prices(self) -> tuple[tuple[str, tuple[int, ...]], ...]:
+        """What a MW of each product earns in each interval. This includes the wider requirements that it also meets."""
+        numbers = range(len(self.terms.intervals))
+        return tuple(
+            (one.name, tuple(self.terms.shadow_price(number, one.within) for number in numbers))
+            for one in self.terms.products
+        )
+
+
+def with_positions(plan: Plan, positions: Sequence[Position]) -> Plan:
+    """Return a plan with the power and the upward reserve of these positions."""
+    units = zip(plan.units, positions, strict=False)
+    return replace(
+        plan,
+        units=tuple(replace(unit, power_w=own.power_w, reserve_w=own.up_w) for unit, own in units),
+        stores=tuple(own.power_w for own in positions[len(plan.units) : len(plan.units) + len(plan.stores)]),
+    )

@@ -1,0 +1,87 @@
+"""The payments of the day-ahead market, in micro-units. Studies and chains share these functions.
+
+The real-time bill pays all energy at the real-time price. A resource therefore gets its position at the day-ahead
+price, and buys it back at the real-time price. In sum, only its deviation is settled in real time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from coordinator.commitment.costs import shares_micro
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
+from coordinator.commitment.pricing.result import Part, Position, Priced, Terms
+from coordinator.commitment.reserves import NO_SIDES
+from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
+
+
+class Payment(NamedTuple):
+    """What a resource receives besides its real-time bill. `reserve_cost` is no payment: it is what it asked for."""
+
+    day_ahead: int
+    bought_back: int
+    reserve: int
+    reserve_charge: int
+    reserve_cost: int
+
+    @property
+    def revenue(self) -> int:
+        """What counts against the costs of a unit."""
+        return self.day_ahead + self.bought_back + self.reserve
+
+    @property
+    def total(self) -> int:
+        return self.revenue + self.reserve_charge
+
+
+def amount_micro(power_times_price: int, duration_s: int, price_bits: int = 0) -> int:
+    """Return the worth of a power in W at a price in micro-units per MWh, which may have `price_bits` more digits."""
+    return divide_half_even(power_times_price * duration_s, (MILLION * SECONDS_PER_HOUR) << price_bits)
+
+
+def _reserve_bill(terms: Terms, part: Part, number: int) -> int:
+    """Return a region's share of what all reserves earn, as power times price. It follows its part of each product."""
+    total, prices = terms.total(number), terms.intervals[number].reserve_prices
+    products = zip(prices, total.held_w, part[number].required_w, total.required_w, strict=True)
+    return sum(price * held_w * own_w // whole_w for price, held_w, own_w, whole_w in products if whole_w)
+
+
+def worth_of_part(terms: Terms, part: Part, number: int) -> int:
+    """Return what a region sells to the others in an interval, as power times price: energy, and reserve."""
+    cleared, own = terms.intervals[number], part[number]
+    at_rows, at_links, of_reserve = (
+        sum(price * power_w for price, power_w in zip(*pair, strict=True))
+        for pair in (
+            (cleared.row_prices, own.row_w),
+            (own.link_prices, cleared.link_w),
+            (cleared.reserve_prices, own.held_w),
+        )
+    )
+    return at_rows - at_links + of_reserve - _reserve_bill(terms, part, number)
+
+
+def payments(
+    priced: Priced, start_s: int, duration_s: int, real_time_price: Callable[[Position], int]
+) -> dict[str, Payment]:
+    """Return the payments of a real-time interval, which begins `start_s` after the day, by resource.
+
+    Real-time prices are in 2**-20 micro-units per MWh. Consumers pay for reserves by their positions.
+    """
+    terms, number = priced.terms, start_s // priced.duration_s
+    prices, sides, found = dict(priced.prices), priced.book.reserves.sides(), {}
+    bill = amount_micro(_reserve_bill(terms, terms.parts[terms.regions.index(priced.book.region)], number), duration_s)
+    charges = shares_micro(bill, [max(0, -one.power_w[number]) for one in priced.positions])
+    for one, charge in zip(priced.positions, charges, strict=True):
+        if one.name:
+            power_w = one.power_w[number]
+            awards = list(zip(sides.get(one.name, NO_SIDES), (one.up_w[number], one.down_w[number]), strict=True))
+            earned = sum(award_w * terms.shadow_price(number, side.counts_for) for side, award_w in awards if award_w)
+            found[one.name] = Payment(
+                amount_micro(power_w * prices[one.site][number], duration_s),
+                -amount_micro(power_w * real_time_price(one), duration_s, PRICE_BITS),
+                amount_micro(earned, duration_s),
+                -charge,
+                amount_micro(sum(award_w * side.price for side, award_w in awards), duration_s),
+            )
+    return found

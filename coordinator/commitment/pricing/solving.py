@@ -1,0 +1,174 @@
+"""Solves the day-ahead market's linear program for all regions, and turns the optimum into integers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from coordinator.commitment.disclosure import FACTOR_ONE
+from coordinator.commitment.model import MILLION, Assets, Plan, Store, Unit
+from coordinator.commitment.pricing.blocks import ONE, Block, Sum, blocks
+from coordinator.commitment.pricing.certificate import missed_price, part_of
+from coordinator.commitment.pricing.result import Book, Cleared, Position, Priced, Terms
+from coordinator.commitment.program import Program
+from coordinator.commitment.program import Terms as Expression
+from coordinator.commitment.reserves import shortage_price, total_requirements
+from coordinator.commitment.rounding import store_plan, unit_plan
+from coordinator.market.offers import MarketRules
+
+_NOTHING_MW = 1e-7
+
+
+class Region(NamedTuple):
+    """What all know of a region. `planned` has the plan's powers as positions, and zeros for the bids."""
+
+    assets: Assets
+    plan: Plan
+    book: Book
+    planned: tuple[Position, ...]
+
+
+class _Placed(NamedTuple):
+    """A block in the program: the column of each variable, and the row of each constraint."""
+
+    block: Block
+    columns: list[int]
+    rows: list[int]
+
+    def expression(self, terms: Sum) -> Expression:
+        return [(self.columns[variable], coefficient / ONE) for variable, coefficient in terms]
+
+
+class _Shared(NamedTuple):
+    """The rows and the columns of links that all regions share in an interval."""
+
+    rows: list[int]
+    links: list[int]
+    reserves: list[int]
+
+
+def solve(regions: Sequence[Region], empty: Terms, rules: MarketRules) -> tuple[Terms, list[tuple[Position, ...]]]:
+    """Return the shared result and the positions of each region. Of the intervals in `empty`, only the network counts.
+
+    Raises InfeasibleError, SolverError.
+    """
+    market = _Market(regions, empty, rules)
+    positions = [market.positions(region, placed) for region, placed in zip(regions, market.placed, strict=True)]
+    terms = replace(empty, intervals=tuple(map(market.cleared, empty.intervals, market.shared)))
+    parts = (part_of(Priced(region.book, terms, own, ())) for region, own in zip(regions, positions, strict=True))
+    return replace(terms, parts=tuple(parts)), positions
+
+
+class _Market:
+    """The solved program, in MW and in whole units of money for each MWh."""
+
+    def __init__(self, regions: Sequence[Region], terms: Terms, rules: MarketRules) -> None:
+        self._program, self._regions, self._terms, self._rules = Program(), regions, terms, rules
+        self._required = total_requirements(one.book.reserves for one in regions)
+        self.placed = [[*map(self._add_block, blocks(*region))] for region in regions]
+        self.shared = [*map(self._add_interval, range(len(terms.intervals)))]
+        self._one_way: dict[int, list[int]] = {}
+        self._values = self._program.relaxed().values
+        while self._keep_stores_one_way():
+            self._values = self._program.relaxed().values
+        self._duals = np.rint(self._program.duals() * MILLION).astype(np.int64).tolist()
+
+    def _add_block(self, block: Block) -> _Placed:
+        columns = [self._program.column(*(number / MILLION for number in one[:3])) for one in block.variables]
+        placed = _Placed(block, columns, [])
+        for terms, low, high in block.constraints:
+            sides = -np.inf if low is None else low / MILLION, np.inf if high is None else high / MILLION
+            placed.rows.append(self._program.row(placed.expression(terms), *sides))
+        return placed
+
+    def _add_interval(self, number: int) -> _Shared:
+        program, place = self._program, self._terms.intervals[number].network
+        network = self._terms.networks[place]
+        links = [program.column(one.min_w / MILLION, one.max_w / MILLION) for one in network.links]
+        rows: list[Expression] = [[] for _ in network.rows]
+        held: dict[str, Expression] = {one.name: [] for one in self._required}
+        for region, placed in zip(self._regions, self.placed, strict=True):
+            feeds = [*self._add_sites(region.book.sites, placed, number), *links]
+            for row, factors in zip(rows, region.book.factors[place], strict=True):
+                row += [(feed, factor / FACTOR_ONE) for feed, factor in zip(feeds, factors, strict=True) if factor]
+            for one in placed:
+                choice = one.block.choices[number]
+                for side, award in zip(one.block.sides, (choice.up, choice.down), strict=True):
+                    for name in side.counts_for:
+                        held[name] += one.expression(award)
+        found = _Shared([], links, [])
+        for row, (terms, bounds) in enumerate(zip(rows, network.rows, strict=True)):
+            fixed_w = sum(region.book.fixed_w[number][row] for region in self._regions)
+            cost = missed_price(row >= network.balances, self._rules) / MILLION
+            missed = [(program.column(0, np.inf, cost), sign) for sign in (1.0, -1.0)]
+            sides = (bounds.min_w - fixed_w) / MILLION, (bounds.max_w - fixed_w) / MILLION
+            found.rows.append(program.row([*terms, *missed], *sides))
+        for required in self._required:
+            short = program.column(0, np.inf, shortage_price(self._rules) / MILLION)
+            found.reserves.append(
+                program.row([*held[required.name], (short, 1)], required.required_w[number] / MILLION)
+            )
+        return found
+
+    def _add_sites(self, sites: Sequence[str], placed: Sequence[_Placed], number: int) -> list[int]:
+        """Return a column for the power of each site. The bids of a disclosure begin at 0."""
+        feeds = {site: self._program.column(-np.inf, np.inf) for site in sites}
+        terms: dict[str, Expression] = {site: [(feed, 1)] for site, feed in feeds.items()}
+        fixed_w = dict.fromkeys(sites, 0)
+        for one in placed:
+            choice, site = one.block.choices[number], one.block.position.site
+            terms[site] += [(column, -factor) for column, factor in one.expression(choice.power)]
+            fixed_w[site] += choice.fixed_w
+        for site in sites:
+            self._program.row(terms[site], fixed_w[site] / MILLION, fixed_w[site] / MILLION)
+        return list(feeds.values())
+
+    def _keep_stores_one_way(self) -> bool:
+        """Where a store wastes energy by charging and discharging at once, leave it only the larger of both."""
+        closed = []
+        for region, placed in zip(self._regions, self.placed, strict=True):
+            for store, one in zip(region.assets.stores, placed[len(region.assets.units) :], strict=False):
+                for number, choice in enumerate(one.block.choices):
+                    columns = sorted((column for column, _ in one.expression(choice.power)), key=self._values.item)
+                    if self._values[columns[0]] > _NOTHING_MW and min(store.charge_ppm, store.discharge_ppm) < MILLION:
+                        closed.append(columns[0])
+                        self._one_way.setdefault(id(one), []).append(number)
+        if closed:
+            self._program.bound(np.array(closed), np.zeros(len(closed)), np.zeros(len(closed)))
+        return bool(closed)
+
+    def cleared(self, empty: Cleared, shared: _Shared) -> Cleared:
+        return replace(
+            empty,
+            row_prices=tuple(self._duals[row] for row in shared.rows),
+            link_w=tuple(round(self._values.item(column) * MILLION) for column in shared.links),
+            reserve_prices=tuple(max(self._duals[row], 0) for row in shared.reserves),
+        )
+
+    def positions(self, region: Region, placed: Sequence[_Placed]) -> tuple[Position, ...]:
+        models = (*region.assets.units, *region.assets.stores, *region.book.bids)
+        found = []
+        for place, (model, one) in enumerate(zip(models, placed, strict=True)):
+            choices = one.block.choices
+            power_w = tuple(own.fixed_w + self._watts(one, own.power) for own in choices)
+            up_w = tuple(max(self._watts(one, own.up), 0) for own in choices)
+            if isinstance(model, Unit):
+                kept = unit_plan(model, region.plan.units[place].on, [own / MILLION for own in power_w])
+                power_w, up_w = kept.power_w, tuple(map(min, up_w, kept.reserve_w))
+            elif isinstance(model, Store):
+                power_w = store_plan(model, [own / MILLION for own in power_w], region.assets.duration_s)
+            duals = (
+                (row, dual)
+                for row, (at, constraint) in enumerate(zip(one.rows, one.block.constraints, strict=True))
+                if (dual := self._duals[at]) < 0 or (dual and constraint.low is not None)
+            )
+            down_w = tuple(max(self._watts(one, own.down), 0) for own in choices)
+            position, one_way = one.block.position, tuple(sorted(self._one_way.get(id(one), ())))
+            found.append(Position(position.name, position.site, power_w, up_w, down_w, tuple(duals), one_way))
+        return tuple(found)
+
+    def _watts(self, placed: _Placed, terms: Sum) -> int:
+        return round(sum(self._values.item(column) * factor for column, factor in placed.expression(terms)) * MILLION)

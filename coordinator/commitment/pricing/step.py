@@ -1,0 +1,221 @@
+"""The last round of the stage: the first region solves the day-ahead market, and every region checks all of it.
+
+The solution names nobody. Each region then finds the positions of its own resources, and the prices of its own sites.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Generator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from coordinator.commitment.costs import shares_micro
+from coordinator.commitment.disclosure import (
+    FACTOR_ONE,
+    Disclosure,
+    GridState,
+    PrivateRows,
+    RegionDay,
+    disclosed_order,
+    site_aliases,
+)
+from coordinator.commitment.model import CommitmentError, Output, Plan
+from coordinator.commitment.pricing.blocks import TOLERANCE_W
+from coordinator.commitment.pricing.certificate import check_region, check_terms, site_prices
+from coordinator.commitment.pricing.result import (
+    Bid,
+    Book,
+    Cleared,
+    Network,
+    Position,
+    Priced,
+    Product,
+    Terms,
+    with_positions,
+)
+from coordinator.commitment.pricing.solving import Region, solve
+from coordinator.commitment.reserves import Reserves, total_requirements
+from coordinator.commitment.storage import energies_wh
+from coordinator.commitment.turn import MessageError
+from coordinator.consensus.errors import DecodeError
+from coordinator.ledger.formats.codec import Record
+from coordinator.market.offers import MarketRules
+from topology.arrays import FloatArray
+
+
+@dataclass(frozen=True, slots=True)
+class Solution(Record):
+    """The message of the round. It has the positions of each region's units, stores and sites, as disclosed."""
+
+    MAGIC = b"prices"
+    terms: Terms
+    positions: tuple[tuple[Position, ...], ...]
+
+
+def solution(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> bytes:
+    """Return the message of the first region. Raises InfeasibleError, SolverError."""
+    terms, positions = solve([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules)
+    return Solution(terms, tuple(positions)).encode()
+
+
+def checked(message: bytes, disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> Solution:
+    """Return a solution whose certificate holds. Raises CommitmentError, DecodeError."""
+    found, empty = Solution.decode(message), _empty_terms(disclosures)
+    networks = tuple(Cleared(one.network, (), (), ()) for one in found.terms.intervals)
+    if replace(found.terms, intervals=networks, parts=()) != empty or len(found.positions) != len(disclosures):
+        raise CommitmentError("its regions, limits or reserves are not the disclosed ones")
+    check_terms(found.terms, rules)
+    for region, positions in zip(map(_region, disclosures, plans), found.positions, strict=True):
+        if [one.site for one in positions] != [one.site for one in region.planned]:
+            raise CommitmentError("it lacks a resource, or moves one to another site")
+        plan = with_positions(region.plan, positions)
+        priced = Priced(region.book, found.terms, positions, site_prices(region.book, found.terms))
+        check_region(region.assets, plan, priced, rules)
+        for store, *powers in zip(region.assets.stores, region.plan.stores, plan.stores, strict=True):
+            planned_wh, left_wh = (energies_wh(store, power_w, empty.duration_s)[-1] for power_w in powers)
+            if left_wh < planned_wh - TOLERANCE_W - 2 * region.assets.count:
+                raise CommitmentError("it leaves less energy in a store than the plan")
+    return found
+
+
+def price_day(
+    day: RegionDay,
+    leader: str,
+    disclosures: Sequence[Disclosure],
+    plans: Sequence[Plan],
+    grid: tuple[Sequence[PrivateRows], Sequence[GridState]],
+    rules: MarketRules,
+) -> Generator[bytes, Mapping[str, bytes], Priced]:
+    """Take a region through the round. `plans` are those of the last turn. Raises MessageError, SolverError."""
+    heard = yield solution(disclosures, plans, rules) if day.region == leader else b""
+    try:
+        found = checked(heard[leader], disclosures, plans, rules)
+    except (CommitmentError, DecodeError) as error:
+        raise MessageError(leader, str(error)) from None
+    place = found.terms.regions.index(day.region)
+    return _own_result(day, disclosures[place], found.terms, found.positions[place], *grid)
+
+
+def _empty_terms(disclosures: Sequence[Disclosure]) -> Terms:
+    first, reserves = disclosures[0], [one.reserves or Reserves() for one in disclosures]
+    sides = [side for own in reserves for pair in own.sides().values() for side in pair]
+
+    def within(name: str) -> tuple[str, ...]:
+        others = [{*side.counts_for} for side in sides if name in side.counts_for]
+        return tuple(sorted(set.intersection(*others or [{name}])))
+
+    return Terms(
+        tuple(one.region for one in disclosures),
+        first.assets.duration_s,
+        tuple(Network(one.balances, one.rows, one.links) for one in first.networks),
+        tuple(Product(one.name, one.is_down, within(one.name)) for one in total_requirements(reserves)),
+        tuple(Cleared(one.network, (), (), ()) for one in first.periods),
+    )
+
+
+def _region(disclosure: Disclosure, plan: Plan) -> Region:
+    """Return a disclosed region. Its units, stores and sites are numbered in this order, and each site has one bid."""
+    assets, sites = disclosure.assets, tuple(map(str, range(disclosure.site_count)))
+    units = tuple(replace(one, name=str(place)) for place, one in enumerate(assets.units))
+    stores = tuple(replace(one, name=str(place)) for place, one in enumerate(assets.stores, len(units)))
+    steps: list[list[list[tuple[int, int]]]] = [[[] for _ in disclosure.periods] for _ in sites]
+    for number, period in enumerate(disclosure.periods):
+        for site, width_w, price in sorted(period.steps, key=lambda step: step[2]):
+            steps[site][number].append((width_w, price))
+    bids = tuple(
+        Bid(str(place), tuple(Output(0, tuple(own)) for own in by_interval))
+        for place, by_interval in enumerate(steps, len(disclosure.sites))
+    )
+    fixed_w, zeros = tuple(one.fixed_w for one in disclosure.periods), (0,) * assets.count
+    factors = tuple(one.factors for one in disclosure.networks)
+    powers = (*(one.power_w for one in plan.units), *plan.stores, *[zeros] * len(sites))
+    placed = enumerate(zip((*map(str, disclosure.sites), *sites), powers, strict=True))
+    return Region(
+        replace(assets, units=units, stores=stores),
+        plan,
+        Book(disclosure.region, bids, disclosure.reserves or Reserves(), sites, factors, fixed_w, fixed_w),
+        tuple(Position(str(place), site, power_w, zeros, zeros) for place, (site, power_w) in placed),
+    )
+
+
+def bids_of(day: RegionDay) -> dict[str, tuple[str, Bid]]:
+    """Return the site and the bid of each resource that has expected offers."""
+    sites = {offer.id: offer.bus for offers in day.offers for offer in offers}
+    outputs = {name: [Output(0)] * day.assets.count for name in sites}
+    for number, offers in enumerate(day.offers):
+        for offer in offers:
+            outputs[offer.id][number] = Output.of(offer)
+    return {name: (sites[name], Bid(name, tuple(own if len({*own}) > 1 else own[:1]))) for name, own in outputs.items()}
+
+
+def _own_result(
+    day: RegionDay,
+    disclosure: Disclosure,
+    terms: Terms,
+    disclosed: Sequence[Position],
+    networks: Sequence[PrivateRows],
+    states: Sequence[GridState],
+) -> Priced:
+    alias, bids = site_aliases(day), bids_of(day)
+    found = {
+        name: replace(own, name=name, site=day.site_of[name])
+        for name, own in zip(disclosed_order(day), disclosed, strict=False)
+    }
+    at_site: dict[int | None, list[tuple[str, Bid]]] = {}
+    for name, (site, bid) in bids.items():
+        at_site.setdefault(alias.get((site, name), alias.get((site, ""))), []).append((site, bid))
+    zeros = (0,) * day.assets.count
+    for place, shared in at_site.items():
+        whole = Position("", "", zeros, zeros, zeros) if place is None else disclosed[len(disclosure.sites) + place]
+        powers = (_divided([bid.output(n) for _, bid in shared], power_w) for n, power_w in enumerate(whole.power_w))
+        for (site, bid), power_w in zip(shared, zip(*powers, strict=True), strict=True):
+            found[bid.name] = replace(whole, name=bid.name, site=site, power_w=power_w)
+    every = [*networks[0].site_position]
+    whole_factors = [_whole(one.site_factors[:, [one.site_position[site] for site in every]]) for one in networks]
+    prices = (
+        (site, tuple(one.price(whole_factors[one.network][place]) for one in terms.intervals))
+        for place, site in enumerate(every)
+    )
+    column_of = {site: place for (site, _), place in alias.items()}
+    factors = tuple(
+        tuple((*(row[place] for place in column_of.values()), *row[disclosure.site_count :]) for row in one.factors)
+        for one in disclosure.networks
+    )
+    other_w = (
+        np.rint(own.fixed_w - own.site_factors[:, : len(state.loss_w)] @ state.loss_w).astype(np.int64).tolist()
+        for state in states[: day.assets.count]
+        for own in [networks[state.network]]
+    )
+    book = Book(
+        day.region,
+        tuple(bid for _, bid in bids.values()),
+        day.reserves or Reserves(),
+        tuple(column_of),
+        factors,
+        tuple(one.fixed_w for one in disclosure.periods),
+        tuple(map(tuple, other_w)),
+    )
+    names = (*(one.name for one in day.assets.units), *(one.name for one in day.assets.stores), *bids)
+    return Priced(book, terms, tuple(found[name] for name in names), tuple(prices))
+
+
+def _whole(factors: FloatArray) -> list[list[int]]:
+    """Return the factors of each site as integers."""
+    found: list[list[int]] = np.rint(factors.T * FACTOR_ONE).astype(np.int64).tolist()
+    return found
+
+
+def _divided(outputs: Sequence[Output], sold_w: int) -> list[int]:
+    """Return the power of each offer, if their steps together sell this much. Equal prices share by their widths."""
+    powers_w, levels = [one.min_w for one in outputs], dict[int, Counter[int]]()
+    for place, output in enumerate(outputs):
+        for width_w, price in output.steps:
+            levels.setdefault(price, Counter())[place] += width_w
+    for _, widths_w in sorted(levels.items()):
+        taken_w = min(sold_w, widths_w.total())
+        for place, part_w in zip(widths_w, shares_micro(taken_w, list(widths_w.values())), strict=True):
+            powers_w[place] += part_w
+        sold_w -= taken_w
+    return powers_w

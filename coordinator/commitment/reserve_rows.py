@@ -1,0 +1,87 @@
+"""The awards and requirements of reserves in the program that decides which units run. Power is in MW."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from coordinator.commitment.disclosure import Disclosure
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Store, Unit
+from coordinator.commitment.program import Program, Terms, times
+from coordinator.commitment.reserves import Side
+from coordinator.commitment.unit_rows import StoreColumns, UnitColumns
+
+_Awards = tuple[Terms, Terms]
+"""The upward and the downward award. Each has one column or none."""
+
+
+def add_awards(
+    program: Program,
+    disclosure: Disclosure,
+    units: Sequence[UnitColumns],
+    stores: Sequence[StoreColumns],
+    step_columns: Sequence[Sequence[int]],
+) -> Iterator[tuple[str, int, Terms]]:
+    """Add the awards of a region's holders. Yield each with a requirement that it counts for, and its interval."""
+    assets, hours = disclosure.assets, disclosure.assets.duration_s / SECONDS_PER_HOUR
+    for name, sides in disclosure.reserves.sides().items() if disclosure.reserves else ():
+        place = int(name)
+        for number, period in enumerate(disclosure.periods):
+            if place < len(units):
+                awards = _of_unit(program, assets.units[place], units[place], number, sides)
+            elif (store := place - len(units)) < len(stores):
+                awards = _of_store(program, assets.stores[store], stores[store], number, sides, hours)
+            else:
+                steps = zip(period.steps, step_columns[number], strict=True)
+                own = [(column, width_w) for (site, width_w, _), column in steps if site == store - len(stores)]
+                awards = _within(program, [(column, 1) for column, _ in own], 0, sum(w for _, w in own), sides)
+            for side, award in zip(sides, awards, strict=True):
+                for column, _ in award:
+                    program.add_cost(column, side.price * hours / MILLION)
+                    yield from ((required, number, award) for required in side.counts_for)
+
+
+def _award(program: Program, side: Side) -> Terms:
+    return [(program.column(0, side.most_w / MILLION), 1)] if side.most_w else []
+
+
+def _within(program: Program, power: Terms, low_w: int, high_w: int, sides: tuple[Side, Side]) -> _Awards:
+    up, down = (_award(program, side) for side in sides)
+    if up:
+        program.row([*power, *up], high=high_w / MILLION)
+    if down:
+        program.row([*power, *times(-1, down)], low=low_w / MILLION)
+    return up, down
+
+
+def _of_unit(program: Program, unit: Unit, columns: UnitColumns, number: int, sides: tuple[Side, Side]) -> _Awards:
+    output = unit.output(number)
+    if output is None or not columns.most[number] or output.min_w == output.max_w:
+        return [], []
+    on, power, range_w = columns.on[number], columns.power[number], output.max_w - output.min_w
+    up: Terms = [(columns.reserve[number], 1)] if sides[0].most_w else []
+    if up and sides[0].most_w < min(unit.max_reserve_w, range_w):
+        program.row(up, high=sides[0].most_w / MILLION)
+    if down := _award(program, sides[1]):
+        lowest = [*power, *times(-1, down)]
+        program.row([*lowest, (on, -output.min_w / MILLION)], low=0)
+        before = unit.output(number - 1) if number else None
+        if before and unit.ramp_down_w < before.max_w - output.min_w:
+            fall = [*columns.power[number - 1], *times(-1, lowest)]
+            program.row([*fall, (on, (before.max_w - unit.ramp_down_w) / MILLION)], high=before.max_w / MILLION)
+        elif not number and unit.before.on and unit.before.power_w:
+            program.row([*lowest, (on, min(unit.ramp_down_w - unit.before.power_w[1], 0) / MILLION)], low=0)
+    return up, down
+
+
+def _of_store(
+    program: Program, store: Store, columns: StoreColumns, number: int, sides: tuple[Side, Side], hours: float
+) -> _Awards:
+    up, down = _within(program, columns.power[number], -store.charge_w[number], store.discharge_w[number], sides)
+    energy = (columns.energy[number + 1], 1.0)
+    if up:
+        program.row([energy, *times(-hours * MILLION / store.discharge_ppm, up)], store.min_wh / MILLION, np.inf)
+    if down and max(store.inflow_w) <= 0:
+        program.row([energy, *times(hours * store.charge_ppm / MILLION, down)], high=store.max_wh / MILLION)
+    return up, down

@@ -1,0 +1,69 @@
+"""Pays the positions and the reserves of the day-ahead market, together with the first bill of each interval.
+
+The positions of an interval count if the hub has settled the same result between the regions, or if the region has
+planned alone. Otherwise they lapse, and only the real-time bill is paid.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from coordinator.commitment.pricing.settlement import Payment, payments
+from coordinator.day_ahead.books import DUE_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
+from coordinator.interval.chain.region import RegionIntervals, pay
+from coordinator.interval.chain.region.charges import Charge, Reason, note
+from coordinator.interval.chain.region.recovery import expect_payment
+from coordinator.interval.statements.schedules import Dispatch
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.view import Context
+
+_LINES_PER_EVENT = 100
+
+
+def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval) -> dict[str, Payment]:
+    """Return the payment of each resource that has a position and a real-time price."""
+    assert planned.priced is not None
+    scheduled, after_s = region.positions(interval), interval.start_s - planned.day.start_s
+    price_of = {name: one.price for name, one in scheduled.items()}
+    found = payments(planned.priced, after_s, interval.duration_s, lambda one: price_of.get(one.name, 0))
+    return {name: payment for name, payment in found.items() if name in scheduled}
+
+
+def due_micro(context: Context, interval: Interval) -> int | None:
+    """Return what the positions of the interval that was scheduled last cost the region, or None if none count."""
+    region, planned = RegionIntervals(context), DayAhead.of(context.view).plan_at(interval.start_s)
+    if planned is None or planned.priced is None:
+        return None
+    terms, transferred = planned.priced.terms, region.for_positions
+    if len(terms.regions) > 1 and (transferred is None or transferred.digest != terms.digest):
+        return None
+    return sum(payment.total for payment in _payments(region, planned, interval).values())
+
+
+def on_dispatch(context: Context, payload: bytes) -> None:
+    """Note that the positions of a new schedule count, so that the neutral account knows what it will pay."""
+    interval = Dispatch.decode(payload).interval
+    if (amount := due_micro(context, interval)) is not None:
+        context.records.put(DUE_KEY + interval.encode(), b"\x01")
+        expect_payment(context, interval, amount)
+
+
+def settle(context: Context, planned: DayPlan, interval: Interval) -> dict[str, Payment]:
+    """Pay the positions of an interval if they are due, and return the payment of each resource."""
+    if context.records.get(DUE_KEY + interval.encode()) is None:
+        return {}
+    context.records.delete(DUE_KEY + interval.encode())
+    region, sums = RegionIntervals(context), Counter[tuple[str, Reason]]()
+    found, scheduled = _payments(region, planned, interval), region.positions(interval)
+    for name, payment in found.items():
+        sums[scheduled[name].owner, Reason.POSITIONS] += payment.day_ahead + payment.bought_back
+        sums[scheduled[name].owner, Reason.RESERVE] += payment.reserve + payment.reserve_charge
+    # Payers come first, so that the neutral account has the money for the others.
+    for (owner, reason), amount in sorted(sums.items(), key=lambda item: (item[1], item[0])):
+        if amount:
+            pay(region, owner, amount)
+            note(region, reason, interval, owner, Charge(amount, interval.start_s))
+    lines = [SettledLine(name, *payment) for name, payment in found.items() if any(payment)]
+    for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
+        context.emit(SETTLED_EVENT, Settled(interval, tuple(lines[first : first + _LINES_PER_EVENT])).encode())
+    return found

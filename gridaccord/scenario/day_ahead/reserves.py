@@ -1,0 +1,90 @@
+"""The reserves of a case in integers: each region's part of a requirement, and who may hold it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from coordinator.commitment.costs import shares_micro
+from coordinator.commitment.model import MILLION, NO_LIMIT_W, Unit
+from coordinator.commitment.reserves import Holder, Requirement, Reserves
+from coordinator.market.offers import Offer
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.stores import CaseStore
+from topology.grid import ELECTRICITY, RESERVE, Case, ReserveOffer, ReserveRow, load_name
+from topology.units import watts
+from topology.validation import counted
+
+_Offers = Mapping[str, Sequence[Sequence[Offer]]]
+"""The offers of each region in each interval, without those of planned units and stores."""
+
+
+def reserve_rows(case: Case) -> list[ReserveRow]:
+    """Return all reserves of a case. The upward reserve of the whole grid needs only its series."""
+    rows = case.commitment.reserves
+    is_implied = RESERVE in case.commitment.series and all(one.id != RESERVE[1] for one in rows)
+    return [ReserveRow(RESERVE[1]), *rows] if is_implied else list(rows)
+
+
+def unbought_warnings(case: Case, *, is_planned: bool) -> Iterator[str]:
+    """Yield what a market without day-ahead prices leaves out. A plan still holds the upward reserve of all."""
+    if names := [one.id for one in case.commitment.reserves if not (is_planned and one.id == RESERVE[1])]:
+        yield counted("reserves that only a market with day_ahead buys", names)
+
+
+def required_parts_w(
+    case: Case, row: ReserveRow, intervals: Sequence[MarketInterval], offers: _Offers, region_of_site: Mapping[str, str]
+) -> dict[str, tuple[int, ...]]:
+    """Return each region's part of a reserve in each interval. Regions share it by their demand in its areas."""
+    buses = {bus.id for bus in case.grid.buses if bus.area in row.areas} if row.areas else region_of_site.keys()
+    regions, parts_w = {region_of_site[bus] for bus in buses}, []
+    for number, interval in enumerate(intervals):
+        demand_w = [
+            (region in regions) + sum(max(-one.fixed_w, 0) for one in own[number] if one.bus in buses)
+            for region, own in offers.items()
+        ]
+        parts_w.append(shares_micro(watts(interval.day_ahead.get((RESERVE[0], row.id), row.required_mw)), demand_w))
+    return dict(zip(offers, zip(*parts_w, strict=True), strict=True))
+
+
+def region_reserves(
+    case: Case,
+    intervals: Sequence[MarketInterval],
+    offers: _Offers,
+    region_of_site: Mapping[str, str],
+    planned: Sequence[Unit],
+) -> dict[str, Reserves]:
+    """Return the reserves of each region. Planned units and stores hold them, and all that the case names for this."""
+    rows, holders = reserve_rows(case), {region: list[Holder]() for region in offers}
+    given = {one.id: one for one in case.commitment.reserve_offers}
+    named = {*given, *(unit for row in rows for unit in row.units)}
+    offering = {one.id for own in offers.values() for each in own for one in each}
+    most_w = {one.name: one.max_reserve_w for one in planned}
+    stores = [(one.id, CaseStore.of(one).resource, one.bus) for one in case.stores]
+    most_w |= {name: NO_LIMIT_W for _, name, _ in stores}
+    units = [(one.id, case.grid.resource_names[one.id], one.bus) for one in case.grid.resources]
+    loads = [(load_name(one.id), load_name(one.id), one.id) for one in case.grid.buses]
+    for own, name, bus in (*units, *stores, *loads):
+        is_electric = bus in case.grid.bus_position and case.grid.carrier_of[bus] == ELECTRICITY
+        if is_electric and (name in most_w or (own in named and name in offering)):
+            offer = given.get(own, ReserveOffer(own))
+            limits_w = (
+                most_w.get(name, NO_LIMIT_W) if mw is None else min(watts(mw), NO_LIMIT_W)
+                for mw in (offer.up_mw, offer.down_mw)
+            )
+            prices = (round(price * MILLION) for price in (offer.up_price, offer.down_price))
+            holders[region_of_site[bus]].append(Holder(name, counted_for(case, own, bus), *limits_w, *prices))
+    parts_w = [required_parts_w(case, row, intervals, offers, region_of_site) for row in rows]
+    return {
+        region: Reserves(
+            tuple(Requirement(row.id, row.is_down, part_w[region]) for row, part_w in zip(rows, parts_w, strict=True)),
+            tuple(own),
+        )
+        for region, own in holders.items()
+    }
+
+
+def counted_for(case: Case, unit: str, bus: str) -> tuple[str, ...]:
+    """Return the reserves for which a unit or store at a bus counts."""
+    area = case.grid.buses[case.grid.bus_position[bus]].area if bus in case.grid.bus_position else None
+    rows = reserve_rows(case)
+    return tuple(one.id for one in rows if not (one.areas or one.units) or area in one.areas or unit in one.units)
