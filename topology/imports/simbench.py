@@ -23,14 +23,16 @@ class Profiles:
     """The columns of all tables of profiles, and their times. Raises GridError."""
 
     def __init__(self, source: str, tables: Any) -> None:
-        self._factors: dict[str, FloatArray] = {}
+        self._factors: dict[tuple[str, str], FloatArray] = {}
         labels: Sequence[str] = ()
         try:
-            for table in map(unwrapped, tables.values()):
+            for kind, table in zip(tables, map(unwrapped, tables.values()), strict=True):
                 columns = dict(zip(table["columns"], zip(*table["data"], strict=True), strict=False))
                 if columns and (labels := labels or columns[_TIME]) != columns.pop(_TIME):
                     raise ValueError("their tables have different times")
-                self._factors |= {name: np.array(cells, dtype=np.float64) for name, cells in columns.items()}
+                self._factors |= {
+                    _key(kind, name): np.array(cells, dtype=np.float64) for name, cells in columns.items()
+                }
             self.times = _times(labels)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise GridError(source, "profiles", f"cannot be read ({error})", _REMEDY) from None
@@ -45,12 +47,18 @@ class Profiles:
         """Return the factors on the `q_mvar` of an element with a profile. Without its own, it has those of `p_mw`."""
         name = row.text("profile")
         names = (f"{name}_qload", f"{name}_pload") if row.kind == "load" else (name,)
-        return self._column(row, next((one for one in names if one in self._factors), name))
+        return self._column(row, next((one for one in names if _key(row.kind, one) in self._factors), name))
 
     def _column(self, row: Element, name: str) -> FloatArray:
-        if name not in self._factors or not np.isfinite(self._factors[name]).all():
+        factors = self._factors.get(_key(row.kind, name))
+        if factors is None or not np.isfinite(factors).all():
             raise row.error(f"its profile {name} is missing or has gaps", _REMEDY)
-        return self._factors[name]
+        return factors
+
+
+def _key(kind: str, name: str) -> tuple[str, str]:
+    """Return the key of a profile, for a kind of table or element. Stores and generators use the same names."""
+    return kind if kind in ("load", "storage") else "generator", name
 
 
 def _times(labels: Sequence[str]) -> tuple[str, ...]:

@@ -234,6 +234,7 @@ def test_simbench_profiles_become_series(tmp_path):
     times = [f"30.10.2016 {clock}" for clock in ("01:30", "02:00", "02:30", "02:00")]
     load = frame(time=times, H0_pload=[0.5, 1, 0, 1], H0_qload=[1, -1, 0, 2])
     profiles = {"load": load, "renewables": frame(time=times, PV=[0, 0.5, 1, 0])}
+    profiles["storage"] = frame(time=times, PV=[-1] * 4)  # A store's profile may have the name of a generator's.
     sgen = frame(bus=[1, 1], p_mw=[8, 3], profile=["PV", None])
     case = read_case(pandapower(tmp_path, sgen=sgen, profiles=profiles))
     assert (case.table.times[-1], case.table.steps_s) == ("2016-10-30T02:00:00+01:00", (1800,) * 3)
