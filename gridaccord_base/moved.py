@@ -150,6 +150,7 @@ MODULES = {
     "coordinator.market.coupling.alone": "coordinator.market.direct.alone",
     "coordinator.market.coupling.public_outcome": "coordinator.market.coupling.agreement",
     "coordinator.market.coupling.silent_region": "coordinator.market.coupling.excluded_region",
+    "coordinator.market.refinement": "coordinator.market.direct.refinement",
     "coordinator.node.access": "coordinator.node.network.access",
     "coordinator.node.accusations": "coordinator.node.chain.accusations",
     "coordinator.node.alarms": "coordinator.node.chain.alarms",

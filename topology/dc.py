@@ -15,8 +15,8 @@ On request, the model also has outages with emergency ratings, and resistances. 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, fields, replace
 from functools import cached_property
 from math import inf, ldexp, radians
 
@@ -140,6 +140,82 @@ class FlowSum:
         return f"{self.kind} {self.name}"
 
 
+PU_BITS, SHUNT_BITS, FEEDER_LIMIT = 48, 10, 1 << 56
+UPPER, LOWER, CURRENT = range(3)
+"""The kinds of bounds in a feeder."""
+
+
+@dataclass(frozen=True, eq=False)
+class Feeder:
+    """The AC model of a part of the grid whose voltage is held at one bus, the head. The head is the first bus.
+
+    It names buses and branches by id, so that a region can keep it although the head is in another region. A complex
+    array has the real parts in row 0. Admittances are as in `topology.ac.circuit`, and `turns` is 1 / ratio. Voltages
+    and turns are in 2**-48, and shunts in 2**-10 VA. A bus injects `fixed_var`, less `var_per_w` (in 2**-24) for each
+    watt that its loads take.
+
+    Bounds are numbered: the upper voltage of each bus, the lower one, the current at each tail, and at each head.
+    """
+
+    bus_ids: tuple[str, ...]
+    branch_ids: tuple[str, ...]
+    held_pu: int
+    ends: IntArray
+    series_va: IntArray
+    end_fine: IntArray
+    turns: IntArray
+    rating_va: IntArray
+    shunt_fine: IntArray
+    limit_pu: IntArray
+    fixed_var: IntArray
+    var_per_w: IntArray
+
+    @property
+    def name(self) -> str:
+        return f"feeder of bus {self.bus_ids[1]}"
+
+    @cached_property
+    def kinds(self) -> IntArray:
+        """The kind of each bound."""
+        return np.repeat([UPPER, LOWER, CURRENT], [len(self.bus_ids), len(self.bus_ids), self.ends.size])
+
+    @cached_property
+    def is_limited(self) -> BoolArray:
+        """False for the bounds of the head, and of branches without a rating."""
+        return np.append(np.tile(np.arange(len(self.bus_ids)) > 0, 2), np.tile(self.rating_va < UNLIMITED_W, 2))
+
+    def _branch_of(self, bound: int) -> int:
+        return (bound - self.limit_pu.size) % len(self.branch_ids)
+
+    def rating_of(self, bound: int) -> int:
+        """Return the limit of a current in VA."""
+        return int(self.rating_va[self._branch_of(bound)])
+
+    def label(self, bound: int) -> str:
+        """Return the name of a bound in results and errors."""
+        if self.kinds[bound] == CURRENT:
+            return f"current of branch {self.branch_ids[self._branch_of(bound)]}"
+        side, bus = divmod(bound, len(self.bus_ids))
+        limit_pu = ldexp(self.limit_pu[side, bus], -PU_BITS)
+        return f"bus {self.bus_ids[bus]} at {('most', 'least')[side]} {limit_pu:.4g} pu"
+
+    def columns(self) -> dict[str, object]:
+        """Return the fields as names, whole numbers and flat lists."""
+        values = {one.name: getattr(self, one.name) for one in fields(self)}
+        return {key: one if isinstance(one, int) else np.ravel(one).tolist() for key, one in values.items()}
+
+    def without(self, branch_ids: Collection[str]) -> Feeder:
+        """Return the feeder without these branches.
+
+        If that cuts off buses, they balance themselves. They then count as held through the same, idle branches.
+        """
+        kept = np.flatnonzero([one not in branch_ids for one in self.branch_ids])
+        if len(kept) == len(self.branch_ids) or component_labels(*self.ends[:, kept], len(self.bus_ids)).any():
+            return self
+        arrays = {key: getattr(self, key)[..., kept] for key in ("ends", "series_va", "end_fine", "turns", "rating_va")}
+        return replace(self, branch_ids=tuple(self.branch_ids[place] for place in kept), **arrays)
+
+
 @dataclass(frozen=True)
 class DcNetwork:
     """A network as integer arrays, with one entry per bus, in-service branch, or in-service controllable link.
@@ -181,6 +257,8 @@ class DcNetwork:
     """The outages of several branches that a dispatch must survive, besides those in `security`."""
     secures_groups: bool = False
     """Whether every outage counts, although some branches fail only with their group, and not in `security`."""
+    feeders: tuple[Feeder, ...] = ()
+    """The parts whose voltages and currents the market keeps (see `topology.ac.feeders`)."""
 
     def __post_init__(self) -> None:
         if not self.carriers:
@@ -244,6 +322,7 @@ class DcNetwork:
         """Return the part of the network with these buses and branches, renumbered and without links."""
         position = np.full(self.bus_count, -1, dtype=np.int64)
         position[buses] = np.arange(len(buses))
+        own = {self.bus_ids[i] for i in buses} if self.feeders else set()
         return DcNetwork(
             name=name,
             bus_ids=tuple(self.bus_ids[i] for i in buses),
@@ -269,6 +348,7 @@ class DcNetwork:
             sums=self.sums,
             joint_outages=self.joint_outages,
             secures_groups=self.secures_groups,
+            feeders=tuple(one for one in self.feeders if one.bus_ids[1] in own),
         )
 
     def without_branches(self, branches: IntArray) -> DcNetwork:
@@ -276,7 +356,8 @@ class DcNetwork:
         kept = np.delete(np.arange(self.branch_count), branches)
         part = self.subnetwork(self.name, np.arange(self.bus_count), kept)
         links = ("link_ids", "link_owners", "link_from", "link_to", "link_min_w", "link_max_w", "conversions")
-        return replace(part, **{name: getattr(self, name) for name in links})
+        feeders = tuple(one.without({self.branch_ids[i] for i in branches}) for one in self.feeders)
+        return replace(part, feeders=feeders, **{name: getattr(self, name) for name in links})
 
 
 def incidence_matrix(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> sp.csr_matrix:
@@ -377,7 +458,8 @@ def _angle_window_w(branch: Branch, susceptance_w: float, shift_w: int) -> tuple
     return min(ends), max(ends)
 
 
-def _flow_limits_w(branch: Branch, susceptance_w: float, shift_w: int) -> tuple[int, int]:
+def flow_limits_w(branch: Branch, susceptance_w: float, shift_w: int) -> tuple[int, int]:
+    """Return the limits of a branch's flow that follow from its ratings and its angle limits."""
     forward = branch.ratings.normal_mw
     backward = forward if branch.reverse is None else branch.reverse.normal_mw
     low, high = _angle_window_w(branch, susceptance_w, shift_w)
@@ -402,7 +484,7 @@ def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetw
         scale = scales[position[branch.from_bus]]
         susceptance_w = round(w_per_rad) or 1
         shift_w = round(-w_per_rad * scale * shift_rad)
-        low, high = _flow_limits_w(branch, susceptance_w * scale, shift_w)
+        low, high = flow_limits_w(branch, susceptance_w * scale, shift_w)
         if low > high:
             raise GridError(
                 grid.name,

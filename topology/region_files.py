@@ -19,15 +19,18 @@ import numpy as np
 
 from topology.arrays import IntArray
 from topology.dc import (
+    FEEDER_LIMIT,
     NO_CONVERSIONS,
     RESISTANCE_LIMIT,
     SUSCEPTANCE_LIMIT_W_PER_RAD,
     UNLIMITED_W,
     Conversions,
     DcNetwork,
+    Feeder,
     FlowSum,
     JointOutage,
     Security,
+    component_labels,
 )
 from topology.errors import GridError
 from topology.grid import ELECTRICITY, HIGHEST_EFFICIENCY, Measure
@@ -161,6 +164,34 @@ def _joint_outages(fields: _Fields) -> tuple[JointOutage, ...]:
     return tuple(JointOutage(name, (tuple(branches),)) for name, branches in found.items())
 
 
+def _feeder_columns(feeders: Sequence[Feeder]) -> dict[str, object]:
+    """Return the number of feeders, and the columns of each under its number."""
+    columns = {f"feeder_{place}_{key}": one for place, own in enumerate(feeders) for key, one in own.columns().items()}
+    return {"feeders": len(feeders), **columns} if feeders else {}
+
+
+def _feeder(fields: _Fields, prefix: str, own_buses: Sequence[str]) -> Feeder:
+    buses, branches = (fields.texts(prefix + key, distinct=True) for key in ("bus_ids", "branch_ids"))
+    is_own = len(buses) > 1 and {*buses[1:]} <= {*own_buses}
+    fields.expect(is_own, f"{prefix}bus_ids", "needs a head, followed by buses of this region")
+
+    def array(key: str, *shape: int, low: int = -FEEDER_LIMIT, high: int = FEEDER_LIMIT) -> IntArray:
+        return fields.integers(prefix + key, int(np.prod(shape)), low, high).reshape(shape)
+
+    ends = array("ends", 2, len(branches), low=0, high=len(buses) - 1)
+    fields.expect(not component_labels(ends[0], ends[1], len(buses)).any(), f"{prefix}ends", "must join all buses")
+    series_va, end_fine, turns = (array(key, 2, len(branches)) for key in ("series_va", "end_fine", "turns"))
+    fields.expect(bool(turns.any(axis=0).all()), f"{prefix}turns", "holds a zero")
+    return Feeder(
+        *(buses, branches, fields.integer(f"{prefix}held_pu", 1, FEEDER_LIMIT), ends, series_va, end_fine, turns),
+        rating_va=array("rating_va", len(branches), low=1, high=UNLIMITED_W),
+        shunt_fine=array("shunt_fine", 2, len(buses)),
+        limit_pu=array("limit_pu", 2, len(buses), low=0),
+        fixed_var=array("fixed_var", len(buses)),
+        var_per_w=array("var_per_w", len(buses)),
+    )
+
+
 def _security(fields: _Fields, prefix: str, lines: int) -> Security | None:
     if not fields.has(f"{prefix}can_fail"):
         return None
@@ -239,6 +270,7 @@ def encode_region(region: RegionGrid) -> bytes:
         **_sum_columns(network.sums),
         **_joint_columns(network.joint_outages),
         **({"secures_groups": 1} if network.secures_groups else {}),
+        **_feeder_columns(network.feeders),
     }
     conversions = network.conversions
     if set(network.carriers) != {ELECTRICITY}:
@@ -297,6 +329,7 @@ def _network(fields: _Fields) -> DcNetwork:
     buses, branches = fields.texts("buses", distinct=True), fields.texts("branches", distinct=True)
     fields.expect(bool(buses), "buses", "must name at least one bus")
     none, lines = np.zeros(0, dtype=np.int64), len(branches)
+    feeders = fields.integer("feeders", 1, len(buses)) if fields.has("feeders") else 0
     network = DcNetwork(
         name=fields.text("name"),
         bus_ids=buses,
@@ -323,6 +356,7 @@ def _network(fields: _Fields) -> DcNetwork:
         sums=_sums(fields),
         joint_outages=_joint_outages(fields),
         secures_groups=fields.has("secures_groups") and bool(fields.integer("secures_groups", 1, 1)),
+        feeders=tuple(_feeder(fields, f"feeder_{place}_", buses) for place in range(feeders)),
     )
     fields.expect_range("flow_max_w", network.flow_min_w, network.flow_max_w)
     return network

@@ -191,6 +191,7 @@ def cut_network(network: DcNetwork, region_of_bus: Sequence[str]) -> RegionCut:
     number = {name: index for index, name in enumerate(names)}
     owner = np.array([number[name] for name in region_of_bus], dtype=np.int64)
     _check_converters(network, region_of_bus, owner)
+    check_feeders(network, region_of_bus)
     is_tie = owner[network.from_bus] != owner[network.to_bus]
     tie_branches = np.flatnonzero(is_tie)
     at_tie = np.zeros(network.bus_count, dtype=np.bool_)
@@ -230,6 +231,16 @@ def _check_converters(network: DcNetwork, region_of_bus: Sequence[str], owner: I
         where = f"converter {conversions.ids[conversions.converter[end]]}"
         remedy = "put the buses of a converter into one region, and join the regions by a link or a branch"
         raise GridError(network.name, where, f"it has buses in the regions {regions}", remedy)
+
+
+def check_feeders(network: DcNetwork, region_of_bus: Sequence[str]) -> None:
+    """Raise GridError if a feeder has buses in two regions, besides its head. Neither could compute its voltages."""
+    region_of = dict(zip(network.bus_ids, region_of_bus, strict=True)) if network.feeders else {}
+    for feeder in network.feeders:
+        if len(regions := dict.fromkeys(region_of[bus] for bus in feeder.bus_ids[1:])) > 1:
+            problem = f"`voltage` needs its buses in one region, but they are in {' and '.join([*regions][:2])}"
+            remedy = f"put them into one region; only its head, bus {feeder.bus_ids[0]}, may lie in another"
+            raise GridError(network.name, feeder.name, problem, remedy)
 
 
 def _region_grid(
@@ -338,13 +349,14 @@ def _read_mapping(grid: Grid, table: Table) -> dict[str, str]:
 def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
     """Divide the buses into `count` regions of similar size, with the graph partitioner METIS (k-way, fixed seed).
 
-    METIS keeps the total susceptance of the tie-lines low. The buses of a converter stay together and count as one
-    bus. Raise GridError if there are fewer buses than regions.
+    METIS keeps the total susceptance of the tie-lines low. The buses of a converter or a feeder stay together and count
+    as one bus. Raise GridError if there are fewer buses than regions.
     """
     group = _converter_groups(network)
     most = int(group.max()) + 1
     if not 1 <= count <= most:
-        joined = "" if most == network.bus_count else " if the buses of a converter count as one"
+        together = "converter or feeder" if network.feeders else "converter"
+        joined = "" if most == network.bus_count else f" if the buses of a {together} count as one"
         problem = f"cannot be cut into {count} regions: it has only {most} buses{joined}"
         raise GridError(network.name, "", problem, f"choose between 1 and {most}")
     if count == 1:
@@ -363,9 +375,12 @@ def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
 
 
 def _converter_groups(network: DcNetwork) -> IntArray:
-    """Return a group number for each bus. Buses that are joined by converters are in the same group."""
+    """Return a group number for each bus. The buses of a converter or of a feeder are in the same group."""
     ends, sites = network.conversions, len(network.site_ids)
-    joins = sp.csr_matrix((np.ones(len(ends.bus)), (ends.bus, network.bus_count + ends.converter)), (sites, sites))
+    position = {bus: place for place, bus in enumerate(network.bus_ids)}
+    pairs = [(position[bus], position[one.bus_ids[1]]) for one in network.feeders for bus in one.bus_ids[2:]]
+    near, far = np.c_[[ends.bus, network.bus_count + ends.converter], np.array(pairs, np.int64).reshape(-1, 2).T]
+    joins = sp.csr_matrix((np.ones(len(near)), (near, far)), (sites, sites))
     return np.asarray(connected_components(joins, directed=False)[1][: network.bus_count], dtype=np.int64)
 
 

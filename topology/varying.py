@@ -7,7 +7,7 @@ ordinary case that `varied` returns.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Literal, NamedTuple
 
@@ -39,14 +39,14 @@ Values = Mapping[Key, float]
 class Quantity(NamedTuple):
     """The kind of element that has a quantity, and the valid values. A switch is either 0 or 1."""
 
-    owner: Literal["bus", "unit", "branch", "link", "converter", "store", "interval"]
+    owner: Literal["bus", "unit", "branch", "link", "converter", "store", "interval", "feeder"]
     lowest: float = -math.inf
     highest: float = math.inf
     is_switch: bool = False
 
     @property
     def changes_network(self) -> bool:
-        return self.owner in ("branch", "link", "converter")
+        return self.owner in ("branch", "link", "converter", "feeder")
 
 
 COSTS = ("fixed_cost", "marginal_cost", "quadratic_cost")
@@ -55,6 +55,8 @@ CO2 = "co2_t_per_mwh"
 EFFICIENCIES = ("efficiency", *(f"efficiency_{output}" for output in range(2, 10)))
 """The series for the outputs of a converter, in their order."""
 REACTIVE_DEMAND = "demand_mvar"
+FEEDER_MVAR, FEEDER_MW = "reactive demand", "demand at the reactive demand"
+"""The reactive demand and its demand, as a change of the network. No file has these (see `with_feeder_values`)."""
 QUANTITIES: Mapping[str, Quantity] = {
     **dict.fromkeys(("demand", REACTIVE_DEMAND), Quantity("bus")),
     **dict.fromkeys(("available", "must_take", *COSTS, CO2), Quantity("unit")),
@@ -69,6 +71,7 @@ QUANTITIES: Mapping[str, Quantity] = {
     **dict.fromkeys(("charge_efficiency", "discharge_efficiency", "loss_per_h"), Quantity("store", 0, 1)),
     "duration": Quantity("interval", 1 / SECONDS_PER_HOUR),
     "weight": Quantity("interval", 0),
+    **dict.fromkeys((FEEDER_MVAR, FEEDER_MW), Quantity("feeder")),
 }
 
 
@@ -153,6 +156,10 @@ def varied_grid(grid: Grid, values: Values) -> Grid:
     names = {name for _, name in of_network(values)}
     if not names:
         return grid
+    if grid.voltage is not None:
+        mvar = {(REACTIVE_DEMAND, bus): one for (element, bus), one in values.items() if element == FEEDER_MVAR}
+        demand_mw = {bus: one for (element, bus), one in values.items() if element == FEEDER_MW}
+        grid = replace(grid, voltage=varied_reactive(grid.voltage, mvar, demand_mw))
     return replace(
         grid,
         buses=tuple(
@@ -194,6 +201,13 @@ def varied_reactive(data: ReactiveData, values: Values, demand_mw: Mapping[str, 
         demand_mw={name: demand_mw[name] for name in given if name in demand_mw},
         without_limits=data.without_limits | (buses.keys() - data.buses.keys()),
     )
+
+
+def with_feeder_values(values: Values, demand_mw: Mapping[str, float], buses: Container[str]) -> Values:
+    """Return the values of an interval, in which the reactive demand of these buses changes the network."""
+    own = {bus: mvar for (element, bus), mvar in values.items() if element == REACTIVE_DEMAND and bus in buses}
+    of_demand = {(FEEDER_MW, bus): demand_mw[bus] for bus in own if bus in demand_mw}
+    return {**values, **{(FEEDER_MVAR, bus): mvar for bus, mvar in own.items()}, **of_demand} if own else values
 
 
 def is_off(unit: str, values: Values) -> bool:

@@ -37,7 +37,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 
 MAXIMUM_ROUNDS = 60
-UNSETTLED = f"outages and losses have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"
+UNSETTLED = f"outages, losses and voltages have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"
 
 
 @dataclass(frozen=True)
@@ -97,13 +97,14 @@ class NeededRows:
         self._searches = {
             kind: one.search(problem.network, problem.rules)
             for kind, one in enumerate(self.limits)
-            if one is not problem.losses
+            if not any(one is given for given in (problem.losses, *problem.given))
         }
 
     @property
     def problem(self) -> Problem:
-        """The problem with the rows for losses so far."""
-        return replace(self._problem, losses=by_field(self.limits)[1])
+        """The problem with the rows so far of losses, and of the other kinds that follow the dispatch."""
+        given = tuple(one for one in self.limits if one.follows_dispatch)
+        return replace(self._problem, losses=by_field(self.limits)[1], given=given)
 
     @property
     def outages(self) -> OutageLimits:
@@ -115,8 +116,11 @@ class NeededRows:
 
     def extend(self, columns: FloatArray) -> bool:
         """Add what a solution of `program` shows to be missing. Return False if the solution is final."""
-        network = self._problem.network
+        network, steps = self._problem.network, self._problem.steps.count
         for kind, search in self._searches.items():
+            if self.limits[kind].follows_dispatch:
+                power_w = _whole(columns[network.bus_count :][: steps + len(network.link_ids)] * POWER_UNIT_W)
+                self.limits[kind] = self.limits[kind].at(self._problem.operation(power_w[:steps], power_w[steps:]))
             flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
             if (better := search(self.limits[kind], flow_w)) is not None:
                 self.limits[kind] = better
@@ -127,6 +131,7 @@ class NeededRows:
 def _given_limits(problem: Problem, outages: OutageLimits) -> list[Limits]:
     """Return the first rows of each kind, except where rows are given. Kinds with a withdrawal come last."""
     given: dict[type[Limits], Limits | None] = {OutageLimits: outages, Losses: problem.losses}
+    given |= {type(one): one for one in problem.given}
     limits = (given.get(type(one)) or one for one in first_limits(problem.network))
     return sorted(limits, key=lambda one: one.withdrawal is not None)
 
@@ -407,7 +412,8 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     accepted = rounded_balanced(solution.accepted_w, np.zeros_like(steps.width_w), steps.width_w, group, target, slack)
     transfer = PowerTransferFactors(network)
     shadow_price, violation_w = to_fixed(solution.shadow_price, PRICE_BITS), _whole(solution.violation_w)
-    limits = solution.outages, solution.losses, solution.others
+    operation = problem.operation(accepted, link_w)
+    limits = solution.outages, solution.losses, tuple(one.at(operation).stated() for one in solution.others)
     partial = Clearing(accepted, target, target, shadow_price, link_w, violation_w, *limits)
     angles = transfer.angles_rad(partial.injection_w(problem).astype(np.float64))
     prices = _consistent_prices(problem, transfer, solution, from_fixed(partial.added_price(), PRICE_BITS))

@@ -12,7 +12,7 @@
 5. price       every LMP equals the energy price plus the sum of shadow price * sensitivity, within `price_tolerance`;
 6. gap         the welfare gap is within the tolerance of the market rules.
 
-Each further kind of limit, such as outages and losses, adds its own checks and terms (see `limits`). Two checks of
+Each further kind of limit, such as losses and voltages, adds its own checks and terms (see `limits`). Two checks of
 outages need the inverse of the network's matrix, and so use floating point: that the factors are true,
 and that the clearing lists every limit that matters.
 
@@ -143,7 +143,8 @@ def verify(problem: Problem, clearing: Clearing) -> Certificate:
 def _gap_of_limits(problem: Problem, clearing: Clearing) -> int:
     network, stated = problem.network, {type(one): one for one in clearing.limits}
     limits, flow_w = [stated.get(type(one), one) for one in first_limits(network)], clearing.flow_w(network)
-    return sum(one.verified_gap(network, flow_w, clearing.price, problem.rules) for one in limits)
+    operation = problem.operation(clearing.accepted_w, clearing.link_w)
+    return sum(one.at(operation).verified_gap(network, flow_w, clearing.price, problem.rules) for one in limits)
 
 
 def certify_region(

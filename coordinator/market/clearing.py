@@ -9,15 +9,16 @@ import numpy as np
 
 from coordinator.market.errors import RoundingError
 from coordinator.market.fixed_point import FINE_BITS, WideArray, multiply
-from coordinator.market.limits import FlowSums, LimitResult, Limits, limit_results
+from coordinator.market.limits import FlowSums, LimitResult, Limits, Operation, limit_results
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, StepTable
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import injection_at_buses
+from coordinator.market.voltages import Voltages
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
 
-KINDS: list[type[Limits]] = [OutageLimits, FlowSums, Losses]
+KINDS: list[type[Limits]] = [OutageLimits, FlowSums, Losses, Voltages]
 """Every kind of limit, in the order in which a clearing looks for missing rows."""
 
 
@@ -44,12 +45,28 @@ class Problem:
     """The clearing problem of one interval: a network, the offer steps at its buses, and the market rules.
 
     If the network has resistances, `losses` may fix the rows for losses. Otherwise the solver finds its own.
+    `given` does the same for the other kinds that follow the dispatch. `delivered_w` is the part of each bus's
+    withdrawal that leaves the network over tie-lines.
     """
 
     network: DcNetwork
     steps: StepTable
     rules: MarketRules
     losses: Losses | None = None
+    given: tuple[Limits, ...] = ()
+    delivered_w: IntArray | None = None
+
+    def injection_w(self, accepted_w: IntArray, link_w: IntArray) -> IntArray:
+        """Return the net injection per bus, including links and converters."""
+        injection = injection_at_buses(self.network, self.steps.injection_w(accepted_w))
+        np.subtract.at(injection, self.network.link_from, link_w)
+        np.add.at(injection, self.network.link_to, link_w)
+        return injection
+
+    def operation(self, accepted_w: IntArray, link_w: IntArray) -> Operation:
+        """Return a dispatch as `Limits.at` takes it."""
+        delivered_w = 0 if self.delivered_w is None else self.delivered_w
+        return Operation(self.steps, accepted_w, self.injection_w(accepted_w, link_w) + delivered_w)
 
 
 @dataclass(frozen=True)
@@ -87,6 +104,11 @@ class Clearing:
         return tuple(one for one in (self.outages, *self.others, self.losses) if one)
 
     @property
+    def voltages(self) -> Voltages | None:
+        """The rows and the stated voltages of the feeders, if the market keeps their limits."""
+        return next((one for one in self.others if isinstance(one, Voltages)), None)
+
+    @property
     def loss_w(self) -> IntArray:
         """The losses that each bus withdraws."""
         return np.zeros_like(self.price) if self.losses is None else self.losses.bus_w
@@ -110,9 +132,7 @@ class Clearing:
 
     def injection_w(self, problem: Problem) -> IntArray:
         """Return the net injection per bus, including links, converters and losses."""
-        injection = injection_at_buses(problem.network, problem.steps.injection_w(self.accepted_w))
-        np.subtract.at(injection, problem.network.link_from, self.link_w)
-        np.add.at(injection, problem.network.link_to, self.link_w)
+        injection = problem.injection_w(self.accepted_w, self.link_w)
         return injection if self.losses is None else injection - self.losses.bus_w
 
 

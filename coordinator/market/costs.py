@@ -2,7 +2,7 @@
 
 A linear cost converts exactly. A quadratic cost is divided into equal segments. Each segment is priced at its average
 marginal cost, so the offer matches the published cost at both ends of each segment. Prices are rounded to micro-units
-and powers to watts, half to even. `coordinator.market.refinement` replaces equal segments by better ones.
+and powers to watts, half to even. `direct.refinement` replaces equal segments by better ones.
 """
 
 from __future__ import annotations

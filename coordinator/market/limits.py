@@ -26,9 +26,9 @@ from coordinator.market.fixed_point import (
     multiply,
     rounded_price_allowance,
 )
-from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.offers import MICRO, MarketRules, StepTable
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, FlowSum
+from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors
 from topology.units import LARGEST_WEIGHT
 
 Bounds = tuple[IntArray, IntArray]
@@ -53,6 +53,14 @@ class Withdrawal(NamedTuple):
     range_w: IntArray
 
 
+class Operation(NamedTuple):
+    """A dispatch. `injection_w` is that of each bus's resources and links, without losses and without tie-lines."""
+
+    steps: StepTable
+    accepted_w: IntArray
+    injection_w: IntArray
+
+
 class LimitResult(NamedTuple):
     """A limit that binds or is exceeded. `shadow_price_per_mwh` is what a wider limit would save."""
 
@@ -71,6 +79,8 @@ class Limits(ABC):
     """
 
     __dataclass_fields__: ClassVar[dict[str, Any]]
+    follows_dispatch: ClassVar[bool] = False
+    """Whether a search replaces the rows. They then last for one interval, and solvers call `at` before each search."""
     shadow_price: IntArray
     violation_w: IntArray
 
@@ -112,6 +122,14 @@ class Limits(ABC):
         """The power that the rows take from the grid. Most kinds take none."""
         return None
 
+    def at(self, _operation: Operation) -> Self:
+        """Return the rows with what they need to know about a dispatch, besides its flows."""
+        return self
+
+    def stated(self) -> Self:
+        """Return the solved rows as a clearing states them, with all that `verified_gap` needs. It follows `at`."""
+        return self
+
     def solved(self, shadow_price: IntArray, violation_w: IntArray, _withdrawn_w: IntArray | None = None) -> Self:
         """Return the rows with the outcome of a clearing."""
         return replace(self, shadow_price=shadow_price, violation_w=violation_w)
@@ -134,6 +152,11 @@ class Limits(ABC):
         (row, line, weight), price = self.terms, np.zeros(line_count, dtype=np.int64)
         np.add.at(price, line, multiply(weight * (self.shadow_price[row] != 0), self.shadow_price[row]).rounded())
         return price
+
+    def price_component(self, network: DcNetwork, transfer: PowerTransferFactors) -> FloatArray:
+        """Return the part of each LMP that these rows cause, in fixed point. It is 0 at reference buses."""
+        pull = network.susceptance_w_per_rad * self.line_price(network.branch_count).astype(np.float64)
+        return transfer.solve(np.asarray(network.incidence.T @ pull))
 
     def check_rows(self, value_w: IntArray, bounds: Bounds, label: Callable[[int], str], rules: MarketRules) -> int:
         """Check the values, violations and shadow prices of the rows. Raises CertificateError.

@@ -34,7 +34,7 @@ from coordinator.market.fixed_point import (
 from coordinator.market.limits import Bounds, LimitResult, Limits, Terms, Withdrawal
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import DcNetwork, PowerTransferFactors
+from topology.dc import DcNetwork
 
 TOLERANCE_PER_MILLE = 15
 _SLOPE_PASSES, _STRICT_PASSES = 4, 8
@@ -208,11 +208,6 @@ class Losses(Limits):
         kept, (line, bus, resistance) = np.isin(self.ends.line, lines), self.ends
         ends = LineEnds(np.searchsorted(lines, line[kept]), bus[kept], resistance[kept])
         return replace(self, ends=ends, around_w=self.around_w[kept], near_w=self.near_w[kept])
-
-    def price_component(self, network: DcNetwork, transfer: PowerTransferFactors) -> FloatArray:
-        """Return the part of each LMP that pays for marginal losses, in fixed point. It is 0 at reference buses."""
-        pull = network.susceptance_w_per_rad * self.line_price(network.branch_count).astype(np.float64)
-        return transfer.solve(np.asarray(network.incidence.T @ pull))
 
     def surplus_exact(self) -> int:
         """Return what prices collect for marginal losses beyond the cost of the losses, in W * fixed-point price."""

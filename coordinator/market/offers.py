@@ -20,13 +20,15 @@ import numpy as np
 from coordinator.market.errors import OfferError
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even, dot, exact_sum
 from coordinator.market.quadratic import QuadraticCost
-from topology.arrays import IntArray
+from topology.arrays import BoolArray, IntArray
 
 MICRO = 1_000_000
 POWER_LIMIT_W = 1 << 50
 """Every quantity must be below this value. As a line limit, the value means "no limit"."""
 PRICE_LIMIT_MICRO_PER_MWH = 1 << 40
 MAGNIFICATION = 256
+LOAD = "load-"
+"""The name of a load begins like this. Only loads take reactive power."""
 _ROUNDED_FLOW_W = 0.63
 """More than the error of a rounded flow. Flows are rarely near this fraction, so all machines compare them alike."""
 
@@ -145,6 +147,20 @@ def check_offer(offer: Offer, rules: MarketRules) -> None:
         previous = price
 
 
+class BookLoads(NamedTuple):
+    """Which offers of a book are loads, and their part of `injection_w`, `withdrawal_w` and `sheddable_w` (3 rows)."""
+
+    is_load: BoolArray
+    fixed_w: IntArray
+
+    @staticmethod
+    def of(names: Sequence[str], site: IntArray, parts_w: IntArray, sites: int) -> BookLoads:
+        """Return the loads, given the site and the three fixed quantities of each offer."""
+        is_load, fixed_w = np.array([name.startswith(LOAD) for name in names], np.bool_), np.zeros((3, sites), np.int64)
+        np.add.at(fixed_w.T, site[is_load], parts_w.T[is_load])
+        return BookLoads(is_load, fixed_w)
+
+
 @dataclass(frozen=True)
 class OfferBook:
     """All offers and fixed quantities of an interval, as arrays.
@@ -166,6 +182,7 @@ class OfferBook:
     withdrawal_w: IntArray
     sheddable_w: IntArray
     fixed_cost_micro_per_h: int = 0
+    loads: BookLoads | None = None
 
 
 def build_book(
@@ -182,7 +199,9 @@ def build_book(
         position = _position(bus_position, bus, "demand")
         _add_fixed(injection, withdrawal, position, -power_w)
         sheddable[position] += max(power_w, 0)
+    of_demand_w = np.array([injection, withdrawal, sheddable])
     rows: list[tuple[int, int, int, int]] = []
+    fixed: list[tuple[int, int, int, int]] = []
     seen: set[str] = set()
     for number, offer in enumerate(offers):
         check_offer(offer, rules)
@@ -198,11 +217,14 @@ def build_book(
             )
         bus_number = _position(bus_position, offer.bus, f"offer {offer.id}")
         _add_fixed(injection, withdrawal, bus_number, offer.fixed_w)
-        sheddable[bus_number] += sheddable_w(offer.fixed_w, offer.steps)
+        sheddable[bus_number] += (own_w := sheddable_w(offer.fixed_w, offer.steps))
+        fixed.append((bus_number, max(offer.fixed_w, 0), max(-offer.fixed_w, 0), own_w))
         rows.extend((number, bus_number, step.width_w, step.price_micro_per_mwh) for step in offer.steps)
-    table = np.array(rows, dtype=np.int64).reshape(-1, 4)
+    table, ids = np.array(rows, dtype=np.int64).reshape(-1, 4), tuple(offer.id for offer in offers)
+    by_offer = np.array(fixed, dtype=np.int64).reshape(-1, 4).T
+    loads = BookLoads.of(ids, by_offer[0], by_offer[1:], len(bus_position))
     return OfferBook(
-        offer_ids=tuple(offer.id for offer in offers),
+        offer_ids=ids,
         offer=table[:, 0],
         bus=table[:, 1],
         width_w=table[:, 2],
@@ -211,6 +233,7 @@ def build_book(
         withdrawal_w=withdrawal,
         sheddable_w=sheddable,
         fixed_cost_micro_per_h=sum(offer.fixed_cost_micro_per_h for offer in offers),
+        loads=loads._replace(fixed_w=loads.fixed_w + of_demand_w),
     )
 
 
@@ -264,6 +287,13 @@ class StepKind(IntEnum):
     CURTAILABLE = 2
 
 
+class StepLoads(NamedTuple):
+    """The part of loads in the width of each step of a table, and in the withdrawal at each site."""
+
+    width_w: IntArray
+    withdrawal_w: IntArray
+
+
 @dataclass(frozen=True)
 class StepTable:
     """The decision variables of the clearing problem: each step injects between 0 and `width_w` at a bus, at a price.
@@ -285,6 +315,16 @@ class StepTable:
     kind: IntArray
     withdrawal_w: IntArray
     offset_micro_per_h: int
+    loads: StepLoads | None = None
+
+    @property
+    def loads_or_shed(self) -> StepLoads:
+        """The loads. If they are unknown, the demand that has no price limit counts as load."""
+        if self.loads is not None:
+            return self.loads
+        found = StepLoads(self.width_w * (self.kind == StepKind.SHED), np.zeros_like(self.withdrawal_w))
+        np.add.at(found.withdrawal_w, self.bus, found.width_w)
+        return found
 
     @property
     def count(self) -> int:
@@ -363,6 +403,11 @@ def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:
     shed = np.flatnonzero(book.sheddable_w)
     curtailable = np.flatnonzero(book.injection_w)
     counts = [merged.shape[1], len(shed), len(curtailable)]
+    loads = None
+    if book.loads is not None:
+        load_w, (injection_w, withdrawal_w, shed_w) = np.zeros_like(width), book.loads.fixed_w
+        np.add.at(load_w, step_of_row, book.width_w * book.loads.is_load[book.offer])
+        loads = StepLoads(np.concatenate([load_w, shed_w[shed], injection_w[curtailable]]), withdrawal_w)
     steps = StepTable(
         bus=np.concatenate([merged[0], shed, curtailable]),
         width_w=np.concatenate([width, book.sheddable_w[shed], book.injection_w[curtailable]]),
@@ -370,5 +415,6 @@ def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:
         kind=np.repeat(np.array(list(StepKind), dtype=np.int64), counts),
         withdrawal_w=book.withdrawal_w,
         offset_micro_per_h=book.fixed_cost_micro_per_h + exact_sum(book.injection_w) * lost // MICRO,
+        loads=loads,
     )
     return TabulatedBook(book, steps, step_of_row)

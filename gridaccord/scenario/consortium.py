@@ -83,6 +83,7 @@ def _interval_settings(
         convention=scenario.convention,
         security=scenario.security,
         losses=scenario.losses,
+        voltage=scenario.voltage,
         regions=scenario.regions,
         asset=market.asset,
         opens=datetime.datetime.fromtimestamp(first.start_s, datetime.UTC),

@@ -14,10 +14,11 @@ from math import gcd, isclose
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.scenario import Fault, FaultKind
+from topology.dc import DcNetwork
 from topology.errors import suggestion
 from topology.grid import Branch, Case, ControllableLink, Grid
 from topology.series import WEIGHT, Key, Series
-from topology.varying import QUANTITIES, of_network, varied_grid
+from topology.varying import FEEDER_MVAR, QUANTITIES, REACTIVE_DEMAND, of_network, varied_grid
 
 _MOST_PARTS = 1440
 _CONSTANT_FOR_STORES = ("max_mwh", "charge_efficiency", "discharge_efficiency", "loss_per_h")
@@ -118,6 +119,20 @@ def announced_outages(
                     Fault(kind=FaultKind.LINE_OUTAGE, interval=out[0], intervals=len(out), region=region, line=line.id)
                 )
     return tuple(found)
+
+
+def check_feeders_stay(
+    network: DcNetwork, intervals: Sequence[MarketInterval], faults: Sequence[Fault], source: str
+) -> None:
+    """Raise ConfigurationError if a series or a fault would change the AC model of a feeder, which chains keep."""
+    inside = {branch for feeder in network.feeders for branch in feeder.branch_ids}
+    reason = "chains keep the model of a feeder while `voltage` is set"
+    for quantity, name in of_network(intervals[0].changes) if inside else ():
+        if quantity == FEEDER_MVAR or (QUANTITIES[quantity].owner == "branch" and name in inside):
+            key = (REACTIVE_DEMAND if quantity == FEEDER_MVAR else quantity), name
+            raise _refusal(source, key, reason, "use `couple` or `sweep`")
+    for fault in (one for one in faults if one.kind is FaultKind.LINE_OUTAGE and one.line in inside):
+        raise ConfigurationError(f"faults: line {fault.line} cannot fail, because {reason}; choose another line")
 
 
 def _why_constant(

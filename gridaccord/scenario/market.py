@@ -34,6 +34,7 @@ from gridaccord.scenario.grid_changes import networks_of
 from gridaccord.scenario.horizon import (
     announced_outages,
     check_devices,
+    check_feeders_stay,
     check_gapless,
     check_store_series,
     of_one_length,
@@ -44,16 +45,17 @@ from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_li
 from gridaccord.scenario.scenario import DEFAULT_MIN_MARGIN, DEFAULT_WINDOW_PER_MWH, Fault, FaultKind, Scenario
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
+from topology.ac.feeders import check_has_feeders, feeder_warnings, market_network
 from topology.case_files import choose_regions
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork
 from topology.emissions import Emissions
 from topology.errors import suggestion
 from topology.grid import Case, Convention, Grid
 from topology.plausibility import convention_warnings, outage_warnings
-from topology.regions import RegionCut, cut_network
+from topology.regions import RegionCut, check_feeders, cut_network
 from topology.validation import counted
-from topology.varying import Values, varied_grid
+from topology.varying import Values, varied_grid, with_feeder_values
 
 MOST_UNDATED_HOURS = 87_840
 
@@ -130,7 +132,7 @@ class ScenarioMarket:
     def _built(self, grid: Grid) -> DcNetwork:
         for reshape in self.reshapes:
             grid = reshape(grid, self.region_of_site)
-        return build_dc_network(grid)
+        return market_network(grid)
 
     def cut_of(self, network: DcNetwork) -> RegionCut:
         """Divide a network into the market's regions."""
@@ -233,8 +235,9 @@ def market_of(
     """
     _check_keys(scenario, on_chains)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
-    case = case.operated_with(scenario.security, scenario.losses)
-    network, is_saved = build_dc_network(case.grid), keeps_saved(scenario, case)
+    case = case.operated_with(scenario.security, scenario.losses, scenario.voltage)
+    network, is_saved = market_network(case.grid), keeps_saved(scenario, case)
+    check_has_feeders(case.grid, network)
     if scenario.co2_price:
         case, intervals = _with_co2_price(scenario, case, intervals, is_saved=is_saved)
     if is_saved:
@@ -248,6 +251,7 @@ def market_of(
     chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)
     kept = choices.region_of_site if choices else {}
     region_of_site = case.grid.region_of_site([kept.get(bus, region) for bus, region in chosen])
+    check_feeders(network, [region_of_site[bus] for bus in network.bus_ids])
     for key, store in scenario.stores.items():
         if store.bus not in case.grid.bus_position:
             known = suggestion(store.bus, case.grid.bus_position)
@@ -263,6 +267,10 @@ def market_of(
     if has_devices:
         check_gapless(intervals, scenario.shown_case)
     intervals = with_saved_links(case.grid, network, intervals) if is_saved else intervals
+    if inside := {bus for feeder in network.feeders for bus in feeder.bus_ids[1:]}:
+        intervals = [replace(one, changes=with_feeder_values(one.changes, one.demand_mw, inside)) for one in intervals]
+    if on_chains:
+        check_feeders_stay(network, intervals, scenario.faults, scenario.shown_case)
     outages = announced_outages(case.grid, region_of_site, intervals, scenario.shown_case) if on_chains else ()
     parameters = replace(
         fleet_parameters(scenario, of_devices, intervals, network),
@@ -307,6 +315,12 @@ def _check_keys(scenario: Scenario, on_chains: bool) -> None:
     """Raise ConfigurationError for a key that chains or the day-ahead stage cannot follow."""
     if (on_chains or scenario.commitment) and (scenario.segments or 0) > STEPS_MAX:
         raise ConfigurationError(f"segments: chains and plans take offers of up to {STEPS_MAX} steps; give no more")
+    if scenario.voltage and scenario.groups:
+        raise ConfigurationError("voltage: groups of regions know no voltages; leave out `groups`")
+    if scenario.voltage and (scenario.commitment or scenario.day_ahead):
+        raise ConfigurationError(
+            "voltage: the day-ahead stage knows no voltages; leave out `commitment` and `day_ahead`"
+        )
     for key, is_set, problem in (
         (f"pricing {scenario.pricing}", scenario.pricing != "nodal", "a chain can verify only nodal prices"),
         ("min_margin", scenario.min_margin != DEFAULT_MIN_MARGIN, "a chain can verify only nodal prices"),
@@ -319,6 +333,7 @@ def _check_keys(scenario: Scenario, on_chains: bool) -> None:
 
 def _notes(scenario: Scenario, case: Case, network: DcNetwork, rules: MarketRules, regions: int) -> Iterator[str]:
     yield from (*case.warnings, *convention_warnings(case.grid), *outage_warnings(case.grid, network))
+    yield from feeder_warnings(case.grid, network)
     if case.stores and scenario.idle_stores and not scenario.commitment:
         problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
         yield counted(problem, [store.id for store in case.stores])

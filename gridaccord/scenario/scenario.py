@@ -273,7 +273,7 @@ MARKET_KEYS = (
     "saved",
     *("look_ahead_h", "day_ahead", "forecast_errors", "real_time_minutes"),
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
-    *("min_margin", "co2_price"),
+    *("min_margin", "co2_price", "voltage"),
     *STORE_KEYS,
     *("strategies", "households", "events", "devices.flexible_share", "market.round_limit", "market.window_per_mwh"),
 )
@@ -353,6 +353,8 @@ class Scenario(Strict):
     """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
     losses: bool = False
     """Whether the market produces the losses of lines, and includes them in prices."""
+    voltage: bool = False
+    """Whether the market keeps the voltages and currents of feeders within their limits."""
     commitment: bool = False
     """Whether a day-ahead stage decides which units run, within their minimums, ramps and minimum times."""
     look_ahead_h: Annotated[int, Field(ge=0, le=LOOK_AHEAD_MAX_H)] = LOOK_AHEAD_H

@@ -18,10 +18,10 @@ import numpy as np
 
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve, check_curve
 from coordinator.market.costs import DEFAULT_SEGMENTS
+from coordinator.market.direct.refinement import focused, step_error
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MICRO, PRICE_LIMIT_MICRO_PER_MWH, MarketRules, Offer, Step, check_offer
 from coordinator.market.quadratic import MOST_EXTRA_STEPS
-from coordinator.market.refinement import focused, step_error
 from gridaccord.scenario.cases import MarketInterval, interval_offers
 from topology.grid import Case, CostRow
 from topology.plausibility import slope

@@ -8,7 +8,7 @@ from functools import cached_property
 import numpy as np
 
 from coordinator.interval.statements.schedules import Curve
-from coordinator.market.offers import MICRO, MarketRules, OfferBook, Step
+from coordinator.market.offers import MICRO, BookLoads, MarketRules, OfferBook, Step
 from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW
 
@@ -102,7 +102,8 @@ class Book:
         for total_w, part_w in zip(fixed_w, parts_w, strict=True):
             np.add.at(total_w, site, part_w)
         steps = self.owner[rows], site[self.owner[rows]], self.width_w[rows], self.price_micro_per_mwh[rows]
-        return OfferBook(names, *steps, fixed_w[0], fixed_w[1], fixed_w[2], sum(self.fixed_cost_micro_per_h.tolist()))
+        cost, loads = sum(self.fixed_cost_micro_per_h.tolist()), BookLoads.of(names, site, np.array(parts_w), sites)
+        return OfferBook(names, *steps, fixed_w[0], fixed_w[1], fixed_w[2], cost, loads)
 
     def curves(self) -> list[Curve]:
         """Return the offer of each resource."""

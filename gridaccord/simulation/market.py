@@ -15,7 +15,9 @@ from coordinator.market.coupling.session import (
     Outcome,
     combined_losses,
     combined_table,
+    combined_voltages,
 )
+from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from coordinator.market.tree.layout import Tree
@@ -60,6 +62,8 @@ class RegionalMarket:
         self._beacon = price_seed(seed)
         self.losses: Losses | None = None
         """The agreed losses of the last interval. A central optimum is comparable only if it has the same rows."""
+        self.given: tuple[Limits, ...] = ()
+        """The agreed rows for voltages, for the same purpose."""
 
     @property
     def setup_bytes(self) -> int:
@@ -76,7 +80,7 @@ class RegionalMarket:
         else:
             outcome = self._couple(interval, [*map(money.steps_in_larger_unit, steps)])
             outcome = money.outcome_in_usual_unit(outcome, steps)
-        self.losses = combined_losses(self.cut, outcome)
+        self.losses, self.given = combined_losses(self.cut, outcome), combined_voltages(self.cut, outcome)
         return outcome
 
     def _couple(self, interval: Interval, steps: Sequence[StepTable]) -> Outcome:
@@ -86,7 +90,8 @@ class RegionalMarket:
 
     def central(self, steps: Sequence[StepTable]) -> CentralSolution:
         """Solve one interval centrally, as one optimization with the data of all regions. Raises SolverError."""
-        return solve_central(Problem(self.cut.network, combined_table(self.cut, steps), self.rules, self.losses))
+        table = combined_table(self.cut, steps)
+        return solve_central(Problem(self.cut.network, table, self.rules, self.losses, self.given))
 
 
 class ChangingMarket:

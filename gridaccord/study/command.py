@@ -89,6 +89,9 @@ Security = Annotated[
     ),
 ]
 Losses = Annotated[bool, typer.Option("--losses", help="Produce the losses of lines, and include them in prices.")]
+Voltage = Annotated[
+    bool, typer.Option("--voltage", help="Keep the voltages and currents of feeders within their limits.")
+]
 DayAheadOption = Annotated[
     bool,
     typer.Option(
@@ -191,6 +194,7 @@ def clear(
     real_time_minutes: RealTimeMinutes = None,
     look_ahead: LookAhead = LOOK_AHEAD_H,
     co2_price: Co2Price = 0.0,
+    voltage: Voltage = False,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -204,6 +208,7 @@ def clear(
         asset,
         security=outage_list(security),
         losses=losses,
+        voltage=voltage,
         commitment=commitment or day_ahead,
         group_size=group_size,
         saved=saved,
@@ -271,6 +276,7 @@ def couple(
     real_time_minutes: RealTimeMinutes = None,
     look_ahead: LookAhead = LOOK_AHEAD_H,
     co2_price: Co2Price = 0.0,
+    voltage: Voltage = False,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -285,6 +291,7 @@ def couple(
         asset=asset,
         security=outage_list(security),
         losses=losses,
+        voltage=voltage,
         commitment=commitment or day_ahead,
         group_size=group_size,
         saved=saved,

@@ -9,8 +9,8 @@ from pathlib import Path
 from coordinator.commitment.model import CommitmentError
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
+from coordinator.market.direct.refinement import focused, refined, true_optimum
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book, tabulate
-from coordinator.market.refinement import focused, refined, true_optimum
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.market import relaxes_minimums
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
@@ -51,11 +51,12 @@ class Settings:
     real_time_minutes: int | None = None
     look_ahead_h: int = LOOK_AHEAD_H
     co2_price: float = 0.0
+    voltage: bool = False
 
     def scenario(self, name: str) -> Scenario:
         """Return the scenario of a case with these settings. The commands have checked their values."""
         market = {"window_per_mwh": self.window_per_mwh, "round_limit": self.round_limit, "asset": self.asset}
-        same = ("regions", "convention", "segments", "seed", "security", "losses", "commitment", "day_ahead")
+        same = ("regions", "convention", "segments", "seed", "security", "losses", "voltage", "commitment", "day_ahead")
         keys = {
             key: getattr(self, key)
             for key in (*same, "real_time_minutes", "look_ahead_h", "idle_stores", "saved", "co2_price")
@@ -144,15 +145,16 @@ class Study:
     def central(self, interval: MarketInterval) -> CentralReference:
         """Solve one interval centrally, with all data and the true costs. Raises OfferError, SolverError.
 
-        If the interval was the last to be coupled, its agreed loss factors apply. Stores without a plan stay idle.
+        If the interval was the last to be coupled, its agreed rows apply. Stores without a plan stay idle.
         """
         number = self._number(interval)
         market, demand_w = self._simulation.setting.market, interval_demand_w(self.case.grid, interval)
         grid = varied_grid(self.case.grid, self.intervals[number].changes)
         network, rules = market.network_of(grid), market.parameters.rules
         offers = refined(network, self._shown(market.offers(number)), demand_w, rules).offers
-        losses = self._simulation.markets.latest.losses if interval is self._coupled else None
-        solution = true_optimum(network, offers, demand_w, rules, losses)
+        latest = self._simulation.markets.latest
+        agreed = (latest.losses, latest.given) if interval is self._coupled else (None, ())
+        solution = true_optimum(network, offers, demand_w, rules, *agreed)
         lost = lost_decimals(self.case, self.intervals[number], offers)
         more = lost_centrally(network, _book(self.case, interval, offers, rules), rules, lost) if lost.any() else 0.0
         return CentralReference(solution.objective_micro_per_h / MICRO + more, solution.seconds)

@@ -1,7 +1,11 @@
 """The AC power flow, for the AC check and for the market's limits of voltages and currents.
 
-reactive    reads the data that only an AC power flow needs, apart from a case
-circuit     the admittances of a connected part of a grid
-newton      solves a circuit, and gives the slopes of its voltages and currents
-power_flow  the voltages and flows of a grid at a dispatch
+reactive      reads the data that only an AC power flow needs, apart from a case
+circuit       the admittances of a connected part of a grid
+newton        solves a circuit, and gives the slopes of its voltages and currents
+power_flow    the voltages and flows of a grid at a dispatch
+feeders       finds the parts of a grid whose limits the market can keep, and models them in integers
+feeder_flow   how far a dispatch is from the limits of a feeder, with the slopes
+feeder_rows   the linear rows that keep a feeder within its limits, pass by pass
+feeder_proof  checks the voltages and the rows in integers
 """

@@ -84,7 +84,7 @@ class Agreement:
 
 def adds_constraints(vote: pb.IntervalVote) -> bool:
     """Return whether a vote asks the hub to change its table of constraints."""
-    return bool(vote.flowgates or vote.outage_limits or vote.outage_reach_w or vote.loss_rows)
+    return bool(vote.flowgates or vote.outage_limits or vote.outage_reach_w or vote.loss_rows or vote.stated_rows)
 
 
 def check_vote(public: PublicNetwork, region: int, vote: pb.IntervalVote, certified: bool) -> None:

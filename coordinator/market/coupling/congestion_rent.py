@@ -29,7 +29,7 @@ belongs to the interface fund if the shifter is in a tie-line, and otherwise to 
 
 Other kinds of limits put further shadow prices on lines, which count like mu. A region's row for losses, and its part
 in a public sum of flows, are among its flowgates. The rent that a row for losses earns on a tie-line is not shared,
-because each region bears the losses of its own end.
+because each region bears the losses of its own end. The same holds for the rows that a region states for its feeders.
 
 Every amount is rounded once to micro-units, half to even. The rounding account receives the remainder.
 """
@@ -110,7 +110,7 @@ def settle(public: PublicNetwork, outcome: PublicOutcome, duration_s: int) -> In
         shares[int(owner[tail])] += amount // 2
     flow_w = public.tie_flow_w(outcome.boundary_angle)
     for gate, shadow in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True):
-        if gate.is_for_losses:
+        if gate.is_own_sum:
             shares[gate.owner] += money.micro(
                 dot(tie_loss_price(gate, shadow), interconnection.tie_shift_flow_w - flow_w)
             )

@@ -70,7 +70,8 @@ class ActiveFlowgate:
     The emergency limits and `outage_susceptance_fine` are as in the message `Flowgate`. The latter is 0 if the line's
     outage is not considered. A zone's row for losses is a flowgate too, with the `range_w` and the `tie_slope` of the
     message `LossRow`. Here, `tie_slope` has an entry for every tie-line. A public sum of flows has one too. Its
-    `line` is the number of the sum, and its `published_row_fine` covers the boundary buses of all regions.
+    `line` is the number of the sum, and its `published_row_fine` covers the boundary buses of all regions. A
+    `StatedRow` has a `tie_slope` too.
     """
 
     owner: int
@@ -86,15 +87,21 @@ class ActiveFlowgate:
     outage_susceptance_fine: int = 0
     range_w: int | None = None
     tie_slope: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+    is_stated: bool = False
 
     @property
     def is_for_losses(self) -> bool:
         return self.range_w is not None
 
     @property
+    def is_own_sum(self) -> bool:
+        """True for a weighted sum that one region states. The region gets its rent on tie-lines."""
+        return self.is_for_losses or self.is_stated
+
+    @property
     def is_line(self) -> bool:
         """False for a weighted sum of lines."""
-        return not self.is_for_losses and self.owner != SHARED
+        return not self.is_own_sum and self.owner != SHARED
 
     @property
     def name(self) -> str:
@@ -148,6 +155,7 @@ class PublicNetwork:
         self.impedance = BoundaryImpedance(interconnection, laplacians, internal)
         self.link_ends = _link_ends(interconnection, self.impedance, parsed)
         self.loss_zones = _loss_zones(interconnection, self.impedance, parsed, groups)
+        self.states_rows = [message.states_rows for message in parsed]
         self.sums = FlowSums.of(interconnection.sums, interconnection.tie_ids)
         """The public sums of flows, with their terms on the tie-lines."""
         self.sum_rows_fine = np.hstack([_sum_rows_fine(k, one, len(self.sums)) for k, one in enumerate(parsed)])
@@ -282,19 +290,34 @@ class PublicNetwork:
 
     def stated_losses(self, message: pb.LossRow) -> ActiveFlowgate:
         """Like `loss_flowgate`, but without `row` and `base_fine`. A tree needs neither."""
-        public, region = self.interconnection, self.loss_zones[message.zone].region
+        region = self.loss_zones[message.zone].region
+        published, slope = self._own_sum(region, message, "a row for losses")
+        expect(max(abs(message.limit_w), message.range_w) < _LOSS_LIMIT_W, region, "a row for losses is out of range")
+        name, limit_w = f"{LOSS_ROW}{message.zone}", message.limit_w
+        gate = ActiveFlowgate(region, name, -1, np.zeros(0), limit_w, limit_w, 0, published)
+        return replace(gate, range_w=message.range_w, tie_slope=slope)
+
+    def stated_flowgate(self, region: int, place: int, message: pb.StatedRow | None = None) -> ActiveFlowgate:
+        """Return a region's stated row as a flowgate, or an empty one. Raises ProtocolError."""
+        message = pb.StatedRow(min_w=-UNLIMITED_W, max_w=UNLIMITED_W) if message is None else message
+        published, slope = self._own_sum(region, message, "a stated row")
+        limits_w = message.min_w, message.max_w
+        expect(-UNLIMITED_W <= limits_w[0] <= limits_w[1] <= UNLIMITED_W, region, "a stated row has invalid limits")
+        gate = ActiveFlowgate(region, f"stated/{region}/{place}", place, np.zeros(0), *limits_w, 0, published)
+        return self._with_row(replace(gate, tie_slope=slope, is_stated=True))
+
+    def _own_sum(self, region: int, message: pb.LossRow | pb.StatedRow, what: str) -> tuple[IntArray, IntArray]:
+        """Return the row over a region's boundary buses, and the weight of each tie-line. Raises ProtocolError."""
+        public = self.interconnection
         block, owner = public.boundary_of(region), public.boundary_region
         published = integers(message.row_fine or [0] * (block.stop - block.start), region)
         slope = scattered(len(public.tie_ids), message.tie_line, message.tie_slope, region, "slopes of tie-lines")
         is_foreign = (owner[public.tie_from] != region) & (owner[public.tie_to] != region)
         is_valid = len(published) == block.stop - block.start and not slope[is_foreign].any()
-        expect(is_valid, region, "a row for losses must cover the region's own boundary buses and tie-lines")
+        expect(is_valid, region, f"{what} must cover the region's own boundary buses and tie-lines")
         in_range = largest(published) < LAPLACIAN_LIMIT_FINE and largest(slope) < _SLOPE_LIMIT
-        in_range = in_range and max(abs(message.limit_w), message.range_w) < _LOSS_LIMIT_W
-        expect(in_range, region, "a row for losses is out of range")
-        name, limit_w = f"{LOSS_ROW}{message.zone}", message.limit_w
-        gate = ActiveFlowgate(region, name, -1, np.zeros(0), limit_w, limit_w, 0, published)
-        return replace(gate, range_w=message.range_w, tie_slope=slope)
+        expect(in_range, region, f"{what} is out of range")
+        return published, slope
 
     def region_flowgate(self, message: pb.Flowgate) -> ActiveFlowgate:
         """Return a published line as a flowgate. Raises ProtocolError if its proof does not match the topology root."""

@@ -40,6 +40,7 @@ from coordinator.market.coupling.rows.own_factors import OwnFactors
 from coordinator.market.coupling.rows.own_losses import OwnLosses
 from coordinator.market.coupling.rows.own_rows import own_sums
 from coordinator.market.coupling.rows.screening import Screen
+from coordinator.market.coupling.rows.stated_rows import StatedRows, states_rows
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import (
     FINE_BITS,
@@ -69,7 +70,8 @@ from coordinator.market.fixed_point import (
     to_fixed_price,
 )
 from coordinator.market.flowgate_program import ROOM_W
-from coordinator.market.offers import MarketRules, StepKind, StepTable
+from coordinator.market.limits import Operation
+from coordinator.market.offers import MarketRules, Objective, StepKind, StepTable
 from coordinator.market.sites import component_at_sites, converted_steps, injection_at_buses, values_at_sites
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -125,6 +127,7 @@ class OfferingRegion:
             topology_root=self._lines.tree.root,
             topology_size=self._lines.tree.size,
             loss_bus=self._loss_bus.tolist(),
+            states_rows=states_rows(network),
             sum_row_fine=[] if sums is None else sums.boundary_rows_fine(sums.limits).ravel().tolist(),
             link_end=[
                 pb.LinkEnd(
@@ -299,22 +302,26 @@ class RegionAgent(OfferingRegion):
         if region.network.resistance is not None:
             self._losses = OwnLosses(region, self._reduction, public)
         self._sums = own_sums(region, self._reduction, len(public.loss_zones))
+        self._stated = StatedRows(region, self._reduction, public.interconnection)
         self._forget_rows()
 
     def _forget_rows(self) -> None:
         self._openings: tuple[bytes, ...] = ()
-        self._factors = OwnFactors(self._region, self._reduction, self._public, self._losses, self._sums)
+        self._stated.begin()
+        own = self._losses, self._sums, self._stated.kinds
+        self._factors = OwnFactors(self._region, self._reduction, self._public, *own)
 
     @property
     def _rows(self) -> ActiveRows:
         return self._factors.rows
 
     def commit(self, interval: pb.Interval, steps: StepTable, window: PublicationWindow) -> bytes:
-        """Return the commitment to these offer steps, and begin the interval without losses."""
+        """Return the commitment to these offer steps, and begin the interval without losses or stated rows."""
         commitment = super().commit(interval, steps, window)
         if self._losses is not None:
             self._losses.begin()
-            self._factors.use(self._rows.without_losses())
+        self._stated.begin()
+        self._factors.use(self._rows.without_losses())
         if self._last_price is not None and len(self._region.network.markets) > 1:
             self._widen_for_carriers(self._current, self._last_price)
         return commitment
@@ -389,7 +396,11 @@ class RegionAgent(OfferingRegion):
     def _put_in_force(self, message: bytes, *, with_losses: bool) -> None:
         parsed = parse(pb.RoundOpening, message, HUB)
         expect_scope(parsed.scope, self._scope, HUB)
-        self._factors.use(self._rows.opened(only(parsed.intervals, HUB), with_losses=with_losses))
+        opening = only(parsed.intervals, HUB)
+        rows = self._rows.opened(opening, with_losses=with_losses)
+        if with_losses:
+            self._stated.adopt(opening.stated_rows, rows)
+        self._factors.use(rows)
         self._openings = (*self._openings, message)
 
     def activate(self, gates: list[ActiveFlowgate]) -> None:
@@ -459,9 +470,10 @@ class RegionAgent(OfferingRegion):
         )
         shadow_price = scattered(rows, result.priced_flowgate, result.shadow_price, HUB, "shadow prices")
         violation_w = scattered(rows, result.violated_flowgate, result.violation_w, HUB, "violations")
+        self._stated.settle(Operation(steps, accepted, injection_w), shadow_price, violation_w)
         if self._losses is not None:
             self._losses.settle(spared_w, shadow_price, violation_w)
-            injection_w -= self._losses.losses.bus_w
+            injection_w = injection_w - self._losses.losses.bus_w
         self._result = RoundResult(
             accepted_w=accepted,
             injection_w=injection_w,
@@ -508,8 +520,8 @@ class RegionAgent(OfferingRegion):
         """Return the region's vote on the round's result.
 
         The region objects if a line is or may be overloaded, also after an outage. It also objects if it misses its
-        losses, or if an offer step is misplaced (see `_misplaced`). An accepting vote includes the objective and the
-        gap from the region's certificate, unless supply and demand differ in some component.
+        losses or voltages, or if an offer step is misplaced (see `_misplaced`). An accepting vote includes the
+        objective and the gap from the region's certificate, unless supply and demand differ in some component.
         """
         state, result = self._current, self._round_result
         public = self._from_hub(pb.BoundaryState, message)
@@ -558,7 +570,7 @@ class RegionAgent(OfferingRegion):
         own_w = network.susceptance_w_per_rad * drop + network.shift_flow_w
         vote.accept &= not self._loaded_lines(own_w, margin=0).size
         margin, more = WATCH_MARGIN if vote.accept else objection_margin(self._current.round), list[int]()
-        if screen is not None or self._losses is not None:
+        if screen is not None or self._losses is not None or self._stated.kinds:
             flow_w = np.append(np.rint(own_w).astype(np.int64), self._public.tie_flow_w(boundary.angle))
             if screen is not None:
                 overload_w = self._rules.overload_w(2)
@@ -567,7 +579,10 @@ class RegionAgent(OfferingRegion):
                 )
             if self._losses is not None:
                 vote.loss_rows.extend(self._losses.proposal(flow_w, self._rules))
-                vote.accept &= not vote.loss_rows
+            # A violated row mostly means that too few offers are published. Such a dispatch must not move the rows.
+            if not (vote.misplaced_steps and self._stated.violation_w):
+                vote.stated_rows.extend(self._stated.proposal(flow_w, self._rules))
+            vote.accept &= not (vote.loss_rows or vote.stated_rows)
         for line in sorted({*self._loaded_lines(own_w, margin).tolist(), *more}):
             vote.flowgates.append(self._lines.flowgate(line, splits_grid=screen is not None and screen.splits[line]))
 
@@ -612,10 +627,15 @@ class RegionAgent(OfferingRegion):
         added_price, gap = self._factors.of_own_lines(gate_price) - clearing.shadow_price, 0
         if self._screen is not None:
             gap += self._screen.certified_gap(rows, clearing.flow_w(network), boundary.gate_flow_w, added_price)
-        if clearing.losses is not None:
+        if clearing.losses is not None or self._stated.kinds:
             flow_w = np.append(clearing.flow_w(network), public.tie_flow_w(boundary.angle))
-            gap += clearing.losses.certified_gap(flow_w, clearing.price, self._rules)
+            gap += 0 if clearing.losses is None else clearing.losses.certified_gap(flow_w, clearing.price, self._rules)
+            stated, more = self._stated.certified(flow_w, clearing.price, self._rules)
+            self.clearing, gap = replace(clearing, others=stated), gap + more
         for one in self._factors.own_rows:
             added_price += one.line_price(result.shadow_price)[: network.branch_count]
         found = certify_region(Problem(network, steps, self._rules), clearing, ties, result.injection_w, added_price)
-        return replace(found, gap_exact=found.gap_exact + gap)
+        objective = Objective(
+            found.objective.exact + self._stated.violation_w * self._rules.line_violation_micro_per_mwh
+        )
+        return replace(found, objective=objective, gap_exact=found.gap_exact + gap)

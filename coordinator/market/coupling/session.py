@@ -36,8 +36,9 @@ from coordinator.market.coupling.rows.own_losses import joined_losses
 from coordinator.market.errors import RoundLimitError
 from coordinator.market.limits import FlowSums, Limits
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MarketRules, OfferBook, StepTable, tabulate
+from coordinator.market.offers import BookLoads, MarketRules, OfferBook, StepLoads, StepTable, tabulate
 from coordinator.market.outages import OutageLimits
+from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import DcNetwork
 from topology.regions import RegionCut
@@ -248,15 +249,16 @@ def regional_book(cut: RegionCut, book: OfferBook, index: int) -> OfferBook:
         withdrawal_w=book.withdrawal_w[sites],
         sheddable_w=book.sheddable_w[sites],
         fixed_cost_micro_per_h=book.fixed_cost_micro_per_h if index == 0 else 0,
+        loads=None if book.loads is None else BookLoads(book.loads.is_load, book.loads.fixed_w[:, sites]),
     )
 
 
 def combined_table(cut: RegionCut, steps: Sequence[StepTable]) -> StepTable:
     """Combine the regions' tables into one table for the whole network."""
-    withdrawal = np.zeros(len(cut.network.site_ids), dtype=np.int64)
-    sites = [cut.sites(region.index) for region in cut.regions]
-    for own, table in zip(sites, steps, strict=True):
-        withdrawal[own] = table.withdrawal_w
+    withdrawal, of_loads = np.zeros((2, len(cut.network.site_ids)), dtype=np.int64)
+    sites, loads = [cut.sites(region.index) for region in cut.regions], [table.loads_or_shed for table in steps]
+    for own, table, load in zip(sites, steps, loads, strict=True):
+        withdrawal[own], of_loads[own] = table.withdrawal_w, load.withdrawal_w
     return StepTable(
         bus=np.concatenate([own[table.bus] for own, table in zip(sites, steps, strict=True)]),
         width_w=np.concatenate([table.width_w for table in steps]),
@@ -264,6 +266,7 @@ def combined_table(cut: RegionCut, steps: Sequence[StepTable]) -> StepTable:
         kind=np.concatenate([table.kind for table in steps]),
         withdrawal_w=withdrawal,
         offset_micro_per_h=sum(table.offset_micro_per_h for table in steps),
+        loads=StepLoads(np.concatenate([load.width_w for load in loads]), of_loads),
     )
 
 
@@ -278,7 +281,8 @@ def combined_clearing(cut: RegionCut, outcome: Outcome, steps: Sequence[StepTabl
     public = outcome.public
     shadow[cut.tie_branches], violation[cut.tie_branches] = public.tie_shadow_price, public.tie_violation_w
     accepted = np.concatenate([clearing.accepted_w for clearing in outcome.clearings])
-    limits = outage_limits(network, public), combined_losses(cut, outcome), other_limits(network, public)
+    others = (*other_limits(network, public), *combined_voltages(cut, outcome))
+    limits = outage_limits(network, public), combined_losses(cut, outcome), others
     return combined_table(cut, steps), Clearing(accepted, angle, price, shadow, public.link_w, violation, *limits)
 
 
@@ -286,6 +290,12 @@ def other_limits(network: DcNetwork, public: PublicOutcome) -> tuple[Limits, ...
     """Return the agreed rows of the kinds of limits besides outages and losses, for the whole network."""
     sums = FlowSums.first(network)
     return () if sums is None else (sums.solved(public.sum_price, public.sum_violation_w),)
+
+
+def combined_voltages(cut: RegionCut, outcome: Outcome) -> tuple[Voltages, ...]:
+    """Return the stated voltages and rows of all regions for the whole network, if it has feeders."""
+    first = Voltages.first(cut.network)
+    return () if first is None else (first.with_rows_of(one.voltages for one in outcome.clearings if one.voltages),)
 
 
 def combined_losses(cut: RegionCut, outcome: Outcome) -> Losses | None:

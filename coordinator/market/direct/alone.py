@@ -41,7 +41,9 @@ def clear_alone(
     cost. By default, the exchange is zero. Controllable links that end in the region carry nothing. Raises
     InfeasibleError if no dispatch can deliver this exchange, and CertificateError if the outcome fails its check.
     """
-    problem = Problem(region.network, _with_exchange(region, steps, fixed_injection_w), rules)
+    delivering = _with_exchange(region, steps, fixed_injection_w)
+    delivered_w = (delivering.withdrawal_w - steps.withdrawal_w)[: region.network.bus_count]
+    problem = Problem(region.network, delivering, rules, delivered_w=delivered_w)
     clearing = rounded_clearing(problem, _solved(region, problem))
     return ClearedAlone(problem, clearing, verify(problem, clearing))
 

@@ -5,18 +5,20 @@ It does not know the price rule, which chooses among equally good prices. The ca
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass
 
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.market.clearing import first_limits, results_of_limits
+from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED
+from coordinator.market.clearing import Problem, first_limits, results_of_limits
 from coordinator.market.direct.fair_shares import Effects, Room, Steps, balance_of_sites, shared_fairly
 from coordinator.market.direct.program import CLEAR_OF_BOUND_W, Optimum, Rows, StepProgram, limits_w
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.limits import LimitResult, Limits
-from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.limits import LimitResult, Limits, Operation
+from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepTable
 from coordinator.market.sites import site_matrix, values_at_sites
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
@@ -40,6 +42,8 @@ class Direct:
     link_w: FloatArray
     is_unique: bool
     limits: tuple[LimitResult, ...]
+    rows: tuple[Limits, ...] = ()
+    """The solved rows of the kinds that follow the dispatch, as a `Clearing` states them."""
 
 
 class DirectClearing:
@@ -57,22 +61,30 @@ class DirectClearing:
         """For each limit of the program: the position of its kind in `_limits` or `_LINES`, and its row or line."""
         self._has_bound, self._cleared = np.zeros(network.branch_count, dtype=np.bool_), 0
         self._limits = list(first_limits(network))
+        self._rules, self._following = rules, [kind for kind, one in enumerate(self._limits) if one.follows_dispatch]
         self._is_able = all(one.withdrawal is None for one in self._limits)
         self._searches = [one.search(network, rules) for one in self._limits if self._is_able]
         for kind, limits in enumerate(self._limits if self._is_able else ()):
             self._use(kind, limits, 0)
 
     def clear(
-        self, site: IntArray, width_w: FloatArray, price_per_mwh: FloatArray, fixed_w: FloatArray
+        self,
+        site: IntArray,
+        width_w: FloatArray,
+        price_per_mwh: FloatArray,
+        fixed_w: FloatArray,
+        loads: StepLoads | None = None,
     ) -> Direct | None:
-        """Return the optimum of these steps, given the fixed injection at each site.
+        """Return the optimum of these steps, given the fixed injection at each site, and the part of `loads` in both.
 
         Return None if the solver finds none, or if the network has losses. Their rows differ from region to region.
+        Feeders need the `loads`.
         """
-        if not self._is_able:
+        if not self._is_able or (self._following and loads is None):
             return None
         self._review()
-        while True:
+        problem, operation = self._begin(site, width_w, price_per_mwh, fixed_w, loads), None
+        for number in itertools.count():
             try:
                 optimum = self._program.solve(site, width_w, price_per_mwh, fixed_w)
             except SolverError:
@@ -86,9 +98,25 @@ class DirectClearing:
                 site_w = fixed_w + np.bincount(site, accepted_w, len(fixed_w))
                 accepted_w[tied] = shared_fairly(steps, self._room(optimum, site_w, site[tied]))
             flow_w = self._flow_w(fixed_w + np.bincount(site, accepted_w, len(fixed_w)), optimum.link_w)
-            if not (self._add_full_lines(flow_w) or self._add_missing_rows(flow_w)):
+            if problem is not None:
+                operation = problem.operation(_whole(accepted_w), _whole(optimum.link_w))
+            if not (self._add_full_lines(flow_w) or self._add_missing_rows(flow_w, operation)):
                 break
-        return Direct(accepted_w, lmp, flow_w, optimum.link_w, optimum.is_unique, self._results(optimum, flow_w))
+            if problem is not None and number > MAXIMUM_ROUNDS:
+                raise SolverError(UNSETTLED)
+        return Direct(accepted_w, lmp, flow_w, optimum.link_w, optimum.is_unique, *self._results(optimum, flow_w))
+
+    def _begin(
+        self, site: IntArray, width_w: FloatArray, price: FloatArray, fixed_w: FloatArray, loads: StepLoads | None
+    ) -> Problem | None:
+        """Drop the rows that followed the last dispatch. If there are such kinds, return the problem in integers."""
+        if not self._following:
+            return None
+        for kind, first in enumerate(first_limits(self._network)):
+            if first.follows_dispatch:
+                self._use(kind, first, 0)
+        steps = StepTable(site, _whole(width_w), _whole(price * MICRO), np.zeros_like(site), -_whole(fixed_w), 0, loads)
+        return Problem(self._network, steps, self._rules)
 
     def _room(self, optimum: Optimum, site_w: FloatArray, sites: IntArray) -> Room:
         """Return the limits of the program for steps at these `sites`, given the injection at each site."""
@@ -119,16 +147,19 @@ class DirectClearing:
             self._add(_LINES, new, weights, network.flow_min_w, network.flow_max_w)
         return bool(new.size)
 
-    def _add_missing_rows(self, flow_w: FloatArray) -> bool:
-        for kind, (known, search) in enumerate(zip(self._limits, self._searches, strict=True)):
+    def _add_missing_rows(self, flow_w: FloatArray, operation: Operation | None) -> bool:
+        for kind, search in enumerate(self._searches):
+            self._limits[kind] = known = self._limits[kind] if operation is None else self._limits[kind].at(operation)
             if (more := search(known, flow_w)) is not None:
-                self._use(kind, more, len(known))
+                self._use(kind, more, 0 if more.follows_dispatch else len(known))
                 return True
         return False
 
     def _use(self, kind: int, limits: Limits, first: int) -> None:
-        """Add the rows from `first` on. A kind without a withdrawal never changes a row that it has stated."""
+        """Add the rows from `first` on. Only a kind that follows the dispatch changes its earlier rows."""
         self._limits[kind], network = limits, self._network
+        if limits.follows_dispatch and kind in self._kind:
+            self._keep(np.flatnonzero(self._kind != kind))
         if first < len(limits):
             self._add(
                 kind, np.arange(first, len(limits)), limits.matrix(network.branch_count), *limits.bounds_w(network)
@@ -147,16 +178,19 @@ class DirectClearing:
         if self._cleared % _REVIEW_INTERVALS == 0:
             is_kept = self._kind != _LINES
             is_kept[~is_kept] = self._has_bound[self._row[~is_kept]]
-            kept = np.flatnonzero(is_kept)
-            self._program.keep_limits(kept)
-            self._factors = self._factors[np.concatenate([np.arange(self._balances), self._balances + kept])]
-            self._kind, self._row, self._has_bound = self._kind[kept], self._row[kept], np.zeros_like(self._has_bound)
+            self._keep(np.flatnonzero(is_kept))
+            self._has_bound = np.zeros_like(self._has_bound)
 
-    def _results(self, optimum: Optimum, flow_w: FloatArray) -> tuple[LimitResult, ...]:
+    def _keep(self, kept: IntArray) -> None:
+        self._program.keep_limits(kept)
+        self._factors = self._factors[np.concatenate([np.arange(self._balances), self._balances + kept])]
+        self._kind, self._row = self._kind[kept], self._row[kept]
+
+    def _results(self, optimum: Optimum, flow_w: FloatArray) -> tuple[tuple[LimitResult, ...], tuple[Limits, ...]]:
         duals = optimum.duals[self._balances :]
         is_priced = np.abs(duals) >= _SAME_PRICE_PER_MWH
-        if not is_priced.any():
-            return ()
+        if not (is_priced.any() or self._following):
+            return (), ()
         outcome = np.rint([duals * is_priced * (MICRO << PRICE_BITS), optimum.overload_w]).astype(np.int64)
 
         def of_kind(kind: int, count: int) -> IntArray:
@@ -166,7 +200,12 @@ class DirectClearing:
 
         limits = [one.solved(*of_kind(kind, len(one))) for kind, one in enumerate(self._limits)]
         shadow_price, violation_w = of_kind(_LINES, len(flow_w))
-        return results_of_limits(self._network, np.rint(flow_w).astype(np.int64), shadow_price, violation_w, limits)
+        found = results_of_limits(self._network, _whole(flow_w), shadow_price, violation_w, limits)
+        return found, tuple(limits[kind].stated() for kind in self._following)
+
+
+def _whole(values: FloatArray) -> IntArray:
+    return np.rint(values).astype(np.int64)
 
 
 def _distinct(network: DcNetwork) -> BoolArray:

@@ -69,12 +69,13 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET, File, Name, Strict
 from coordinator.node.setup.interval_files import SECRET_BYTES
 from coordinator.node.setup.roles import Blocks, Micro, Sections
+from topology.ac.feeders import check_has_feeders, market_network
 from topology.case_files import choose_regions, read_case, regions_file
-from topology.dc import Convention, build_dc_network
+from topology.dc import Convention
 from topology.errors import GridError, suggestion
 from topology.grid import Case, Outages, load_name, outage_list
 from topology.region_files import write_interconnection, write_region
-from topology.regions import RegionCut, cut_network
+from topology.regions import RegionCut, check_feeders, cut_network
 from topology.units import W_PER_MW
 
 _HORIZON = 96
@@ -199,6 +200,8 @@ class IntervalSettings(Strict):
     """Whether the grid is read even if a part of it that changes active power cannot be."""
     losses: bool = False
     """Whether the market produces the losses of lines, and includes them in prices."""
+    voltage: bool = False
+    """Whether the market keeps the voltages and currents of feeders within their limits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -332,11 +335,13 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     """
     try:
         case = read_case(base / settings.grid, allow_unread=settings.allow_unread)
-        case = case.operated_with(settings.security, settings.losses)
-        network = build_dc_network(case.grid, settings.convention)
+        case = case.operated_with(settings.security, settings.losses, settings.voltage)
+        network = market_network(case.grid, settings.convention)
         file = regions_file(settings.regions)
         choice = settings.regions if file is None else str(base / file)
         region_of_bus = choose_regions(case.grid, network, choice)
+        check_has_feeders(case.grid, network)
+        check_feeders(network, region_of_bus)
     except GridError as error:
         raise ConfigurationError(f"intervals: {error}") from None
     cut = cut_network(network, region_of_bus)

@@ -61,7 +61,7 @@ def transfers_micro(
     owners: Counter[str] = Counter()
     ties, after_outages = list(ties_in_service(public, outcome, ties_out)), _further_prices(public, outcome)
     for gate, shadow_price in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True):
-        if gate.is_for_losses:
+        if gate.is_own_sum:
             slopes = zip(ties, gate.tie_slope.tolist(), strict=True)
             worth = sum(_times(slope, shadow_price) * (tie.shift_w - tie.flow_w) for tie, slope in slopes)
             regions[grid.region_names[gate.owner]] += _micro(worth, duration_s)

@@ -41,7 +41,7 @@ class Scope(_message.Message):
     def __init__(self, carrier: _Optional[str] = ..., asset: _Optional[str] = ..., topology_id: _Optional[bytes] = ..., region: _Optional[int] = ...) -> None: ...
 
 class BoundaryEquivalent(_message.Message):
-    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus", "sum_row_fine")
+    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus", "sum_row_fine", "states_rows")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     BOUNDARY_BUS_FIELD_NUMBER: _ClassVar[int]
     INTERNAL_COMPONENT_FIELD_NUMBER: _ClassVar[int]
@@ -51,6 +51,7 @@ class BoundaryEquivalent(_message.Message):
     LINK_END_FIELD_NUMBER: _ClassVar[int]
     LOSS_BUS_FIELD_NUMBER: _ClassVar[int]
     SUM_ROW_FINE_FIELD_NUMBER: _ClassVar[int]
+    STATES_ROWS_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
     boundary_bus: _containers.RepeatedScalarFieldContainer[str]
     internal_component: _containers.RepeatedScalarFieldContainer[int]
@@ -60,7 +61,8 @@ class BoundaryEquivalent(_message.Message):
     link_end: _containers.RepeatedCompositeFieldContainer[LinkEnd]
     loss_bus: _containers.RepeatedScalarFieldContainer[int]
     sum_row_fine: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ..., sum_row_fine: _Optional[_Iterable[int]] = ...) -> None: ...
+    states_rows: bool
+    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ..., sum_row_fine: _Optional[_Iterable[int]] = ..., states_rows: _Optional[bool] = ...) -> None: ...
 
 class LinkEnd(_message.Message):
     __slots__ = ("link", "bus", "internal_component", "delivers")
@@ -155,6 +157,22 @@ class LossRow(_message.Message):
     limit_w: int
     range_w: int
     def __init__(self, zone: _Optional[int] = ..., row_fine: _Optional[_Iterable[int]] = ..., tie_line: _Optional[_Iterable[int]] = ..., tie_slope: _Optional[_Iterable[int]] = ..., limit_w: _Optional[int] = ..., range_w: _Optional[int] = ...) -> None: ...
+
+class StatedRow(_message.Message):
+    __slots__ = ("region", "row_fine", "tie_line", "tie_slope", "min_w", "max_w")
+    REGION_FIELD_NUMBER: _ClassVar[int]
+    ROW_FINE_FIELD_NUMBER: _ClassVar[int]
+    TIE_LINE_FIELD_NUMBER: _ClassVar[int]
+    TIE_SLOPE_FIELD_NUMBER: _ClassVar[int]
+    MIN_W_FIELD_NUMBER: _ClassVar[int]
+    MAX_W_FIELD_NUMBER: _ClassVar[int]
+    region: int
+    row_fine: _containers.RepeatedScalarFieldContainer[int]
+    tie_line: _containers.RepeatedScalarFieldContainer[int]
+    tie_slope: _containers.RepeatedScalarFieldContainer[int]
+    min_w: int
+    max_w: int
+    def __init__(self, region: _Optional[int] = ..., row_fine: _Optional[_Iterable[int]] = ..., tie_line: _Optional[_Iterable[int]] = ..., tie_slope: _Optional[_Iterable[int]] = ..., min_w: _Optional[int] = ..., max_w: _Optional[int] = ...) -> None: ...
 
 class Submission(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -309,7 +327,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine", "stated_rows")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -321,6 +339,7 @@ class IntervalVote(_message.Message):
     OUTAGE_REACH_W_FIELD_NUMBER: _ClassVar[int]
     LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
     SUM_FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
+    STATED_ROWS_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
@@ -332,7 +351,8 @@ class IntervalVote(_message.Message):
     outage_reach_w: _containers.RepeatedScalarFieldContainer[int]
     loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
     sum_flow_fine: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ...) -> None: ...
+    stated_rows: _containers.RepeatedCompositeFieldContainer[StatedRow]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ...) -> None: ...
 
 class RoundOpening(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -343,7 +363,7 @@ class RoundOpening(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalOpening, _Mapping]]] = ...) -> None: ...
 
 class IntervalOpening(_message.Message):
-    __slots__ = ("interval", "round", "flowgates", "tie_line", "outage_limits", "outage_reach_w", "loss_rows")
+    __slots__ = ("interval", "round", "flowgates", "tie_line", "outage_limits", "outage_reach_w", "loss_rows", "stated_rows")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -351,6 +371,7 @@ class IntervalOpening(_message.Message):
     OUTAGE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_REACH_W_FIELD_NUMBER: _ClassVar[int]
     LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
+    STATED_ROWS_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
@@ -358,4 +379,5 @@ class IntervalOpening(_message.Message):
     outage_limits: _containers.RepeatedCompositeFieldContainer[OutageLimit]
     outage_reach_w: _containers.RepeatedScalarFieldContainer[int]
     loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., tie_line: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ...) -> None: ...
+    stated_rows: _containers.RepeatedCompositeFieldContainer[StatedRow]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., tie_line: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., stated_rows: _Optional[_Iterable[_Union[StatedRow, _Mapping]]] = ...) -> None: ...

@@ -18,6 +18,7 @@ from gridaccord.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.simulation.test_study import Boiler
 from tests.gridaccord.support import gridaccord, hour
+from tests.support.feeders import feeder_case, sunny_lane
 from tests.topology.imports.raw_files import raw
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow, StoreRow
@@ -46,6 +47,7 @@ CHANGES = {
     "convention": ("matpower", {}),
     "security": ("n-1", {}),
     "losses": (True, {}),
+    "voltage": (True, {"case": "feeder"}),
     "commitment": (True, {}),
     "look_ahead_h": (0, {"case": "slow", "commitment": True, "load_profile": TWO_DAYS}),
     "day_ahead": (True, {}),
@@ -82,7 +84,7 @@ CHANGES = {
 REFUSED_BY_RUNS = {"plan", "pricing", "min_margin", "market.window_per_mwh"}
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
-    **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes", "co2_price")},
+    **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes", "co2_price", "voltage")},
     **{
         "commitment": "commitment",
         "idle_stores": "idle_stores",
@@ -117,6 +119,7 @@ def cases(tmp_path_factory):
         "dear": replace(usual, costs=(wind, CostRow("gas", (0, 9500)))),
         "curved": replace(usual, costs=(CostRow("wind", (0, 5, 0.1)), usual.costs[1])),
         "stored": stored,
+        "feeder": feeder_case(sunny_lane()),
         "slow": replace(usual, series=(), grid=replace(usual.grid, resources=(units[0], slow))),
     }.items():
         write_csv_folder(case, folder / name)
@@ -258,6 +261,7 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
         "saved": "--saved",
         "allow_unread": "--allow-unread",
         "day_ahead": "--day-ahead",
+        "voltage": "--voltage",
     }
     seen = []
 

@@ -16,6 +16,7 @@ from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.rows.own_losses import OwnLosses
 from coordinator.market.coupling.rows.own_rows import OwnRows
 from coordinator.market.coupling.rows.table import ActiveRows
+from coordinator.market.coupling.wire import integers
 from coordinator.market.fixed_point import FACTOR_BITS, to_fixed
 from coordinator.market.limits import FlowSums
 from coordinator.market.sites import values_at_sites
@@ -35,11 +36,13 @@ class OwnFactors:
         public: PublicNetwork,
         losses: OwnLosses | None,
         sums: OwnRows[FlowSums] | None = None,
+        stated: Sequence[OwnRows[Any]] = (),
     ) -> None:
-        self._region, self._reduction, self._losses = region, reduction, losses
+        self._region, self._reduction = region, reduction
+        self._replaced: list[OwnRows[Any]] = [one for one in (losses, *stated) if one is not None]
         self._block, network = public.interconnection.boundary_of(region.index), region.network
         self._line_position = {branch: place for place, branch in enumerate(network.branch_ids)}
-        self.own_rows: list[OwnRows[Any]] = [one for one in (losses, sums) if one is not None]
+        self.own_rows: list[OwnRows[Any]] = [one for one in (losses, sums, *stated) if one is not None]
         """The region's part in each kind of weighted sum."""
         first, zones = ActiveRows.none(public), len(public.loss_zones)
         self.rows = replace(first, gates=first.gates[:zones])
@@ -51,24 +54,23 @@ class OwnFactors:
             self.values[sums.gates] += values_at_sites(network, sums.private_rows())
 
     def use(self, rows: ActiveRows) -> None:
-        """Switch to a table with more flowgates, or with other rows for losses."""
-        zones, network = len(rows.public.loss_zones), self._region.network
-        changed = [zone for zone in range(zones) if rows.gates[zone] is not self.rows.gates[zone]]
-        if self._losses is not None and changed:
-            factors = self._through_boundary(rows.gates[:zones])
-            factors[self._losses.gates] += self._losses.private_rows()
-            self.values[changed], self._sent[changed] = values_at_sites(network, factors[changed]), False
+        """Switch to a table with more flowgates, or with other rows for losses or stated rows."""
+        network, before = self._region.network, self.rows.gates
         if new := rows.gates[len(self.rows.gates) :]:
             factors, me = self._through_boundary(new), self._region.index
-            lines = np.array(
-                [self._line_position[one.branch] if one.owner == me else -1 for one in new], dtype=np.int64
-            )
+            lines = integers(self._line_position[one.branch] if one.owner == me and one.is_line else -1 for one in new)
             if (own := np.flatnonzero(lines >= 0)).size:
                 factors[own] += self._reduction.private_rows(lines[own])
             factors = values_at_sites(network, factors)
             self.values, self._line = np.vstack([self.values, factors]), np.append(self._line, lines)
             self._sent = np.vstack([self._sent, np.zeros(factors.shape, dtype=np.bool_)])
-        self.rows = rows
+        self.rows, sums = rows, integers(place for place, gate in enumerate(rows.gates) if gate.is_own_sum)
+        is_changed = np.array([place >= len(before) or rows.gates[place] is not before[place] for place in sums])
+        if is_changed.any():
+            factors, changed = self._through_boundary([rows.gates[place] for place in sums]), sums[is_changed]
+            for one in (one for one in self._replaced if len(one.gates)):
+                factors[np.searchsorted(sums, one.gates)] += one.private_rows()
+            self.values[changed], self._sent[changed] = values_at_sites(network, factors[is_changed]), False
 
     def _through_boundary(self, gates: Sequence[ActiveFlowgate]) -> FloatArray:
         return self._reduction.bus_factors(np.array([gate.row[self._block] for gate in gates]))

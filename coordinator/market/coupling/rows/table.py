@@ -1,8 +1,8 @@
 """The table of the constraints that the hub enforces. The hub and each region derive it from the hub's openings.
 
-The flowgates come first: one for each zone with losses, one for each public sum of flows, and then the published lines.
-Regions state their factors and their loading for these. The limits after outages follow. Each combines some flowgates,
-so it needs no more data.
+The flowgates come first: one for each zone with losses, one for each public sum of flows, and then the published lines
+and the places for stated rows. Regions state their factors and their loading for these. The limits after outages
+follow. Each combines some flowgates, so it needs no more data.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from topology.dc import MOST_FAILING, UNLIMITED_W, Security
 LineKey = tuple[int, str]
 """A line's owner and its id."""
 _FACTOR_LIMIT = 1 << (FACTOR_BITS + 10)
+MOST_STATED_ROWS = 2048
 
 
 def line_keys(limit: pb.OutageLimit) -> tuple[LineKey, ...]:
@@ -51,9 +52,19 @@ class ActiveRows:
         return ActiveRows(public, public.empty_loss_flowgates + public.sum_flowgates, NO_OUTAGE_LIMITS, nothing)
 
     def without_losses(self) -> ActiveRows:
-        """Return the table for the first round of an interval, which has no losses."""
+        """Return the table for the first round of an interval, which has no losses and no stated rows."""
         empty = self.public.empty_loss_flowgates
-        return replace(self, gates=empty + self.gates[len(empty) :]) if empty else self
+        if not (empty or any(self.public.states_rows)):
+            return self
+        return replace(self, gates=(*empty, *map(self._emptied, self.gates[len(empty) :])))
+
+    def _emptied(self, gate: ActiveFlowgate) -> ActiveFlowgate:
+        has_row = gate.is_stated and (gate.flow_min_w, gate.flow_max_w) != (-UNLIMITED_W, UNLIMITED_W)
+        return self.public.stated_flowgate(gate.owner, gate.line) if has_row else gate
+
+    def stated_by(self, region: int) -> IntArray:
+        """Return the places of a region's stated rows among the flowgates."""
+        return np.flatnonzero([gate.is_stated and gate.owner == region for gate in self.gates])
 
     def __len__(self) -> int:
         return len(self.gates) + len(self.outages)
@@ -121,19 +132,28 @@ class ActiveRows:
     def opened(self, opening: pb.IntervalOpening, *, with_losses: bool = True) -> ActiveRows:
         """Return the table with the constraints that the hub announces. Raises ProtocolError.
 
-        Rows for losses last for one attempt, so leave them out of earlier announcements.
+        Rows for losses and stated rows last for one attempt, so leave them out of earlier announcements.
         """
         return self.with_flowgates(opening, with_losses=with_losses).with_limits(opening.outage_limits)
 
     def with_flowgates(self, opening: pb.IntervalOpening, *, with_losses: bool = True) -> ActiveRows:
         """Like `opened`, but without the new limits after outages."""
         loss_rows = opening.loss_rows if with_losses else ()
-        if not (opening.flowgates or opening.tie_line or opening.outage_reach_w or loss_rows):
+        if not (opening.flowgates or opening.tie_line or opening.outage_reach_w or loss_rows or opening.stated_rows):
             return self
         gates = [*self.gates, *self.public.opened_flowgates(opening)]
         for row in loss_rows:
             expect(row.zone < len(self.public.loss_zones), HUB, f"there is no loss zone {row.zone}")
             gates[row.zone] = self.public.loss_flowgate(row)
+        for region in dict.fromkeys(row.region for row in opening.stated_rows):
+            expect(region < len(self.public.states_rows), HUB, f"there is no region {region}")
+            rows, places = [row for row in opening.stated_rows if row.region == region], self.stated_by(region).tolist()
+            is_allowed = self.public.states_rows[region] and len(rows) <= MOST_STATED_ROWS
+            expect(is_allowed, region, f"it has not announced that it states rows, or states over {MOST_STATED_ROWS}")
+            for number in range(max(len(rows), len(places))):
+                row = rows[number] if with_losses and number < len(rows) else None
+                place = places[number] if number < len(places) else len(gates)
+                gates[place : place + 1] = [self.public.stated_flowgate(region, number, row)]
         reach_w = integers(opening.outage_reach_w) if opening.outage_reach_w else self.reach_w
         expect(len(reach_w) == len(self.reach_w), HUB, "the reach of outages does not cover the boundary buses")
         return replace(self, gates=tuple(gates), reach_w=reach_w)
@@ -197,7 +217,7 @@ def tie_loss_price(gate: ActiveFlowgate, shadow_price: int) -> IntArray:
 
 
 def proposed_rows(rows: ActiveRows, votes: Iterable[pb.IntervalVote], opening: pb.IntervalOpening) -> None:
-    """Add the regions' limits after outages, their reach and their rows for losses to the hub's next opening.
+    """Add the regions' limits after outages, their reach and their own rows to the hub's next opening.
 
     Two regions may find the same limit; the first one counts. Raises ProtocolError, which names the region.
     """
@@ -220,6 +240,10 @@ def proposed_rows(rows: ActiveRows, votes: Iterable[pb.IntervalVote], opening: p
         own = {zone for zone, one in enumerate(public.loss_zones) if one.region == region}
         expect(all(row.zone in own for row in vote.loss_rows), region, "it states the losses of another region")
         opening.loss_rows.extend(vote.loss_rows)
+        for row in vote.stated_rows:
+            expect(row.region == region, region, "it states a row of another region")
+            expect((row.min_w, row.max_w) != (-UNLIMITED_W, UNLIMITED_W), region, "it states a row without a limit")
+        opening.stated_rows.extend(vote.stated_rows)
     if (reach_w != rows.reach_w).any():
         opening.outage_reach_w.extend(reach_w.tolist())
 

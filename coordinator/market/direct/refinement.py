@@ -3,8 +3,8 @@
 `refined` solves the market, moves each unit's narrowest steps to its dispatch, and repeats this until every unit stays
 among its narrowest steps. The previous dispatch always keeps its true cost, so no pass makes the result worse.
 
-With losses, each pass finds its own rows for them, and the passes can chase each other in a circle. The rows are then
-kept as they are, which leaves an ordinary linear program.
+With losses or voltages, each pass finds its own rows, and the passes can chase each other in a circle. The rows are
+then kept as they are, which leaves an ordinary linear program.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from coordinator.market.central import CentralSolution, rounded_clearing, solve_
 from coordinator.market.clearing import Problem
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, TabulatedBook, build_book, tabulate
 from coordinator.market.sites import price_at_sites
@@ -76,11 +77,11 @@ def refined(
     """
     if all(offer.true_cost is None for offer in offers):
         return Refined(list(offers), {})
-    focus, earlier, losses = dict(focus_w or {}), list[dict[str, int]](), None
+    focus, earlier, losses, given = dict(focus_w or {}), list[dict[str, int]](), None, tuple[Limits, ...]()
     for _ in range(_MOST_PASSES):
         stepped = [focused(offer, rules, focus.get(offer.id)) for offer in offers]
         table = _tabulated(network, stepped, demand_w, rules)
-        solution = solve_central_flowgates(Problem(network, table.steps, rules, losses))
+        solution = solve_central_flowgates(Problem(network, table.steps, rules, losses, given))
         power_w = np.array([offer.fixed_w for offer in stepped], dtype=np.int64)
         whole_w = np.rint(solution.accepted_w).astype(np.int64).clip(0, table.steps.width_w)
         np.add.at(power_w, table.book.offer, table.accepted_by_row(whole_w))
@@ -88,7 +89,7 @@ def refined(
         if all(_has_settled(offer, focus) for offer in stepped):
             return Refined(stepped, focus)
         if focus in earlier or len(earlier) >= _PASSES_WITH_NEW_LOSSES:
-            losses = solution.losses
+            losses, given = solution.losses, tuple(one for one in solution.others if one.follows_dispatch)
         earlier.append(focus)
     raise SolverError(f"quadratic costs have not settled after {_MOST_PASSES} passes; give piecewise linear costs")
 
@@ -99,13 +100,14 @@ def true_optimum(
     demand_w: Mapping[str, int],
     rules: MarketRules,
     losses: Losses | None = None,
+    given: tuple[Limits, ...] = (),
 ) -> CentralSolution:
     """Solve centrally. The objective is a lower bound for the true costs, and is tight if the offers are `refined`.
 
     At the solution's prices, a unit can earn more along its true curve than along its steps. By weak duality, the
     true optimum is below that of the steps by at most the sum of these gains.
     """
-    problem = Problem(network, _tabulated(network, offers, demand_w, rules).steps, rules, losses)
+    problem = Problem(network, _tabulated(network, offers, demand_w, rules).steps, rules, losses, given)
     solution = solve_central(problem)
     if all(offer.true_cost is None for offer in offers):
         return solution

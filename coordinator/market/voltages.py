@@ -1,0 +1,263 @@
+"""The limits on the voltages and currents of feeders, as one more kind of limit.
+
+A row bounds a weighted sum of a feeder's injections, and the head has the slope 0. That sum equals the sum over the
+feeder's lines of (slope at the start - slope at the end) * flow. `topology.ac.feeder_rows` finds the rows in passes,
+and `topology.ac.feeder_proof` checks them.
+
+The certificate proves that the dispatch keeps the true AC limits, and that it is the optimum for rows that are true at
+this dispatch. The AC problem is not convex, so a distant dispatch might still be better.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import chain
+from typing import ClassVar, NamedTuple
+
+import numpy as np
+
+from coordinator.market.errors import CertificateError, SolverError
+from coordinator.market.fixed_point import FACTOR_BITS, scaled
+from coordinator.market.limits import Bounds, LimitResult, Limits, Operation, Terms
+from coordinator.market.offers import MarketRules
+from topology.ac.feeder_flow import ONE_PU, as_complex
+from topology.ac.feeder_proof import Fault, Proof, Witness, witness_of
+from topology.ac.feeder_rows import ROUNDING_W, SLOPE_BITS, BusPower, Row, Tracker, largest_scale, next_rows
+from topology.ac.newton import NoSolutionError
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import CURRENT, UNLIMITED_W, DcNetwork, Feeder
+from topology.units import RATIO_BITS
+
+
+class FeederRows(NamedTuple):
+    """A feeder's rows after some passes, and its place in a network.
+
+    `bus` has the position of each bus besides the head. `line` has that of each branch, or -1 if it is not there.
+    """
+
+    feeder: Feeder
+    bus: IntArray
+    line: IntArray
+    rows: tuple[Row, ...] = ()
+    passes: int = 0
+    witness: Witness | None = None
+
+    def net_w(self, flow_w: FloatArray | IntArray) -> FloatArray:
+        """Return what flows out of each bus."""
+        is_there, size = self.line >= 0, len(self.feeder.bus_ids)
+        out_w, in_w = (np.bincount(end[is_there], flow_w[self.line[is_there]], size) for end in self.feeder.ends)
+        return np.asarray(out_w - in_w, dtype=np.float64)
+
+    def is_well_formed(self) -> bool:
+        """Return whether the rows and the witness have the sizes and ranges that the checks expect."""
+        feeder, buses, count = self.feeder, len(self.feeder.bus_ids), len(self.rows)
+        shapes = None if self.witness is None else [part.shape for part in self.witness]
+        return shapes == [(2, buses), (2, count, buses), (2, count)] and all(
+            0 <= row.bound < len(feeder.kinds)
+            and feeder.is_limited[row.bound]
+            and 0 < row.scale <= largest_scale(feeder, row.bound)
+            and row.slopes.shape == (buses,)
+            and row.slopes[0] == 0
+            and -(1 << SLOPE_BITS) <= row.slopes.min() <= row.slopes.max() <= 1 << SLOPE_BITS
+            and abs(row.limit_w) < UNLIMITED_W
+            for row in self.rows
+        )
+
+
+@dataclass(frozen=True)
+class Voltages(Limits):
+    """The rows of all feeders of a network, in the order of the feeders. Each row has only an upper limit."""
+
+    follows_dispatch: ClassVar[bool] = True
+    feeders: tuple[FeederRows, ...]
+    shadow_price: IntArray
+    violation_w: IntArray
+    power: BusPower | None = None
+    """The dispatch at all buses of the network, once `at` has given it."""
+    _trackers: dict[int, Tracker] = field(default_factory=dict, repr=False, compare=False)
+
+    @staticmethod
+    def none_yet(feeders: Iterable[Feeder], bus_ids: Sequence[str], line_ids: Sequence[str]) -> Voltages:
+        """Return the first pass, which has no rows. A head may be missing among the buses, and so may its branches."""
+        bus, line = ({name: place for place, name in enumerate(ids)} for ids in (bus_ids, line_ids))
+        placed = (
+            FeederRows(
+                one,
+                np.array([bus[name] for name in one.bus_ids[1:]], dtype=np.int64),
+                np.array([line.get(name, -1) for name in one.branch_ids], dtype=np.int64),
+            )
+            for one in feeders
+        )
+        return Voltages(tuple(placed), *np.zeros((2, 0), dtype=np.int64))
+
+    @classmethod
+    def first(cls, network: DcNetwork) -> Voltages | None:
+        return cls.none_yet(network.feeders, network.bus_ids, network.branch_ids) if network.feeders else None
+
+    @classmethod
+    def search(cls, _network: DcNetwork, _rules: MarketRules) -> Callable[[Voltages, FloatArray], Voltages | None]:
+        return cls.following
+
+    def __bool__(self) -> bool:
+        """Even without rows, a clearing must state its voltages."""
+        return True
+
+    @cached_property
+    def rows(self) -> list[tuple[FeederRows, Row]]:
+        return [(one, row) for one in self.feeders for row in one.rows]
+
+    def at(self, operation: Operation) -> Voltages:
+        return replace(self, power=_bus_power(operation))
+
+    def _power_of(self, one: FeederRows) -> BusPower:
+        assert self.power is not None, "`at` gives the dispatch first"
+        return BusPower(*(np.insert(values[..., one.bus], 0, 0, axis=-1) for values in self.power))
+
+    def _solving(self, step: Callable[[Tracker, FeederRows], FeederRows]) -> tuple[FeederRows, ...]:
+        """Return the feeders after a step that needs their power flows. Raises SolverError."""
+        found = []
+        for number, one in enumerate(self.feeders):
+            if number not in self._trackers:
+                self._trackers[number] = Tracker(one.feeder)
+            try:
+                found.append(step(self._trackers[number], one))
+            except NoSolutionError as error:
+                raise SolverError(f"{one.feeder.name} has no AC power flow ({error}); check its data") from None
+        return tuple(found)
+
+    def following(self, flow_w: FloatArray | IntArray) -> Voltages | None:
+        """Return the rows of the next pass, or None if the dispatch is final. Raises SolverError."""
+
+        def step(tracker: Tracker, one: FeederRows) -> FeederRows:
+            rows = next_rows(tracker, one.rows, one.passes, self._power_of(one), one.net_w(flow_w))
+            return one if rows is None else one._replace(rows=rows, passes=one.passes + 1)
+
+        feeders = self._solving(step)
+        if [one.passes for one in feeders] == [one.passes for one in self.feeders]:
+            return None
+        nothing = np.zeros(sum(len(one.rows) for one in feeders), dtype=np.int64)
+        return replace(self, feeders=feeders, shadow_price=nothing, violation_w=nothing)
+
+    def stated(self) -> Voltages:
+        """Return the rows with a price or a violation, and their witness. Raises SolverError."""
+        is_kept: BoolArray = (self.shadow_price | self.violation_w) != 0
+        stays = iter(is_kept.tolist())
+
+        def step(tracker: Tracker, one: FeederRows) -> FeederRows:
+            rows = tuple(row for row in one.rows if next(stays))
+            return one._replace(rows=rows, witness=witness_of(tracker, self._power_of(one), rows))
+
+        return Voltages(self._solving(step), self.shadow_price[is_kept], self.violation_w[is_kept], self.power)
+
+    def with_rows_of(self, parts: Iterable[Voltages]) -> Voltages:
+        """Return the feeders that these parts of the network have, with the parts' rows, outcomes and witnesses."""
+        parts, placed = list(parts), {one.feeder.name: one for one in self.feeders}
+        feeders = (
+            placed[own.feeder.name]._replace(rows=own.rows, passes=own.passes, witness=own.witness)
+            for part in parts
+            for own in part.feeders
+        )
+        outcome = np.hstack([np.zeros((2, 0), np.int64), *([one.shadow_price, one.violation_w] for one in parts)])
+        return Voltages(tuple(feeders), outcome[0], outcome[1])
+
+    @cached_property
+    def terms(self) -> Terms:
+        found = [np.zeros((3, 0), dtype=np.int64)]
+        for number, (one, row) in enumerate(self.rows):
+            weight = np.subtract(*row.slopes[one.feeder.ends]) << (FACTOR_BITS - SLOPE_BITS)
+            found.append(np.array([np.full_like(weight, number), one.line, weight])[:, one.line >= 0])
+        return Terms(*np.hstack(found))
+
+    def bounds_w(self, _network: DcNetwork | None = None) -> Bounds:
+        high_w = np.array([row.limit_w for _, row in self.rows], dtype=np.int64)
+        return np.full_like(high_w, -UNLIMITED_W), high_w
+
+    def _label(self, row: int) -> str:
+        one, own = self.rows[row]
+        return one.feeder.label(own.bound)
+
+    @cached_property
+    def _is_current(self) -> BoolArray:
+        return np.array([one.feeder.kinds[row.bound] == CURRENT for one, row in self.rows], dtype=np.bool_)
+
+    def name(self, row: int, _network: DcNetwork) -> tuple[str, str]:
+        return "current" if self._is_current[row] else "voltage", self._label(row)
+
+    def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
+        """Return the rows that bind or are exceeded. A current is given in VA, like its rating."""
+        found = super().results(network, flow_w)
+        for place, number in enumerate(np.flatnonzero(self.shadow_price | self.violation_w).tolist()):
+            if self._is_current[number]:
+                (one, row), result = self.rows[number], found[place]
+                rating_va, scale = one.feeder.rating_of(row.bound), row.scale / (1 << SLOPE_BITS)
+                found[place] = result._replace(
+                    flow_w=rating_va + round((result.flow_w - result.limit_w) / scale),
+                    limit_w=rating_va,
+                    shadow_price_per_mwh=result.shadow_price_per_mwh * scale,
+                    overload_w=round(result.overload_w / scale),
+                )
+        return found
+
+    def without_currents(self) -> Voltages:
+        """Return the rows with the prices of voltages only. The price of a current counts as congestion."""
+        return replace(self, shadow_price=self.shadow_price * ~self._is_current)
+
+    def voltage_pu(self, bus_count: int) -> FloatArray:
+        """Return the size of each bus's stated voltage, or NaN for a head and for a bus in no feeder."""
+        found = np.full(bus_count, np.nan)
+        for one in self.feeders:
+            assert one.witness is not None, "`stated` gives the voltages"
+            found[one.bus] = np.abs(as_complex(one.witness.voltage_pu))[1:] / ONE_PU
+        return found
+
+    def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:
+        true = self.none_yet(network.feeders, network.bus_ids, network.branch_ids).feeders
+        ordered = (sorted(feeders, key=lambda one: one.feeder.name) for feeders in (true, self.feeders))
+        if len(true) != len(self.feeders) or not all(map(_is_same, *ordered)):
+            raise CertificateError("shape", "voltages", "the feeders are not those of the problem")
+        return self.certified_gap(flow_w, rules)
+
+    def certified_gap(self, flow_w: IntArray, rules: MarketRules) -> int:
+        """Check the voltages and the rows in integers, and return their part of the gap. Raises CertificateError."""
+        for place, problem in self.faults(flow_w):
+            raise CertificateError("voltage", place, problem)
+        return self.gap_of_rows(flow_w, self.bounds_w(), self._label, rules)
+
+    def faults(self, flow_w: IntArray) -> Iterator[Fault]:
+        """Yield what is wrong with the stated voltages and rows, at these flows."""
+        is_complete = len(self.rows) == len(self.shadow_price) == len(self.violation_w)
+        if wrong := [one.feeder.name for one in self.feeders if not (is_complete and one.is_well_formed())]:
+            yield Fault(wrong[0], "its voltages are not stated, or its rows are out of range")
+            return
+        outcomes = zip((self.bounds_w()[1] - self.values(flow_w)).tolist(), self.violation_w.tolist(), strict=True)
+        for one in self.feeders:
+            assert one.witness is not None, "the feeder is well formed"
+            proof = Proof(one.feeder, self._power_of(one), one.witness)
+            yield from chain(proof.faults_of_voltages(), proof.faults_of_bounds(one.rows))
+            for (number, row), (slack_w, violation_w) in zip(enumerate(one.rows), outcomes, strict=False):
+                yield from proof.faults_of_row(number, row, slack_w, one.passes)
+                if slack_w + violation_w < -2 * ROUNDING_W:
+                    yield Fault(one.feeder.label(row.bound), "its row is exceeded by more than its violation")
+
+
+def _is_same(one: FeederRows, other: FeederRows) -> bool:
+    is_equal = one.feeder is other.feeder or one.feeder.columns() == other.feeder.columns()
+    return is_equal and np.array_equal(one.bus, other.bus) and np.array_equal(one.line, other.line)
+
+
+def _bus_power(operation: Operation) -> BusPower:
+    """Return what the loads of each bus take, and their share in the steps that would move next."""
+    steps, accepted_w, injection_w = operation
+    loads, buses = steps.loads_or_shed, len(injection_w)
+    share = np.rint(loads.width_w / np.maximum(steps.width_w, 1) * (1 << RATIO_BITS)).astype(np.int64)
+    demand_w = loads.withdrawal_w.copy()
+    np.subtract.at(demand_w, steps.bus, scaled(accepted_w, share))
+    nearest = np.full((2, len(demand_w)), -1, dtype=np.int64)
+    for own, room_w, sign in zip(nearest, (accepted_w, steps.width_w - accepted_w), (-1, 1), strict=True):
+        free = np.flatnonzero(room_w > 1)
+        free = free[np.argsort(sign * steps.price_micro_per_mwh[free], kind="stable")]
+        sites, first = np.unique(steps.bus[free], return_index=True)
+        own[sites] = share[free[first]]
+    return BusPower(injection_w, demand_w[:buses], np.where(nearest < 0, nearest[::-1], nearest).clip(0)[:, :buses])

@@ -1,0 +1,65 @@
+"""The AC power flow of a feeder, in floating point: how far it is from each of its bounds, and the slopes of these."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from topology.ac.circuit import Circuit
+from topology.ac.newton import Solution, solve
+from topology.arrays import ComplexArray, FloatArray, IntArray
+from topology.dc import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder
+from topology.grid import UnitData
+from topology.units import RATIO_BITS, W_PER_MW
+
+ONE_PU = float(1 << PU_BITS)
+
+
+class FeederFlow:
+    """Solves one feeder. `limit` has an entry for each of its bounds, in pu or in VA."""
+
+    def __init__(self, feeder: Feeder) -> None:
+        self.feeder, self._holds = feeder, {0: UnitData(feeder.held_pu / ONE_PU)}
+        series_mva = as_complex(feeder.series_va) / W_PER_MW
+        end_mva, shunt_mva = (
+            as_complex(one) / (W_PER_MW << SHUNT_BITS) for one in (feeder.end_fine, feeder.shunt_fine)
+        )
+        ids, (tails, heads), ratio = (feeder.bus_ids, feeder.branch_ids), feeder.ends, ONE_PU / as_complex(feeder.turns)
+        self.circuit = Circuit(*ids, tails, heads, series_mva, ratio, end_mva, shunt_mva)
+        limit = np.append(feeder.limit_pu / ONE_PU, np.tile(feeder.rating_va, 2))
+        self.sign: FloatArray = np.where(feeder.kinds == LOWER, -1.0, 1.0)
+        self.limit: FloatArray = np.where(feeder.is_limited, limit, self.sign * np.inf)
+
+    def varying_va(self, injection_w: FloatArray, demand_w: FloatArray) -> ComplexArray:
+        """Return the complex injection of each bus, without its fixed reactive power."""
+        return np.asarray(injection_w - 1j * demand_w * self.feeder.var_per_w / (1 << RATIO_BITS))
+
+    def solve(self, injection_w: FloatArray, demand_w: FloatArray, start: Solution | None = None) -> Solution:
+        """Return the solution, given each bus's net injection and what its loads take. Raises NoSolutionError."""
+        power_va = self.varying_va(injection_w, demand_w) + 1j * self.feeder.fixed_var
+        power_va[0] = 0
+        return solve(self.circuit, power_va / W_PER_MW, self._holds, start=start)
+
+    def phasors(self, solution: Solution) -> ComplexArray:
+        """Return the voltage in pu, or the current in VA, that each bound limits."""
+        return np.concatenate([solution.voltage_pu, solution.voltage_pu, solution.current_mva.ravel() * W_PER_MW])
+
+    def margins(self, solution: Solution) -> FloatArray:
+        """Return how far the solution is inside each bound, in pu or in VA."""
+        return np.asarray(self.sign * (self.limit - np.abs(self.phasors(solution))))
+
+    def slopes(self, solution: Solution, bounds: IntArray) -> ComplexArray:
+        """Return the margin that each bus uses up for 1 W more (real) and 1 var more (imaginary); (bounds, buses)."""
+        buses, is_current = len(self.feeder.bus_ids), self.feeder.kinds[bounds] == CURRENT
+        slopes = np.zeros((len(bounds), buses), dtype=complex)
+        if is_current.any():
+            ends, branches = np.divmod(bounds[is_current] - 2 * buses, len(self.feeder.branch_ids))
+            slopes[is_current] = solution.current_slopes(ends, branches)
+        if not is_current.all():
+            slopes[~is_current] = solution.voltage_slopes(bounds[~is_current] % buses) / W_PER_MW
+        slopes[:, 0] = 0
+        return np.asarray(self.sign[bounds, None] * slopes)
+
+
+def as_complex(parts: IntArray) -> ComplexArray:
+    """Return the numbers that have these real and imaginary parts."""
+    return np.asarray(parts[0] + 1j * parts[1])

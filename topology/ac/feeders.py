@@ -1,0 +1,137 @@
+"""Finds the feeders of a grid: the parts that hang on one bus, the head, at which a unit holds the voltage.
+
+A part that lies between several such buses is no feeder. Its voltages depend on reactive power, which nobody trades.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from topology.ac.circuit import Circuit
+from topology.ac.power_flow import controls, demand_mvar
+from topology.arrays import ComplexArray, IntArray
+from topology.dc import (
+    FEEDER_LIMIT,
+    PU_BITS,
+    SHUNT_BITS,
+    UNLIMITED_W,
+    DcNetwork,
+    Feeder,
+    build_dc_network,
+    component_labels,
+    flow_limits_w,
+)
+from topology.errors import GridError
+from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid, Ratings, ReactiveData, UnitData
+from topology.units import RATIO_BITS, W_PER_MW, watts
+from topology.validation import counted
+
+
+def market_network(grid: Grid, convention: Convention | None = None) -> DcNetwork:
+    """Return the DC network of a grid, with its feeders if the market keeps their voltages. Raises GridError.
+
+    In a feeder, a rating limits the current instead of the active power.
+    """
+    network = build_dc_network(grid, convention)
+    if grid.voltage is None:
+        return network
+    feeders, limits_w = tuple(_feeders(grid, grid.voltage)), np.array([network.flow_min_w, network.flow_max_w])
+    inside = {branch for feeder in feeders for branch in feeder.branch_ids}
+    for place, one in enumerate(one for one in grid.branches if one.in_service):
+        if one.id in inside and not one.reverse:
+            susceptance_w = int(network.susceptance_w_per_rad[place]) * network.angle_scale(network.from_bus[place])
+            unrated = replace(one, ratings=Ratings())
+            limits_w[:, place] = flow_limits_w(unrated, susceptance_w, int(network.shift_flow_w[place]))
+    return replace(network, flow_min_w=limits_w[0], flow_max_w=limits_w[1], feeders=feeders)
+
+
+def check_has_feeders(grid: Grid, network: DcNetwork) -> None:
+    """Raise GridError if `voltage` is set, but would have no effect."""
+    if grid.voltage is not None and not network.feeders:
+        problem = "no part of the grid hangs on a single bus whose voltage is held"
+        remedy = "give the unit at the head of each feeder its voltage_pu in ac/units.csv; the unit may have 0 MW"
+        raise GridError(grid.name, "voltage", problem, remedy)
+
+
+def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[str]:
+    """Yield what `voltage` leaves out, or has to guess."""
+    if (data := grid.voltage) is None:
+        return
+    inside, joined = {bus for one in network.feeders for bus in one.bus_ids[1:]}, controls(grid, data)
+    free = [one.id for one in grid.buses if one.carrier == ELECTRICITY and not _holds(joined, one.id)]
+    loads = [one.id for one in grid.buses if one.id in inside and one.demand_mw]
+    assumed = (inside - {*data.buses}) | (inside & data.without_limits)
+    for problem, buses in {
+        "buses in no feeder, whose voltages the market ignores": [bus for bus in free if bus not in inside],
+        "buses of feeders with assumed limits of voltage": [one for one in free if one in assumed],
+        "loads in feeders with an assumed power factor": [one for one in loads if data.bus(one).demand_mvar is None],
+    }.items():
+        if buses:
+            yield counted(problem, buses)
+
+
+def _holds(joined: Mapping[str, UnitData], bus: str) -> bool:
+    return bus in joined and joined[bus].regulates
+
+
+def _feeders(grid: Grid, data: ReactiveData) -> Iterator[Feeder]:
+    if data.error:
+        raise GridError(grid.name, "voltage", f"the reactive data is unusable ({data.error})", "correct it")
+    joined, position = controls(grid, data), grid.bus_position
+    branches = [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
+    ends = np.array([(position[one.from_bus], position[one.to_bus]) for one in branches], np.int64).reshape(-1, 2)
+    is_held = np.array([_holds(joined, bus.id) for bus in grid.buses])
+    part, members = component_labels(*ends[~is_held[ends].any(axis=1)].T, len(position)), dict[int, list[int]]()
+    for branch, pair in enumerate(ends.tolist()):
+        for bus in [bus for bus in pair if not is_held[bus]][:1]:
+            members.setdefault(int(part[bus]), []).append(branch)
+    for _, own in sorted(members.items()):
+        buses = np.unique(ends[own])
+        if is_held[buses].sum() == 1:
+            head_first = [grid.buses[bus] for bus in buses[np.argsort(~is_held[buses], kind="stable")]]
+            yield _feeder(grid, data, joined, head_first, [branches[branch] for branch in own])
+
+
+def _feeder(
+    grid: Grid, data: ReactiveData, joined: Mapping[str, UnitData], buses: Sequence[Bus], branches: Sequence[Branch]
+) -> Feeder:
+    circuit, held_pu = Circuit.of(buses, branches, data, grid.base_mva), joined[buses[0].id].voltage_pu
+
+    def whole(values: object, scale: float) -> IntArray:
+        found = np.rint(np.array(values) * scale)
+        if not (np.abs(found) < FEEDER_LIMIT).all():
+            problem = "an admittance, a ratio or a reactive power is out of range"
+            raise GridError(grid.name, f"feeder of bus {buses[1].id}", problem, "check its data, such as tiny lines")
+        return np.asarray(found, dtype=np.int64)
+
+    def parts(values: ComplexArray, scale: float = W_PER_MW) -> IntArray:
+        return whole([values.real, values.imag], scale)
+
+    idle_mvar, busy_mvar = (np.array([demand_mvar(bus, data, mw) for bus in buses]) for mw in (0.0, 1.0))
+    units_mvar = [0.0, *(joined[bus.id].min_mvar if bus.id in joined else 0.0 for bus in buses[1:])]
+    # The schedule of a load includes the conductance of its bus, which takes no reactive power.
+    per_mw, shunt_mw = busy_mvar - idle_mvar, np.array([bus.shunt_mw for bus in buses])
+    limits = [data.bus(bus.id) for bus in buses]
+    return Feeder(
+        bus_ids=circuit.bus_ids,
+        branch_ids=circuit.branch_ids,
+        held_pu=round(held_pu * (1 << PU_BITS)),
+        ends=circuit.ends,
+        series_va=parts(circuit.series_mva),
+        end_fine=parts(circuit.end_mva, W_PER_MW << SHUNT_BITS),
+        turns=parts(1 / circuit.ratio, 1 << PU_BITS),
+        rating_va=np.array([*map(_rating_va, branches)], dtype=np.int64),
+        shunt_fine=parts(circuit.shunt_mva, W_PER_MW << SHUNT_BITS),
+        limit_pu=whole([[one.max_voltage_pu for one in limits], [one.min_voltage_pu for one in limits]], 1 << PU_BITS),
+        fixed_var=whole(np.array(units_mvar) - idle_mvar + per_mw * shunt_mw, W_PER_MW),
+        var_per_w=whole(per_mw, 1 << RATIO_BITS),
+    )
+
+
+def _rating_va(branch: Branch) -> int:
+    """A current has no direction, so it gets the larger rating. The DC model keeps ratings that differ."""
+    both_mw = (branch.ratings.normal_mw, (branch.reverse or branch.ratings).normal_mw)
+    return max(1, *(UNLIMITED_W if mw is None else min(watts(mw), UNLIMITED_W) for mw in both_mw))
