@@ -8,6 +8,7 @@ fitting   fits the offers of each interval to the plan
 settling  pays positions and reserves
 paying    side payments at the end of a day
 module    the region's module
-talking   an operator's side of the rounds. Only this module needs a solver
+talking   an operator's side of the rounds. It needs a solver
+selling   turns registered bids into an operator's day. It needs a solver too
 history   all plans and side payments, from a region's blocks
 """

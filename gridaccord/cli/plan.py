@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import takewhile
@@ -16,8 +16,11 @@ import typer
 from coordinator.commitment.costs import switches
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import INTERVALS_MAX, MILLION, Assets
+from coordinator.commitment.pricing.result import Priced
+from coordinator.commitment.pricing.settlement import payments
 from coordinator.day_ahead import board, books
 from coordinator.day_ahead.books import DayPlan, names_of
+from coordinator.day_ahead.selling import offers_to_register, only_registered, with_registered
 from coordinator.day_ahead.talking import Looking, Outcome, talk
 from coordinator.interval.chain import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -28,7 +31,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
 from coordinator.ledger.machine.versions import VERSION_3, in_force
 from coordinator.market.offers import Offer
-from coordinator.node.network.day_ahead_calls import HubRounds, read_day_ahead, register, set_plan
+from coordinator.node.network.day_ahead_calls import HubRounds, read_day_ahead, register, set_plan, sign_result
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
@@ -38,6 +41,7 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, interval
 from gridaccord.scenario.day_ahead.inputs import region_days
 from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead, with_free_stores
 from gridaccord.scenario.day_ahead.planning import PlanCost
+from gridaccord.scenario.day_ahead.reserves import counted_for, unbought_warnings
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from gridaccord.scenario.units import unit_offers
 from gridaccord.study.command import LookAhead
@@ -67,6 +71,9 @@ def plan(
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     allow_unread: Annotated[bool, typer.Option("--allow-unread", help="Go on without unreadable records.")] = False,
     look_ahead: LookAhead = LOOK_AHEAD_H,
+    day_ahead: Annotated[
+        bool, typer.Option("--day-ahead", help="Also sell energy and reserve for the day. All regions must give this.")
+    ] = False,
 ) -> None:
     """Register your units for a day. As a region's operator, also decide with the other regions which units run.
 
@@ -77,7 +84,7 @@ def plan(
     region = _region(opened, chain)
     intervals, later = _intervals(case, str(forecast), start, hours)
     say = (lambda _: None) if quiet else partial(typer.echo, err=True)
-    operator = _Operator(opened, region, intervals, later, look_ahead, say)
+    operator = _Operator(opened, region, intervals, later, look_ahead, say, is_priced=day_ahead)
     found = asyncio.run(operator.run(case, without or (), alone=alone, again=again))
     if as_json:
         typer.echo(json.dumps(found, indent=2))
@@ -127,7 +134,9 @@ class _Operator:
         later: Sequence[MarketInterval],
         look_ahead_h: int,
         say: Callable[[str], None],
+        is_priced: bool = False,
     ) -> None:
+        self._is_priced = is_priced
         self._known_intervals = [*intervals, *later]
         self._ahead = hours_after(self._known_intervals, range(len(intervals)), look_ahead_h)
         self._home, self._region, self._intervals, self._say = home, region, intervals, say
@@ -152,34 +161,51 @@ class _Operator:
         rounds, is_operator = HubRounds(self._hub, self._region, self._day), name == here.parameters.operator
         found: dict[str, object] = {"region": self._region, "from": self._intervals[0].time}
         if (existing := (await read_day_ahead(self._calls)).plan(self._day)) and not again:
-            if not is_operator:
+            if not is_operator and existing.priced is None:
                 raise ConfigurationError("the day has its plan already; add --again, and ask the operator to do so too")
-            await rounds.leave()
+            if is_operator:
+                await sign_result(self._hub, existing, harmless="gate_closed")
+                await rounds.leave()
             return found | _summary(existing) | {"is_new": False}
-        resources = here.resources()
+        if self._is_priced and not (in_force(view, VERSION_3) and in_force(await self._hub.view(PROTOCOL), VERSION_3)):
+            raise ConfigurationError(f"--day-ahead: the region and the hub need protocol version {VERSION_3}; raise it")
+        resources, length_s = here.resources(), expected.assets.duration_s
+        if length_s != here.parameters.duration_s and not self._is_priced:
+            remedy = f"give series in steps of {here.parameters.duration_s} s, or add --day-ahead"
+            raise ConfigurationError(f"the forecast has intervals of {length_s} s; {remedy}")
         for unknown in (one for one in names_of(expected.assets) if one not in resources):
             remedy = "remove it from the forecast, or connect it first"
             raise ConfigurationError(f"region {self._region} has no resource {unknown}; {remedy}")
         units = tuple(one for one in expected.assets.units if resources[one.name].obeys(name))
         stores = tuple(one for one in expected.assets.stores if resources[one.name].obeys(name))
         models, is_recent = replace(expected.assets, units=units, stores=stores), in_force(view, VERSION_3)
-        await register(self._calls, self._day, with_free_stores(models) if is_recent else models)
+        bids, holders = offers_to_register(
+            expected, {key: one.bus for key, one in resources.items() if one.obeys(name)}
+        )
+        await register(self._calls, self._day, with_free_stores(models) if is_recent else models, bids, holders)
         found["registered"] = len(units) + len(stores)
+        found |= {"registered_bids": len(bids)} if self._is_priced else {}
         if not is_operator:
             return found
-        assets = (await read_day_ahead(self._calls)).assets(self._day, here.parameters.duration_s)
-        assets = _without(assets, without)
+        on_chain = await read_day_ahead(self._calls)
+        registered = on_chain.models(self._day, length_s)
+        bidders = [one.name for one in registered.bids if self._is_priced]
+        assets = _without(on_chain.assets(self._day, length_s), without, bidders)
         site_of = {one: resources[one].bus for one in names_of(assets)}
-        for new in (one for one, site in site_of.items() if site not in known.grid.network.site_ids):
+        selling = site_of | {one: resources[one].bus for one in bidders if one not in without}
+        for new in (one for one, site in selling.items() if site not in known.grid.network.site_ids):
             raise ConfigurationError(f"{new} is at a bus that the grid of genesis lacks; add --without {new}")
         day = replace(expected, assets=assets, site_of=site_of, offers=_others(offers, site_of))
+        day = with_registered(day, registered, selling, partial(counted_for, case, ""))
         # An interruption is no Exception. The region then stays on the hub, so that it can catch up.
         try:
             outcome = await self._talk(case, known, day, rounds, alone)
             own = outcome.planned.plan
             own = own if is_recent else replace(own, units=tuple(replace(unit, end_w=None) for unit in own.units))
-            planned = DayPlan(self._day, assets, own, tuple(day.reserve_w))
+            priced = outcome.planned.priced and only_registered(outcome.planned.priced, registered, selling)
+            planned = DayPlan(self._day, assets, own, tuple(day.reserve_w), priced)
             await set_plan(self._calls, planned)
+            await sign_result(self._hub, planned)
         except Exception:
             await rounds.leave()
             raise
@@ -187,7 +213,8 @@ class _Operator:
         left_out = dict.fromkeys(outcome.left_out, "--alone was given") if alone else outcome.left_out
         if cost := PlanCost.of(self._intervals[0].time, outcome.day or day, outcome.planned.turn):
             found["expected"] = cost._asdict()
-        return found | _summary(planned) | {"is_new": True, "left_out": left_out, "warnings": _doubts(outcome)}
+        warnings = [*_doubts(outcome), *(() if self._is_priced else unbought_warnings(case, is_planned=True))]
+        return found | _summary(planned) | {"is_new": True, "left_out": left_out, "warnings": warnings}
 
     def _forecast(
         self, case: Case, known: RegionKnowledge, intervals: Sequence[MarketInterval]
@@ -198,7 +225,8 @@ class _Operator:
         if self._region not in of_bus:
             raise ConfigurationError(f"the forecast has no bus of region {self._region}; give the region's own case")
         offers = [_offers(case, known, one) for one in intervals]
-        day = region_days(case, intervals, case.grid.region_of_site(of_bus), offers, known.rules)[self._region]
+        region_of = case.grid.region_of_site(of_bus)
+        day = region_days(case, intervals, region_of, offers, known.rules, day_ahead=self._is_priced)[self._region]
         return day, [[offer for offer in given if offer.bus in own] for given in offers]
 
     def _looking(self, case: Case, known: RegionKnowledge, day: RegionDay) -> Looking:
@@ -256,9 +284,10 @@ def _others(offers: Sequence[Sequence[Offer]], planned: Container[str]) -> list[
     return [[offer for offer in own if offer.id not in planned] for own in offers]
 
 
-def _without(assets: Assets, names: Sequence[str]) -> Assets:
-    for unknown in (name for name in names if name not in names_of(assets)):
-        problem = f"{unknown} is not registered for this day{suggestion(unknown, names_of(assets))}"
+def _without(assets: Assets, names: Sequence[str], bidders: Sequence[str]) -> Assets:
+    known = [*names_of(assets), *bidders]
+    for unknown in (name for name in names if name not in known):
+        problem = f"{unknown} is not registered for this day{suggestion(unknown, known)}"
         raise ConfigurationError(f"--without: {problem}")
     units = tuple(one for one in assets.units if one.name not in names)
     return replace(assets, units=units, stores=tuple(one for one in assets.stores if one.name not in names))
@@ -287,13 +316,57 @@ def _summary(planned: DayPlan) -> dict[str, object]:
         {"name": store.name, "power_mw": [power_w / MILLION for power_w in own]}
         for store, own in zip(planned.assets.stores, planned.plan.stores, strict=True)
     ]
-    return {"units": units, "stores": stores}
+    return {"units": units, "stores": stores} | (_market(planned.priced) if planned.priced else {})
+
+
+def _market(priced: Priced) -> dict[str, object]:
+    """Return the result of the day-ahead market. Prices are per MWh, and those of reserves per MW and hour."""
+
+    def whole(millionths: Sequence[int]) -> list[float]:
+        return [one / MILLION for one in millionths]
+
+    length_s, count = priced.duration_s, len(priced.terms.intervals)
+    paid = [payments(priced, number * length_s, length_s, lambda _: 0) for number in range(count)]
+    positions = [
+        {
+            "name": one.name,
+            "bus": one.site,
+            "position_mw": whole(one.power_w),
+            "up_mw": whole(one.up_w),
+            "down_mw": whole(one.down_w),
+            "energy_mwh": sum(one.power_w) * length_s / SECONDS_PER_HOUR / MILLION,
+            "payment": sum(own[one.name].day_ahead for own in paid) / MILLION,
+            "reserve_payment": sum(own[one.name].reserve + own[one.name].reserve_charge for own in paid) / MILLION,
+        }
+        for one in priced.positions
+        if one.name
+    ]
+    return {
+        "day_ahead_prices": {site: whole(own) for site, own in priced.prices},
+        "reserve_prices": {name: whole(own) for name, own in priced.reserve_prices},
+        "positions": positions,
+    }
+
+
+def _market_lines(found: dict[str, Any]) -> Iterator[str]:
+    width = max((len(one["name"]) for one in found["positions"]), default=0)
+    prices = [price for own in found["day_ahead_prices"].values() for price in own]
+    yield f"day-ahead prices: {min(prices):,.2f} to {max(prices):,.2f} per MWh"
+    for name, own in found["reserve_prices"].items():
+        yield f"reserve {name}: {min(own):,.2f} to {max(own):,.2f} per MW and hour"
+    for one in found["positions"]:
+        trade = f"{'buys ' if one['energy_mwh'] < 0 else 'sells'} {abs(one['energy_mwh']):,.3f} MWh"
+        reserve = f", reserve {one['reserve_payment']:+,.2f}" if one["reserve_payment"] else ""
+        yield f"  {one['name']:<{width}}  {trade}: {one['payment']:+,.2f}{reserve}"
 
 
 def _lines(found: dict[str, Any]) -> list[str]:
     head = f"region {found['region']}, from {found['from']}"
     if "units" not in found:
-        return [f"{head}: registered units and stores: {found['registered']}; the region's operator sets the plan"]
+        bids = f", other offers: {found['registered_bids']}" if "registered_bids" in found else ""
+        return [
+            f"{head}: registered units and stores: {found['registered']}{bids}; the region's operator sets the plan"
+        ]
     state = "the plan is on the chain" if found["is_new"] else "the plan was set before; --again replaces it"
     marks = {one["name"]: "".join("#" if is_on else "." for is_on in one["on"]) for one in found["units"]}
     marks |= {
@@ -303,6 +376,7 @@ def _lines(found: dict[str, Any]) -> list[str]:
     return [
         f"{head}: {state}",
         *(f"  {name:<{width}}  {row}" for name, row in marks.items()),
+        *(_market_lines(found) if "positions" in found else ()),
         *([f"in all regions, {PlanCost(**found['expected'])}"] if "expected" in found else []),
         *(f"planned without region {name}: {reason}" for name, reason in found.get("left_out", {}).items()),
         *(f"warning: {line}" for line in found.get("warnings", ())),
