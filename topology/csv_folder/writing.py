@@ -21,6 +21,7 @@ from topology.csv_folder.layout import (
     WH_PER_KWH,
     Layout,
 )
+from topology.csv_folder.reserves import RESERVE_LAYOUTS
 from topology.errors import GridError
 from topology.grid import (
     INSIDE,
@@ -96,7 +97,8 @@ def write_csv_folder(case: Case, path: Path) -> None:
         if is_needed or folder.is_dir():
             folder.mkdir(exist_ok=True)
             for name, (columns, rows) in own.items():
-                _write(folder / name, columns, rows)
+                if rows or name not in RESERVE_LAYOUTS or (folder / name).exists():
+                    _write(folder / name, columns, rows)
 
 
 def _without_blank_columns(

@@ -137,7 +137,7 @@ def _regret(block: Block, prices: Sequence[int], terms: Terms) -> Iterator[str]:
         for price, sold in zip(earned, (choice.power, choice.up, choice.down), strict=True):
             for variable, coefficient in sold:
                 loss[variable] -= price * coefficient
-        allowed += block.tolerance_w * (dearest + sum(map(abs, earned)))
+        allowed += block.tolerance_w // 10 * (dearest + sum(map(abs, earned)))
     gap = sum(own * one.value for own, one in zip(loss, block.variables, strict=True))
     for row, dual in block.position.duals:
         own, low, high = block.constraints[row] if row < len(block.constraints) else ([], None, None)

@@ -32,16 +32,24 @@ def unbought_warnings(case: Case, *, is_planned: bool) -> Iterator[str]:
 
 
 def required_parts_w(
-    case: Case, row: ReserveRow, intervals: Sequence[MarketInterval], offers: _Offers, region_of_site: Mapping[str, str]
+    case: Case,
+    row: ReserveRow,
+    intervals: Sequence[MarketInterval],
+    offers: _Offers,
+    region_of_site: Mapping[str, str],
+    *,
+    is_paid: bool = False,
 ) -> dict[str, tuple[int, ...]]:
-    """Return each region's part of a reserve in each interval. Regions share it by their demand in its areas."""
+    """Return each region's part of a reserve in each interval. Regions share it by their demand in its areas.
+
+    If it `is_paid` for, a region without demand gets no part while another has some.
+    """
     buses = {bus.id for bus in case.grid.buses if bus.area in row.areas} if row.areas else region_of_site.keys()
     regions, parts_w = {region_of_site[bus] for bus in buses}, []
     for number, interval in enumerate(intervals):
-        demand_w = [
-            (region in regions) + sum(max(-one.fixed_w, 0) for one in own[number] if one.bus in buses)
-            for region, own in offers.items()
-        ]
+        demand_w = [sum(max(-one.fixed_w, 0) for one in own[number] if one.bus in buses) for own in offers.values()]
+        if not (is_paid and any(demand_w)):
+            demand_w = [own_w + (region in regions) for own_w, region in zip(demand_w, offers, strict=True)]
         parts_w.append(shares_micro(watts(interval.day_ahead.get((RESERVE[0], row.id), row.required_mw)), demand_w))
     return dict(zip(offers, zip(*parts_w, strict=True), strict=True))
 
@@ -73,7 +81,7 @@ def region_reserves(
             )
             prices = (round(price * MILLION) for price in (offer.up_price, offer.down_price))
             holders[region_of_site[bus]].append(Holder(name, counted_for(case, own, bus), *limits_w, *prices))
-    parts_w = [required_parts_w(case, row, intervals, offers, region_of_site) for row in rows]
+    parts_w = [required_parts_w(case, row, intervals, offers, region_of_site, is_paid=True) for row in rows]
     return {
         region: Reserves(
             tuple(Requirement(row.id, row.is_down, part_w[region]) for row, part_w in zip(rows, parts_w, strict=True)),

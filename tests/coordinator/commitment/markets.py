@@ -11,6 +11,7 @@ from gridaccord.scenario.scenario import Devices, Scenario
 from topology.varying import varied_grid
 
 M = 10**6
+BRANCHES = "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\n"
 
 
 def series(**columns):
@@ -25,7 +26,7 @@ def two_areas(rating_mw, units):
     return {
         "system.csv": "key,value\nbase_mva,100\n",
         "buses.csv": "id,area\nnorth,north\nsouth,south\n",
-        "branches.csv": f"id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\ntie,north,south,0,0.1,{rating_mw}\n",
+        "branches.csv": f"{BRANCHES}tie,north,south,0,0.1,{rating_mw}\n",
         "units.csv": "id,bus,min_mw,max_mw\n" + "".join(f"{n},{b},{lo},{hi}\n" for n, (b, lo, hi, _) in units.items()),
         "cost_polynomials.csv": "unit,c0,c1\n" + "".join(f"{name},0,{one[3]}\n" for name, one in units.items()),
     }
