@@ -74,6 +74,8 @@ class _Net:
             )
             if row.in_service and len(closed) == 1:  # A cable that is open at one end still charges from the other.
                 self._draft.add_reactive(closed[0], shunt_mvar=shunt_pu.imag * BASE_MVA)
+                if shunt_pu.real:
+                    self._draft.account.add(Use.AC_ONLY, "losses of a branch that is open at one end", "", [row.id])
         self._add_links()
         self._draft.limit_units()
         self._add_costs()

@@ -3,9 +3,11 @@
 import math
 from dataclasses import replace
 
+import pyarrow as pa
 import pytest
 
 from gridaccord import read_tables
+from gridaccord.report.ac import ac_summary
 from gridaccord.report.layout import positions
 from gridaccord.report.network import coordinates_of
 from gridaccord.results.checks.ac import write_ac_check
@@ -29,7 +31,8 @@ def case(run):
 def test_flows_are_near_those_of_the_market_and_full_lines_are_overloaded(run):
     found = gridaccord("report", run, "--ac", "--json", "--quiet").json["ac"]
     assert (found["converged"], found["within_limits"]) == (4, False)
-    assert "6 of 6 branches: no resistance, so no losses" in found["assumptions"]
+    assert "6 of 6 branches: no resistance, so no losses" in {*found["assumptions"]} - {*found["guesses"]}
+    assert "5 of 5 buses: a power factor of 0.95, lagging" in found["guesses"]
     tables = read_tables(run)
     market = {(row["interval"], row["branch"]): row for row in tables["flows"].to_pylist()}
     for row in tables["ac_branches"].to_pylist():
@@ -107,3 +110,20 @@ def test_a_ring_without_coordinates_is_round(count):
 @pytest.mark.parametrize("buses", ["a", "ab", "abcd"])
 def test_buses_without_branches_have_places_of_their_own(buses):
     assert len({(x, y) for x, y in positions(buses, [], {})[0].round(1) if x >= 0}) == len(buses)
+
+
+@pytest.mark.parametrize(
+    ("guesses", "verdict"),
+    [
+        ([False], "within all limits"),
+        ([False, True], "no verdict, because data is missing"),
+        (None, "no verdict, because data is missing"),
+    ],
+)
+def test_a_guess_allows_no_verdict_nor_does_the_check_of_an_earlier_release(guesses, verdict):
+    totals = dict.fromkeys(("loss_mw", "lowest_voltage_pu", "highest_voltage_pu", "highest_loading"), 1.0)
+    clean = {"interval": 0, "converged": True, "violated_buses": 0, "violated_branches": 0, **totals}
+    assumptions = [{"assumption": "a", "is_guess": flag} for flag in guesses] if guesses else [{"assumption": "a"}]
+    rows = {"intervals": [{"interval": 0, "duration_s": 900}], "ac_intervals": [clean], "ac_assumptions": assumptions}
+    found = ac_summary({name: pa.Table.from_pylist(table) for name, table in rows.items()})
+    assert (found["verdict"], found["within_limits"]) == (verdict, guesses == [False])

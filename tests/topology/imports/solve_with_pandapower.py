@@ -60,11 +60,35 @@ def meshed():
     return net
 
 
+def feeder():
+    """Return a feeder with shifts, taps, iron losses, a ring that is open at one end, and units of both kinds."""
+    net = pp.create_empty_network()
+    pp.create_buses(net, 8, [110, 20, 20, 20, 20, 0.4, 0.4, 10], min_vm_pu=0.95, max_vm_pu=1.05)
+    pp.create_ext_grid(net, 0, 1.025)
+    nameplate = (110, 21, 10.5, 40, 25, 15, 10, 11, 12, 0.3, 0.31, 0.32, 35, 1, 150, 150)
+    pp.create_transformer3w_from_parameters(net, 0, 1, 7, *nameplate)
+    for tail, head in ((1, 2), (2, 3), (1, 3)):
+        pp.create_line_from_parameters(net, tail, head, 9, 0.4, 0.13, 250, 0.22, g_us_per_km=2 * (tail + 1 == head))
+    pp.create_switch(net, 1, 2, "l", closed=False)
+    pp.create_switch(net, 3, 4, "b")
+    tap = {"tap_side": "lv", "tap_neutral": 0, "tap_pos": -1, "tap_step_percent": 2.5, "tap_changer_type": "Ratio"}
+    pp.create_transformer_from_parameters(net, 4, 5, 0.16, 20, 0.41, 1.5, 4, 0.5, 2, 150, parallel=2, **tap)
+    pp.create_line_from_parameters(net, 5, 6, 0.2, 0.2, 0.08, 800, 0.27)
+    pp.create_loads(net, [2, 6, 7], [1.5, 0.02, 6], [0.5, 0.004, 2])
+    pp.create_sgens(net, [3, 6], [2, 0.09], [-0.4, 0])
+    pp.create_gen(net, 7, 2, 1.05)
+    pp.create_shunt(net, 2, -0.3)
+    return net
+
+
 if __name__ == "__main__":
-    for build in (two_buses, meshed):
+    for build in (two_buses, meshed, feeder):
         net = build()
-        pp.rundcopp(net)
-        net["optimal_cost"] = float(net.res_cost)
+        if build is feeder:
+            pp.runpp(net, calculate_voltage_angles=True, init="dc", numba=False)
+        else:
+            pp.rundcopp(net)
+            net["optimal_cost"] = float(net.res_cost)
         saved = json.loads(pp.to_json(net))
         unused = {"std_types", *(name for name, one in net.items() if isinstance(one, pd.DataFrame) and one.empty)}
         saved["_object"] = {name: one for name, one in saved["_object"].items() if name not in unused}

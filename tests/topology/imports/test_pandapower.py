@@ -8,15 +8,17 @@ import pytest
 
 from tests.gridaccord.support import gridaccord
 from tests.topology.imports.flows import flows_mw
+from topology.ac.power_flow import Dispatch, ac_flow
 from topology.case_files import read_case
+from topology.csv_folder import write_csv_folder
 from topology.errors import GridError
 
 MESHED, TWO_BUSES = (Path(__file__).with_name(f"{name}.json") for name in ("meshed", "two_buses"))
 NET = json.loads(MESHED.read_text())["_object"]
 
 
-def column(table, name):
-    frame = json.loads(NET[table]["_object"])
+def column(table, name, net=NET):
+    frame = json.loads(net[table]["_object"])
     return [row[frame["columns"].index(name)] for row in frame["data"]]
 
 
@@ -79,3 +81,21 @@ def test_unusable_files_are_refused(tmp_path, cause):
     (tmp_path / "net.json").write_text(REFUSED[cause])
     with pytest.raises(GridError, match=cause):
         read_case(tmp_path / "net.json")
+
+
+def test_voltages_and_losses_are_those_of_runpp(tmp_path):
+    path = MESHED.with_name("feeder.json")
+    net, case = json.loads(path.read_text())["_object"], read_case(path)
+    write_csv_folder(case, tmp_path / "converted")
+    for one in (case, read_case(tmp_path / "converted")):
+        unit_mw = {unit.id: unit.saved_mw or 0.0 for unit in one.grid.resources}
+        demand_mw = {bus.id: bus.demand_mw for bus in one.grid.buses}
+        injection_mw = {bus: -power_mw for bus, power_mw in demand_mw.items()}
+        for unit in one.grid.resources:
+            injection_mw[unit.bus] += unit_mw[unit.id]
+        flow = ac_flow(one.grid, one.reactive, Dispatch(injection_mw, demand_mw, unit_mw), pytest.fail)
+        voltages = [abs(flow.voltage_pu[str(bus)]) for bus in range(8)]
+        assert voltages == pytest.approx(column("res_bus", "vm_pu", net), abs=2e-5)
+        supplied_mva = complex(*(column("res_ext_grid", name, net)[0] for name in ("p_mw", "q_mvar")))
+        assert flow.entering_mva["trafo3w_0:hv"][0] == pytest.approx(supplied_mva, abs=0.01)
+        assert not list(one.reactive.guesses(one.grid))

@@ -13,7 +13,7 @@ from tests.topology.imports.flows import flows_mw, powsybl_flows_mw
 from topology.case_files import case_files, read_case
 from topology.errors import GridError
 from topology.imports.draft import Draft
-from topology.imports.powsybl import buses_of, case_of, load_network
+from topology.imports.powsybl import buses_of, case_of, import_powsybl, load_network
 
 RAW = Path(__file__).with_name("two_buses.raw").read_text()
 SHIFTER = """1,2,0,'2',1,1,1,0,0,2,'',1,1,1.0
@@ -121,3 +121,8 @@ def test_a_folder_of_packed_profiles(tmp_path):
     (tmp_path / "more.xml").write_text('<!DOCTYPE a><a xmlns="http://iec.ch/TC57/"/>')
     with pytest.raises(GridError, match="has a document type"):
         read_case(tmp_path)
+
+
+def test_settings_in_the_home_folder_are_not_read():
+    pypowsybl.set_config_read(True)
+    assert not import_powsybl().is_config_read()
