@@ -12,6 +12,8 @@ public      the networks of all groups, from the regions' boundary equivalents
 messages    submissions, results and certificates as arrays, and the checks of their form
 stand_in    the messages of a member that is excluded
 region      a region's side
+curve       the offer curve of a feeder, from its own linear program
+feeder      a region that hangs on one bus, and goes upward as that curve
 proof       composes certificates, and verifies the proof of a whole tree
 hub         the work of every group: it keeps its members' submissions and flowgates, and divides a result among them
 group       a group that is a member of a larger one

@@ -145,6 +145,12 @@ class GroupHub:
         """True if the published steps could balance the grid in the last round."""
         return self._balanced
 
+    @property
+    def curves(self) -> list[str]:
+        """The names of the regions whose last submission is a curve."""
+        members = enumerate(self.network.members)
+        return [one.name for k, one in members if self._submissions[k].published.is_merged and not one.is_group]
+
     def check_exports(self, certificates: Sequence[bytes]) -> None:
         """Raise ProtocolError if a member certifies other flows than its submission and its result give."""
         network, first = self.network, 0
@@ -203,7 +209,12 @@ class GroupHub:
         names = set() if is_group else {gate.branch for gate in new} - self._branches
         expect(is_group or len(names) == len(new), member, "it publishes a flowgate that is already active")
         losses = self._loss_rows(member, message.loss_rows)
-        kept = Published(member, commitment.offers_root, commitment.offers_size, is_merged=is_group)
+        is_curve = message.is_curve and self.rules.is_exact
+        may_be_curve = self.network.members[member].hangs_on_one_bus and not (new or losses)
+        expect(
+            may_be_curve or not is_curve, member, "only a region that hangs on one bus can send a curve, without rows"
+        )
+        kept = Published(member, commitment.offers_root, commitment.offers_size, is_merged=is_group or is_curve)
         self._submissions[member] = Submission.read(message, kept, self.network, len(gates) + len(new), self.rules)
         gates += range(len(self.gates), len(self.gates) + len(new))
         self.gates += new

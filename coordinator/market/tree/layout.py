@@ -102,7 +102,8 @@ def named(tree: Tree, regions: Sequence[str]) -> Groups:
 class Outline:
     """A region or a group from outside. The arrays have positions in the whole interconnection.
 
-    `ties` are the tie-lines that leave it, in ascending order.
+    `ties` are the tie-lines that leave it, in ascending order. A region `hangs_on_one_bus` if all of them join the
+    same two buses, and it has no other boundary bus and no link.
     """
 
     name: str
@@ -110,6 +111,7 @@ class Outline:
     boundary: IntArray
     ties: IntArray
     is_group: bool
+    hangs_on_one_bus: bool = False
 
 
 def region_outlines(whole: Interconnection) -> list[Outline]:
@@ -119,10 +121,12 @@ def region_outlines(whole: Interconnection) -> list[Outline]:
     for tie, ends in enumerate(zip(owner[whole.tie_from].tolist(), owner[whole.tie_to].tolist(), strict=True)):
         for region in ends:
             ties[region].append(tie)
-    return [
-        Outline(name, integers([region]), np.arange(*whole.offsets[region : region + 2]), integers(ties[region]), False)
-        for region, name in enumerate(whole.region_names)
-    ]
+    found, linked = [], {*whole.link_from_region.tolist(), *whole.link_to_region.tolist()}
+    for region, (name, own) in enumerate(zip(whole.region_names, map(integers, ties), strict=True)):
+        boundary, ends = np.arange(*whole.offsets[region : region + 2]), {*whole.tie_from[own], *whole.tie_to[own]}
+        hangs = len(boundary) == 1 and len(ends) == 2 and region not in linked
+        found.append(Outline(name, integers([region]), boundary, own, False, hangs))
+    return found
 
 
 class Interior:

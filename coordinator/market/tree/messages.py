@@ -14,7 +14,8 @@ from coordinator.market.coupling.published import POWER_LIMIT_W, Published
 from coordinator.market.coupling.region import ANGLE_LIMIT
 from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, parse
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BEYOND_RANGE, PRICE_BITS, PRICE_LIMIT, from_fixed
-from coordinator.market.offers import MarketRules
+from coordinator.market.flowgate_program import BALANCE_PRICE_FACTOR
+from coordinator.market.offers import PRICE_LIMIT_MICRO_PER_MWH, MarketRules
 from coordinator.market.tree.layout import GroupNetwork
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
@@ -32,6 +33,11 @@ _DECIMAL = re.compile(r"-?[0-9]{1,60}")
 
 def digest(message: bytes) -> bytes:
     return hashlib.sha256(message).digest()
+
+
+def dearest_step(rules: MarketRules) -> int:
+    """Return the highest price of a step in a feeder's curve, which can include the cost of overloads."""
+    return min(round(BALANCE_PRICE_FACTOR * rules.line_violation_micro_per_mwh), PRICE_LIMIT_MICRO_PER_MWH)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +70,10 @@ class Submission:
             zones, own = integers(row.zone for row in message.loss_rows), network.member_zones[member]
             buses = integers(network.public.loss_zones[zone].bus for zone in own[zones])
             kept = kept.with_free_steps(buses, integers(2 * row.range_w for row in message.loss_rows), zones)
-        in_range = largest(kept.prices) <= rules.value_of_lost_load_micro_per_mwh
+        has_curves = kept.is_merged and rules.is_exact
+        in_range = largest(kept.prices) <= (
+            dearest_step(rules) if has_curves else rules.value_of_lost_load_micro_per_mwh
+        )
         in_range = in_range and bool(((kept.widths > 0) & (kept.widths < POWER_LIMIT_W)).all())
         expect(in_range, member, "a price or a width is out of range")
         ends = [network.public.link_ends[end].bus for end in network.member_link_ends[member]]

@@ -71,6 +71,8 @@ class MemberRegion(OfferingRegion):
         """The weighted sums of lines. They are the first flowgates, and the lines of `_gates` follow."""
         self._on_ties = FlowSums.of(network.sums, [whole.tie_ids[tie] for tie in outline.ties])
         self._first_line = sum(len(one.gates) for one in self._own_rows)
+        self._own_tie_price: IntArray | int = 0
+        """The shadow price on each tie-line of rows that the group does not know."""
 
     def join(self, topology_id: bytes) -> None:
         """Join the group whose members have this topology."""
@@ -144,24 +146,30 @@ class MemberRegion(OfferingRegion):
         The region objects if one of its lines is overloaded, if an unpublished offer step is misplaced, or if it
         misses its losses.
         """
-        state, buses = self._current, len(self._region.boundary)
-        message = parsed_result(data, self._scope, state.interval, state.round + 1)
-        result = Result.read(message, buses, len(self._tie_end), len(self._link_bus), self._rules)
+        state = self._current
         range_w = integers(()) if self._losses is None else self._losses.limits.range_w
         width_w = np.append(state.steps.width_w[state.order], 2 * range_w[range_w > 0])
-        result.check_answers(width_w, self._first_line + len(self._gates))
-        state.round += 1
-        self._result, self._result_digest = result, digest(data)
+        result, is_balanced = self._read_result(data, width_w, self._first_line + len(self._gates))
         self._follow(result)
         price = from_fixed(self.clearing.price, PRICE_BITS)
         misplaced = self._misplaced(state, price)
         if misplaced.any():
             self._approach(state, price, misplaced)
-        elif not (message.balanced and (self._refine_losses() or self._loaded_lines(0).size)):
+        elif not (is_balanced and (self._refine_losses() or self._loaded_lines(0).size)):
             return ACCEPT
-        if message.balanced:
+        if is_balanced:
             self._add_gates(self._loaded_lines(objection_margin(state.round)))
         return self.submit()
+
+    def _read_result(self, data: bytes, width_w: IntArray, gates: int) -> tuple[Result, bool]:
+        """Store the result for a submission with these steps and flowgates. Return it, and whether it is balanced."""
+        state = self._current
+        message = parsed_result(data, self._scope, state.interval, state.round + 1)
+        result = Result.read(message, len(self._region.boundary), len(self._tie_end), len(self._link_bus), self._rules)
+        result.check_answers(width_w, gates)
+        state.round += 1
+        self._result, self._result_digest = result, digest(data)
+        return result, message.balanced
 
     def _refine_losses(self) -> bool:
         """Take new rows for losses, if the last result misses the true ones. Return False if it does not."""
@@ -196,21 +204,26 @@ class MemberRegion(OfferingRegion):
         state, network, buses = self._current, self._region.network, len(self._region.boundary)
         accepted_w = self._assumed_w.copy()
         accepted_w[state.order] = result.accepted_w[: len(state.order)]
-        self._injection_w = state.steps.injection_w(accepted_w)
-        np.add.at(self._injection_w, self._link_bus, self._link_sign * result.link_w)
         shadow, violation_w = np.zeros((2, network.branch_count), dtype=np.int64)
         lines, losses = slice(self._first_line, None), self._settled_losses(result)
         shadow[self._gates], violation_w[self._gates] = result.shadow_price[lines], result.violation_w[lines]
-        self._injection_w -= 0 if losses is None else losses.bus_w
         self._added_price = sum(one.line_price(result.shadow_price)[: len(shadow)] for one in self._own_rows)
-        pull = network.susceptance_w_per_rad * from_fixed(shadow + self._added_price, PRICE_BITS)
+        at_boundary = result.angle[:buses], result.price[:buses]
+        self._extend(Clearing(accepted_w, *at_boundary, shadow, integers(()), violation_w, losses=losses))
+
+    def _extend(self, clearing: Clearing) -> None:
+        """Store the region's clearing, given one that has angles and prices only for the boundary buses."""
+        network, self._injection_w = self._region.network, self._current.steps.injection_w(clearing.accepted_w)
+        np.add.at(self._injection_w, self._link_bus, self._link_sign * self._result.link_w)
+        self._injection_w -= 0 if clearing.losses is None else clearing.losses.bus_w
+        pull = network.susceptance_w_per_rad * from_fixed(clearing.shadow_price + self._added_price, PRICE_BITS)
         source = np.bincount(network.from_bus, pull, network.bus_count)
         source = source - np.bincount(network.to_bus, pull, network.bus_count)
-        price = self._interior.values(result.price[:buses], source.astype(np.float64), PRICE_BITS)
-        angle = self._interior.values(result.angle[:buses], self._injection_w + network.shift_injection_w, ANGLE_BITS)
+        price = self._interior.values(clearing.price, source.astype(np.float64), PRICE_BITS)
+        angle = self._interior.values(clearing.angle, self._injection_w + network.shift_injection_w, ANGLE_BITS)
         drop = from_fixed(angle[network.from_bus] - angle[network.to_bus], ANGLE_BITS)
         self._flow_w = network.susceptance_w_per_rad * drop + network.shift_flow_w
-        self.clearing = Clearing(accepted_w, angle, price, shadow, integers(()), violation_w, losses=losses)
+        self.clearing = replace(clearing, angle=angle, price=price)
 
     def _settled_losses(self, result: Result) -> Losses | None:
         """Return the losses of a result. Raises ProtocolError if it misstates their prices on the tie-lines."""
@@ -238,13 +251,7 @@ class MemberRegion(OfferingRegion):
 
     def certify(self) -> bytes:
         """Check the last result in integers, and return the region's certificate. Raises CertificateError."""
-        steps, clearing = self._current.steps, self.clearing
-        problem = Problem(self._region.network, steps, self._rules)
-        self.certificate = certify_region(problem, clearing, self._tie_terms(), self._injection_w, self._added_price)
-        if clearing.losses is not None:
-            flow_w = self._with_ties(clearing.flow_w(problem.network))
-            gap = clearing.losses.certified_gap(flow_w, clearing.price, self._rules)
-            self.certificate = replace(self.certificate, gap_exact=self.certificate.gap_exact + gap)
+        steps, clearing, self.certificate = self._current.steps, self.clearing, self._certified()
         prices = clearing.price, self._result.shadow_price, self._result.tie_shadow_price
         return Certified(
             self._result_digest,
@@ -256,6 +263,16 @@ class MemberRegion(OfferingRegion):
             sum_flow_fine=self._sum_flow_fine(clearing),
         ).encode()
 
+    def _certified(self) -> Certificate:
+        problem, clearing = Problem(self._region.network, self._current.steps, self._rules), self.clearing
+        found = certify_region(problem, clearing, self._tie_terms(), self._injection_w, self._added_price)
+        if clearing.losses is None:
+            return found
+        flow_w = self._with_ties(clearing.flow_w(problem.network))
+        return replace(
+            found, gap_exact=found.gap_exact + clearing.losses.certified_gap(flow_w, clearing.price, self._rules)
+        )
+
     def _tie_flow_exact(self) -> WideArray:
         angle, ties, far = self._result.angle, self.outline.ties, slice(len(self._region.boundary), None)
         flow = multiply(
@@ -265,11 +282,11 @@ class MemberRegion(OfferingRegion):
 
     def _tie_terms(self) -> TieTerms:
         result, sign, near, far = self._result, self._tie_sign, self._tie_end, slice(len(self._region.boundary), None)
-        mu = result.tie_shadow_price + result.from_loss_price + result.to_loss_price
+        mu = result.tie_shadow_price + result.from_loss_price + result.to_loss_price + self._own_tie_price
         if self._sums is not None:
             by_sum = result.shadow_price[self._sums.gates], result.violation_w[self._sums.gates]
             mu = mu + self._on_ties.solved(*by_sum).line_price(len(mu))
-        slack = sign * (result.price[near] - result.price[far]) - mu
+        slack = sign * (self.clearing.price[self._region.boundary[near]] - result.price[far]) - mu
         susceptance = self._whole.tie_susceptance_w_per_rad[self.outline.ties]
         return TieTerms(self._region.boundary[near], sign, susceptance, self._tie_flow_exact(), slack)
 

@@ -22,6 +22,7 @@ from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, DEFAULT_WIN
 from coordinator.market.coupling.wire import integers
 from coordinator.market.errors import ProtocolError, RoundLimitError, TreeMessageError
 from coordinator.market.offers import MarketRules, StepTable
+from coordinator.market.tree.feeder import feeders_of, member_region
 from coordinator.market.tree.group import MemberGroup
 from coordinator.market.tree.hub import GroupHub
 from coordinator.market.tree.layout import TOP, GroupNetwork, Tree, check_supported, grouped, named, region_outlines
@@ -64,6 +65,8 @@ class TreeSession:
     ) -> None:
         """Raises GridError for a wrong tree, and for a market that a tree cannot couple."""
         check_supported(cut.network)
+        self.feeders = feeders_of(cut)
+        """The regions that go upward as curves."""
         names = cut.interconnection.region_names
         self.tree = grouped(cut.interconnection, groups) if isinstance(groups, int) else groups
         self._groups = named(self.tree, names)
@@ -89,7 +92,7 @@ class TreeSession:
             if member in self._outlines:
                 outline = self._outlines[member]
                 grid = replace(self.cut.regions[outline.regions[0]], index=place)
-                self._regions[member] = MemberRegion(grid, outline, whole, self.rules, self._secret, self._asset)
+                self._regions[member] = member_region(grid, outline, whole, self.rules, self._secret, self._asset)
                 members.append(self._regions[member])
             else:
                 members.append(group := MemberGroup(self._network(member), place, self.rules, self._asset))
@@ -181,7 +184,7 @@ class TreeSession:
         )
         self._run(TOP, top.begin, interval, commitments, beacon)
         closure_s, self._ready_s = self._ready_s[TOP], {}
-        self._run(TOP, top.collect, self._gather(TOP, "MemberSubmission", MemberRegion.submit, MemberGroup.submit))
+        self._run(TOP, top.collect, self._gather(TOP, "MemberSubmission", lambda one: one.submit(), MemberGroup.submit))
         rounds = self._rounds(round_limit)
         certificates = self._gather(TOP, "MemberCertificate", MemberRegion.certify, MemberGroup.certify)
         self._run(TOP, top.agree, certificates)

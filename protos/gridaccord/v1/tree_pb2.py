@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from protos.gridaccord.v1 import coupling_pb2 as protos_dot_gridaccord_dot_v1_dot_coupling__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fprotos/gridaccord/v1/tree.proto\x12\rgridaccord.v1\x1a#protos/gridaccord/v1/coupling.proto\"\xd1\x01\n\x10MemberSubmission\x12#\n\x05scope\x18\x01 \x01(\x0b\x32\x14.gridaccord.v1.Scope\x12\x30\n\x05steps\x18\x02 \x01(\x0b\x32!.gridaccord.v1.IntervalSubmission\x12*\n\tflowgates\x18\x03 \x03(\x0b\x32\x17.gridaccord.v1.Flowgate\x12\x0f\n\x07\x66\x61\x63tors\x18\x04 \x01(\x0c\x12)\n\tloss_rows\x18\x05 \x03(\x0b\x32\x16.gridaccord.v1.LossRow\"\xcf\x02\n\x0cMemberResult\x12#\n\x05scope\x18\x01 \x01(\x0b\x32\x14.gridaccord.v1.Scope\x12)\n\x08interval\x18\x02 \x01(\x0b\x32\x17.gridaccord.v1.Interval\x12\r\n\x05round\x18\x03 \x01(\r\x12\x10\n\x08\x62\x61lanced\x18\x04 \x01(\x08\x12\r\n\x05\x61ngle\x18\x05 \x03(\x12\x12\r\n\x05price\x18\x06 \x03(\x12\x12\x18\n\x10tie_shadow_price\x18\x07 \x03(\x12\x12\x17\n\x0ftie_violation_w\x18\x08 \x03(\x04\x12\x12\n\naccepted_w\x18\t \x03(\x04\x12\x14\n\x0cshadow_price\x18\n \x03(\x12\x12\x13\n\x0bviolation_w\x18\x0b \x03(\x04\x12\x0e\n\x06link_w\x18\x0c \x03(\x12\x12\x17\n\x0f\x66rom_loss_price\x18\r \x03(\x12\x12\x15\n\rto_loss_price\x18\x0e \x03(\x12\"\xd2\x01\n\x11MemberCertificate\x12\x15\n\rresult_digest\x18\x01 \x01(\x0c\x12\x17\n\x0fobjective_exact\x18\x02 \x01(\t\x12\x11\n\tgap_exact\x18\x03 \x01(\t\x12#\n\x1bhighest_price_micro_per_mwh\x18\x04 \x01(\x04\x12\x10\n\x08\x65xport_w\x18\x05 \x03(\x12\x12\x16\n\x0elink_end_price\x18\x06 \x03(\x12\x12\x14\n\x0cmembers_root\x18\x07 \x01(\x0c\x12\x15\n\rsum_flow_fine\x18\x08 \x03(\x12\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fprotos/gridaccord/v1/tree.proto\x12\rgridaccord.v1\x1a#protos/gridaccord/v1/coupling.proto\"\xe3\x01\n\x10MemberSubmission\x12#\n\x05scope\x18\x01 \x01(\x0b\x32\x14.gridaccord.v1.Scope\x12\x30\n\x05steps\x18\x02 \x01(\x0b\x32!.gridaccord.v1.IntervalSubmission\x12*\n\tflowgates\x18\x03 \x03(\x0b\x32\x17.gridaccord.v1.Flowgate\x12\x0f\n\x07\x66\x61\x63tors\x18\x04 \x01(\x0c\x12)\n\tloss_rows\x18\x05 \x03(\x0b\x32\x16.gridaccord.v1.LossRow\x12\x10\n\x08is_curve\x18\x06 \x01(\x08\"\xcf\x02\n\x0cMemberResult\x12#\n\x05scope\x18\x01 \x01(\x0b\x32\x14.gridaccord.v1.Scope\x12)\n\x08interval\x18\x02 \x01(\x0b\x32\x17.gridaccord.v1.Interval\x12\r\n\x05round\x18\x03 \x01(\r\x12\x10\n\x08\x62\x61lanced\x18\x04 \x01(\x08\x12\r\n\x05\x61ngle\x18\x05 \x03(\x12\x12\r\n\x05price\x18\x06 \x03(\x12\x12\x18\n\x10tie_shadow_price\x18\x07 \x03(\x12\x12\x17\n\x0ftie_violation_w\x18\x08 \x03(\x04\x12\x12\n\naccepted_w\x18\t \x03(\x04\x12\x14\n\x0cshadow_price\x18\n \x03(\x12\x12\x13\n\x0bviolation_w\x18\x0b \x03(\x04\x12\x0e\n\x06link_w\x18\x0c \x03(\x12\x12\x17\n\x0f\x66rom_loss_price\x18\r \x03(\x12\x12\x15\n\rto_loss_price\x18\x0e \x03(\x12\"\xd2\x01\n\x11MemberCertificate\x12\x15\n\rresult_digest\x18\x01 \x01(\x0c\x12\x17\n\x0fobjective_exact\x18\x02 \x01(\t\x12\x11\n\tgap_exact\x18\x03 \x01(\t\x12#\n\x1bhighest_price_micro_per_mwh\x18\x04 \x01(\x04\x12\x10\n\x08\x65xport_w\x18\x05 \x03(\x12\x12\x16\n\x0elink_end_price\x18\x06 \x03(\x12\x12\x14\n\x0cmembers_root\x18\x07 \x01(\x0c\x12\x15\n\rsum_flow_fine\x18\x08 \x03(\x12\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,9 +33,9 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'protos.gridaccord.v1.tree_p
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_MEMBERSUBMISSION']._serialized_start=88
-  _globals['_MEMBERSUBMISSION']._serialized_end=297
-  _globals['_MEMBERRESULT']._serialized_start=300
-  _globals['_MEMBERRESULT']._serialized_end=635
-  _globals['_MEMBERCERTIFICATE']._serialized_start=638
-  _globals['_MEMBERCERTIFICATE']._serialized_end=848
+  _globals['_MEMBERSUBMISSION']._serialized_end=315
+  _globals['_MEMBERRESULT']._serialized_start=318
+  _globals['_MEMBERRESULT']._serialized_end=653
+  _globals['_MEMBERCERTIFICATE']._serialized_start=656
+  _globals['_MEMBERCERTIFICATE']._serialized_end=866
 # @@protoc_insertion_point(module_scope)

@@ -8,18 +8,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class MemberSubmission(_message.Message):
-    __slots__ = ("scope", "steps", "flowgates", "factors", "loss_rows")
+    __slots__ = ("scope", "steps", "flowgates", "factors", "loss_rows", "is_curve")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
     FACTORS_FIELD_NUMBER: _ClassVar[int]
     LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
+    IS_CURVE_FIELD_NUMBER: _ClassVar[int]
     scope: _coupling_pb2.Scope
     steps: _coupling_pb2.IntervalSubmission
     flowgates: _containers.RepeatedCompositeFieldContainer[_coupling_pb2.Flowgate]
     factors: bytes
     loss_rows: _containers.RepeatedCompositeFieldContainer[_coupling_pb2.LossRow]
-    def __init__(self, scope: _Optional[_Union[_coupling_pb2.Scope, _Mapping]] = ..., steps: _Optional[_Union[_coupling_pb2.IntervalSubmission, _Mapping]] = ..., flowgates: _Optional[_Iterable[_Union[_coupling_pb2.Flowgate, _Mapping]]] = ..., factors: _Optional[bytes] = ..., loss_rows: _Optional[_Iterable[_Union[_coupling_pb2.LossRow, _Mapping]]] = ...) -> None: ...
+    is_curve: bool
+    def __init__(self, scope: _Optional[_Union[_coupling_pb2.Scope, _Mapping]] = ..., steps: _Optional[_Union[_coupling_pb2.IntervalSubmission, _Mapping]] = ..., flowgates: _Optional[_Iterable[_Union[_coupling_pb2.Flowgate, _Mapping]]] = ..., factors: _Optional[bytes] = ..., loss_rows: _Optional[_Iterable[_Union[_coupling_pb2.LossRow, _Mapping]]] = ..., is_curve: _Optional[bool] = ...) -> None: ...
 
 class MemberResult(_message.Message):
     __slots__ = ("scope", "interval", "round", "balanced", "angle", "price", "tie_shadow_price", "tie_violation_w", "accepted_w", "shadow_price", "violation_w", "link_w", "from_loss_price", "to_loss_price")

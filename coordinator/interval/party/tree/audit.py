@@ -52,12 +52,14 @@ class WholeAgreement:
     """The agreement of all regions. `excluded` has their numbers in the grid, also for the regions of excluded groups.
 
     Nobody has enforced the limits of the tie-lines inside an excluded group. `unwatched_ties` has their names.
+    `curves` has the numbers of the regions that sent a curve. `outcome` lacks their flowgates.
     """
 
     agreed: Agreed
     outcome: PublicOutcome
     excluded: tuple[int, ...]
     unwatched_ties: tuple[str, ...]
+    curves: tuple[int, ...] = ()
 
 
 def joined(tree: PublicTree, of_hubs: Mapping[str, HubAgreement], duration_s: int) -> WholeAgreement:
@@ -94,6 +96,7 @@ def joined(tree: PublicTree, of_hubs: Mapping[str, HubAgreement], duration_s: in
         tuple(
             whole.tie_names[tie] for one in map(tree.networks.__getitem__, inside) for tie in one.ties[one.inner_ties]
         ),
+        regions_in(tree, (name for hub in hubs for name in hub.curves)),
     )
 
 

@@ -15,6 +15,7 @@ from coordinator.interval.statements.decisions import Agreed, Blamed, Computed, 
 from coordinator.interval.statements.groups import WATCHED_MAX, Accepted, Results, Submitted, Watched
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.market.coupling.wire import integers
+from coordinator.market.tree.feeder import member_region
 from coordinator.market.tree.messages import ACCEPT
 from coordinator.market.tree.public import PublicTree
 from coordinator.market.tree.region import MemberRegion
@@ -28,7 +29,7 @@ class MemberParty(RegionParty):
         super().__init__(known)
         grid, whole, (group, self.place) = known.grid, known.public.interconnection, tree.places[known.grid.name]
         own = replace(grid, index=self.place)
-        self._member = MemberRegion(own, tree.outlines[grid.name], whole, known.rules, known.secret, known.asset)
+        self._member = member_region(own, tree.outlines[grid.name], whole, known.rules, known.secret, known.asset)
         self._member.join(tree.networks[group].public.topology_id)
 
     def _agent_without(self, ties_out: tuple[str, ...]) -> MemberRegion:

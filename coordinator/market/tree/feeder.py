@@ -1,0 +1,264 @@
+"""A region that hangs on one bus, such as a feeder. It clears its own limits, and goes upward as one offer curve.
+
+Its power reaches the others through one bus, so they need to know only the cost of each export. The group sees no row
+and no offer of the region, and answers with an export and a price. The region then finds its dispatch and its own
+shadow prices, and certifies them like any other region.
+
+The region objects with a new curve for two reasons. The price may lie where the steps of the curve were not exact. Or
+a kind of limit needs other rows at the dispatch, as losses and voltages do.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED
+from coordinator.market.certificate import Certificate
+from coordinator.market.clearing import Clearing, first_limits
+from coordinator.market.coupling.wire import integers, to_fine
+from coordinator.market.errors import SolverError
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, dot, exact_sum, from_fixed, to_fixed_price
+from coordinator.market.flowgate_program import ROOM_W
+from coordinator.market.limits import FlowSums, Limits
+from coordinator.market.offers import MICRO, MarketRules, Objective
+from coordinator.market.tree.curve import Curve, Dispatch, FeederProgram
+from coordinator.market.tree.layout import Outline, region_outlines
+from coordinator.market.tree.messages import ACCEPT, FACTOR_TYPE, Result, dearest_step
+from coordinator.market.tree.region import MemberRegion
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from protos.gridaccord.v1 import tree_pb2
+from topology.arrays import FloatArray, IntArray
+from topology.dc import UNLIMITED_W, DcNetwork
+from topology.errors import GridError
+from topology.kron import LaplacianReduction
+from topology.regions import Interconnection, RegionCut, RegionGrid
+
+FIRST_SOLVES = 32
+"""A feeder spends so many solves on making the steps of its first curve exact. Each objection adds as many."""
+
+
+def is_feeder(region: RegionGrid, outline: Outline) -> bool:
+    """Return whether a region goes upward as a curve. A single bus has nothing to hide, and a public sum needs rows."""
+    network = region.network
+    is_counted = bool(FlowSums.of(network.sums, network.branch_ids).terms.row.size)
+    return outline.hangs_on_one_bus and not is_counted and bool(network.branch_count or _own_kinds(network))
+
+
+def _own_kinds(network: DcNetwork) -> tuple[Limits, ...]:
+    """Return the first rows of the kinds of limits that a tree can keep only inside a feeder."""
+    return first_limits(replace(network, sums=(), resistance=None, security=None))
+
+
+def feeders_of(cut: RegionCut) -> list[str]:
+    """Return the regions that go upward as curves. Raises GridError if another one has limits that need a curve."""
+    found = []
+    for region, outline in zip(cut.regions, region_outlines(cut.interconnection), strict=True):
+        if is_feeder(region, outline):
+            found.append(region.name)
+        elif _own_kinds(region.network):
+            problem = "in a tree of groups, only a region that hangs on one bus can keep voltage limits"
+            remedy = "give each feeder a region of its own, without links and interfaces, or couple without groups"
+            raise GridError(cut.network.name, f"region {region.name}", problem, remedy)
+    return found
+
+
+def member_region(
+    region: RegionGrid, outline: Outline, whole: Interconnection, rules: MarketRules, secret: bytes, asset: str
+) -> MemberRegion:
+    """Return a region's side of the coupling in a tree."""
+    return (FeederRegion if is_feeder(region, outline) else MemberRegion)(region, outline, whole, rules, secret, asset)
+
+
+class FeederRegion(MemberRegion):
+    """A region that sends a curve. On chains before protocol version 3, it sends rows and offers like any other."""
+
+    def __init__(
+        self,
+        region: RegionGrid,
+        outline: Outline,
+        whole: Interconnection,
+        rules: MarketRules,
+        secret: bytes,
+        asset: str,
+    ) -> None:
+        super().__init__(region, outline, whole, rules, secret, asset)
+        self._network = network = self._with_connection()
+        self._whole_reduction = LaplacianReduction(
+            sp.csr_matrix(network.laplacian), integers([network.bus_count - 1]), network.name
+        )
+        self._first_kinds = _own_kinds(network)
+        self._searches = [one.search(network, rules) for one in self._first_kinds]
+
+    def _with_connection(self) -> DcNetwork:
+        """Return the region's network, followed by its tie-lines and the bus on which it hangs.
+
+        Losses and voltages count the flows of the tie-lines too. The group keeps their ratings.
+        """
+        own, whole, ties = self._region.network, self._whole, self.outline.ties
+        near, far, starts_here = self._region.boundary[0], own.bus_count, self._tie_sign > 0
+        unlimited_w, far_end = (
+            np.full_like(ties, UNLIMITED_W),
+            (whole.tie_to if starts_here[0] else whole.tie_from)[ties[0]],
+        )
+        return replace(
+            own,
+            bus_ids=(*own.bus_ids, whole.boundary_ids[far_end]),
+            branch_ids=(*own.branch_ids, *(whole.tie_ids[tie] for tie in ties)),
+            branch_labels=(*own.branch_labels, *(whole.tie_labels[tie] for tie in ties)),
+            from_bus=np.append(own.from_bus, np.where(starts_here, near, far)),
+            to_bus=np.append(own.to_bus, np.where(starts_here, far, near)),
+            susceptance_w_per_rad=np.append(own.susceptance_w_per_rad, whole.tie_susceptance_w_per_rad[ties]),
+            shift_flow_w=np.append(own.shift_flow_w, whole.tie_shift_flow_w[ties]),
+            flow_min_w=np.append(own.flow_min_w, -unlimited_w),
+            flow_max_w=np.append(own.flow_max_w, unlimited_w),
+            carriers=(),
+            angle_scales=(),
+            resistance=None,
+        )
+
+    @property
+    def _sends_curve(self) -> bool:
+        return self._rules.is_exact
+
+    @property
+    def published_steps(self) -> int:
+        if not self._sends_curve:
+            return super().published_steps
+        return min(len(self._width_w), self._current.steps.offer_count)
+
+    def lines_to_watch(self) -> IntArray:
+        return integers(()) if self._sends_curve else super().lines_to_watch()
+
+    def submit(self) -> bytes:
+        """Return the first curve. Its rows fit the dispatch at the price that the region expects."""
+        if not self._sends_curve:
+            return super().submit()
+        rules, whole, ties = self._rules, self._whole, self.outline.ties
+        expected = 0.0 if self._last_price is None else self._last_price[self._region.boundary[0]]
+        price = float(round(min(max(expected, rules.price_floor_micro_per_mwh), rules.price_cap_micro_per_mwh)))
+        most_w = np.where(self._tie_sign > 0, whole.tie_flow_max_w[ties], -whole.tie_flow_min_w[ties]).sum()
+        self._kinds = list(self._first_kinds)
+        self._draw_curve(price, int(most_w), margin=1)
+        return self._submission(price)
+
+    def _limits(self) -> list[Limits]:
+        """Return the rows of all kinds on the lines of `_network`. Those for losses come last."""
+        if self._losses is None:
+            return self._kinds
+        own, lines = self._losses.limits, self._region.network.branch_count
+        line = np.where(
+            own.ends.line < lines, own.ends.line, lines + self.outline.ties.searchsorted(own.ends.line - lines)
+        )
+        return [*self._kinds, replace(own, ends=own.ends._replace(line=line), zone=np.append(own.zone, 0))]
+
+    def _angles(self, injection_w: FloatArray) -> FloatArray:
+        return self._whole_reduction.angles(injection_w, np.zeros(1))
+
+    def _draw_curve(self, price: float, export_w: int, margin: float) -> None:
+        """Begin a new curve, with the rows that are final for the likely dispatch. Raises SolverError.
+
+        That dispatch is the one nearest to `export_w`, among those that are optimal within `margin` of the price.
+        """
+        rules = self._rules
+        for _ in range(MAXIMUM_ROUNDS):
+            program = FeederProgram(self._network, self._angles, self._current.steps, self._limits(), rules)
+            self._curve = curve = Curve(program, (price - margin, price + margin) if self._kinds else ())
+            if not (self._kinds and self._take_better_rows(curve.dispatch(export_w, price))):
+                curve.add(rules.price_floor_micro_per_mwh - 1)
+                curve.add(rules.price_cap_micro_per_mwh + 1)
+                curve.add(price)
+                return
+        raise SolverError(UNSETTLED)
+
+    def _take_better_rows(self, dispatch: Dispatch) -> bool:
+        """Search the kinds besides losses at a dispatch. Return False if their rows are final."""
+        flow_w = dispatch.value_w[: self._network.branch_count]
+        for place, search in enumerate(self._searches):
+            if (better := search(self._kinds[place], flow_w)) is not None:
+                self._kinds[place] = better
+                return True
+        return False
+
+    def _submission(self, price: float) -> bytes:
+        """Return the curve, with exact steps around this price. All of it acts at the boundary bus, and on no row."""
+        state, curve, dearest = self._current, self._curve, dearest_step(self._rules)
+        curve.refine(price, FIRST_SOLVES * (1 + state.widenings))
+        prices, self._width_w = curve.steps()
+        lowest, highest, base_w, count = curve.points[0], curve.points[-1], curve.exports_w[0], state.steps.count
+        more_w = (state.steps.width_w - highest.column_w[:count]).sum() * (highest.highest < dearest)
+        less_w = lowest.column_w[:count].sum() * (lowest.lowest > -dearest)
+        at_boundary = np.eye(1 + self._first_line, 1, dtype=np.int64)
+        steps = pb.IntervalSubmission(
+            interval=state.interval,
+            round=state.round,
+            base_w=[base_w],
+            flowgate_loading_fine=to_fine(base_w * at_boundary[:, 0]).tolist(),
+            bus=[0] * len(prices),
+            price_micro_per_mwh=prices.tolist(),
+            width_w=self._width_w.tolist(),
+            unpublished_more_w=[min(round(more_w), ROOM_W)],
+            unpublished_less_w=[min(round(less_w), ROOM_W)],
+        )
+        factors = (at_boundary << FACTOR_BITS).astype(FACTOR_TYPE).tobytes() if prices.size else b""
+        message = tree_pb2.MemberSubmission(scope=self._scope, steps=steps, factors=factors, is_curve=True)
+        return message.SerializeToString(deterministic=True)
+
+    def vote(self, data: bytes) -> bytes:
+        """Accept a round's result, or object with a new curve. Raises ProtocolError and SolverError."""
+        if not self._sends_curve:
+            return super().vote(data)
+        state, rules, curve = self._current, self._rules, self._curve
+        result, is_balanced = self._read_result(data, self._width_w, self._first_line)
+        price = float(from_fixed(result.price[:1], PRICE_BITS).clip(-dearest_step(rules), dearest_step(rules))[0])
+        export_w = int(curve.exports_w[0] + result.accepted_w.sum())
+        if curve.add(price):
+            if abs(price) > (lost := rules.value_of_lost_load_micro_per_mwh + 1):
+                # Such a price mostly means that the curve lacked the steps that shed demand or curtail injections.
+                curve.add(price := float(np.sign(price) * lost))
+            state.widenings += 1
+            return self._submission(price)
+        if not is_balanced:
+            return ACCEPT
+        dispatch = curve.dispatch(export_w, price)
+        self._follow_curve(result, dispatch)
+        if not any([self._take_better_rows(dispatch), self._refine_losses()]):
+            return ACCEPT
+        # The margin grows, so that the rows end up fitting the group's export, even if they move the price.
+        self._draw_curve(price, export_w, margin=MICRO * 2.0**state.round)
+        return self._submission(price)
+
+    def _follow_curve(self, result: Result, dispatch: Dispatch) -> None:
+        """Compute the region's clearing. Rows that count the tie-lines move the LMP at its boundary bus."""
+        steps, lines, ends = self._current.steps, self._region.network.branch_count, self._network.branch_count
+        accepted_w, spared_w = np.split(dispatch.column_w, [steps.count])
+        limits, shadow_price = self._limits(), to_fixed_price(dispatch.shadow_price)
+        outcomes = np.split([shadow_price, dispatch.violation_w], np.cumsum([ends, *map(len, limits)]), axis=1)[1:]
+        solved = [one.solved(*outcome) for one, outcome in zip(limits, outcomes, strict=False)]
+        if self._losses is not None:
+            self._losses.settle(spared_w, solved[-1].shadow_price, solved[-1].violation_w)
+        added = sum((one.line_price(ends) for one in solved), np.zeros(ends, dtype=np.int64))
+        self._added_price, self._own_tie_price = np.split(added, [lines])
+        susceptance = self._network.susceptance_w_per_rad[lines:]
+        price = result.price[:1] + dot(susceptance, self._tie_sign * self._own_tie_price) // exact_sum(susceptance)
+        own = shadow_price[:lines], integers(()), dispatch.violation_w[:lines]
+        losses, others = None if self._losses is None else self._losses.limits, tuple(solved[: len(self._kinds)])
+        self._extend(Clearing(accepted_w, result.angle[:1], price, *own, losses=losses, others=others))
+
+    def _certified(self) -> Certificate:
+        """Add the terms of the kinds of limits that only a feeder has."""
+        found, clearing, rules = super()._certified(), self.clearing, self._rules
+        flow_w = np.append(clearing.flow_w(self._region.network), self._tie_flow_exact().rounded())
+        price = np.append(clearing.price, self._result.price[0])
+        gap = sum(one.verified_gap(self._network, flow_w, price, rules) for one in clearing.others)
+        penalty = sum(exact_sum(one.violation_w) for one in clearing.others) * rules.line_violation_micro_per_mwh
+        return replace(found, objective=Objective(found.objective.exact + penalty), gap_exact=found.gap_exact + gap)
+
+    def close(self) -> None:
+        """End an agreed interval. The price at the connection is the expected one of the next interval."""
+        if self._sends_curve:
+            self._last_price = np.full(len(self.clearing.price), from_fixed(self._result.price[:1], PRICE_BITS)[0])
+        else:
+            super().close()
