@@ -67,7 +67,8 @@ class Message:
 class Agreement:
     """The final result of a coupling, signed by a quorum of the hub, with its public prices and flows.
 
-    `held_w` maps the number of each excluded region to its assumed exports at its boundary buses.
+    `held_w` maps the number of each excluded region to its assumed exports at its boundary buses. `curves` has the
+    numbers of the regions that sent one offer curve, and kept their limits to themselves.
     """
 
     topic: Topic
@@ -75,6 +76,7 @@ class Agreement:
     outcome: PublicOutcome
     held_w: Mapping[int, IntArray]
     time_ms: int
+    curves: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,7 +240,7 @@ def _read_tree(run: RunLedgers, tree: PublicTree) -> HubHistory:
             (one for one in top.messages if one.topic.interval == interval and one.topic.step is Step.DECISION),
             key=lambda one: one.height,
         )
-        agreement = Agreement(last.topic, whole.agreed, whole.outcome, {}, last.time_ms)
+        agreement = Agreement(last.topic, whole.agreed, whole.outcome, {}, last.time_ms, whole.curves)
         record.ended.append(
             replace(ended, excluded=whole.excluded, agreement=agreement, unwatched_ties=whole.unwatched_ties)
         )

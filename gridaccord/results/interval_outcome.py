@@ -37,6 +37,7 @@ from gridaccord.results.run_grid import RunLedgers
 from gridaccord.results.whole_grid import TIE, WholeGrid, as_published, join_changed
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
+from topology.kron import KronReduction
 
 RULES = MarketRules()
 _FIXED = float(MICRO << PRICE_BITS)
@@ -136,16 +137,22 @@ class GridStudy:
         public = None if ended.agreement is None else ended.agreement.outcome
         (losses, losses_alone), outages = self._stated_losses(known, ended.ties_out), NO_OUTAGE_LIMITS
         sum_price: dict[int | None, FloatArray] = {}
+        loss_w, loss_price = self._losses_at_buses(losses, losses_alone, switched)
+        link_w = np.zeros(len(network.link_ids), dtype=np.int64) if public is None else public.link_w
+        injection = self._injection_w(regions, known, link_w)
+        flow_w, curves = self._flow_w(injection - loss_w, switched), ended.agreement.curves if ended.agreement else ()
         if public is not None:
             shadow, outages = self._agreed_shadow_prices(public), outage_limits(network, public)
             added = outages.line_price(len(shadow)) + (0 if losses is None else losses.line_price(len(shadow)))
             added += sum(one.line_price(len(shadow)) for one in other_limits(network, public))
             sum_price[None] = public.sum_price / _FIXED
-            price = self._agreed_prices(public, shadow + added / _FIXED, switched)
+            at_boundary = self._with_own_tie_prices(public.boundary_price, curves, losses)
+            price = self._agreed_prices(at_boundary, shadow + added / _FIXED, switched)
+            for number in curves:
+                self._put_feeder(number, regions[number], known[number], flow_w, (price, shadow))
             _, first = np.unique(switched.network.components, return_index=True)
             energy = price[first][switched.network.components]
         held = {} if ended.agreement is None else ended.agreement.held_w
-        loss_w, loss_price = self._losses_at_buses(losses, losses_alone, switched)
         alone = {
             number: self._delivered_w(number, self.injected_w([regions[number]], [schedule]) - loss_w, held.get(number))
             for number, schedule in enumerate(known)
@@ -159,15 +166,13 @@ class GridStudy:
             outages += cleared.clearing.outages.renumbered(self.grid.regions[number].branches)
         derived = price.copy()
         self._put_scheduled(regions, known, price)
-        link_w = np.zeros(len(network.link_ids), dtype=np.int64) if public is None else public.link_w
-        injection = self._injection_w(regions, known, link_w)
         return IntervalOutcome(
             interval=interval,
             price=price,
             derived_price=derived,
             energy=energy,
             injection_w=injection,
-            flow_w=self._flow_w(injection - loss_w, switched),
+            flow_w=flow_w,
             shadow_price=np.abs(shadow),
             alone=alone,
             outages=outages,
@@ -215,15 +220,61 @@ class GridStudy:
                 shadow[self._branch[gate.branch]] = per_mwh(value)
         return shadow
 
-    def _agreed_prices(self, public: PublicOutcome, shadow: FloatArray, switched: Switched) -> FloatArray:
+    def _agreed_prices(self, at_boundary: IntArray, shadow: FloatArray, switched: Switched) -> FloatArray:
         """Return the price at each bus, from the shadow prices and the agreed prices at boundary buses."""
         network, boundary = switched.network, self.grid.boundary_bus
         weighted = network.susceptance_w_per_rad * shadow[switched.closed]
         congestion = switched.transfer.solve(np.asarray(network.incidence.T @ weighted, dtype=np.float64))
         level = np.zeros(int(network.components.max()) + 1)
-        agreed = public.boundary_price / _FIXED
+        agreed = at_boundary / _FIXED
         level[network.components[boundary]] = agreed - congestion[boundary]
         return np.asarray(congestion + level[network.components])
+
+    def _with_own_tie_prices(self, agreed: IntArray, curves: Sequence[int], losses: Losses | None) -> IntArray:
+        """Return the LMPs at the boundary buses. That of a curve lacks its own rows' prices on tie-lines."""
+        grid, ties, price = self.grid, self.grid.interconnection, agreed.copy()
+        for number in curves if losses is not None else ():
+            is_own = np.isin(np.arange(len(losses)), losses.zone[grid.regions[number].buses])
+            own = losses.solved(losses.shadow_price * is_own, losses.violation_w).line_price(grid.network.branch_count)
+            bus = ties.offsets[number]
+            sign = 1.0 * (ties.tie_from == bus) - (ties.tie_to == bus)
+            price[bus] += round(
+                np.average(sign * own[grid.tie_branches], weights=ties.tie_susceptance_w_per_rad * sign**2)
+            )
+        return price
+
+    def _put_feeder(
+        self,
+        number: int,
+        region: RegionHistory,
+        found: ScheduleSet,
+        flow_w: FloatArray,
+        arrays: tuple[FloatArray, FloatArray],
+    ) -> None:
+        """Add the shadow prices of the lines of a region that sent a curve, and their part in its prices.
+
+        No chain has them. They are those that best explain the schedule's prices, among the ones that the flows allow.
+        """
+        (price, shadow), own = arrays, self.grid.regions[number]
+        network, own_w = own.network, flow_w[own.branches]
+        beyond_w = np.maximum(own_w - network.flow_max_w, network.flow_min_w - own_w)
+        if not (full := np.flatnonzero(beyond_w >= -RULES.tolerance_w)).size:
+            return
+        from scipy.optimize import nnls  # Importing this only when needed saves half a second at startup.
+
+        # A limit near zero can bind in either direction.
+        at_lower = full[own_w[full] <= network.flow_min_w[full] + RULES.tolerance_w]
+        at_upper = full[own_w[full] >= network.flow_max_w[full] - RULES.tolerance_w]
+        lines, sign = np.append(at_lower, at_upper), np.repeat([1, -1], [len(at_lower), len(at_upper)])
+        factors, rows = sign[:, None] * KronReduction(own).private_rows(lines), found.schedule.rows
+        is_overloaded = beyond_w[lines] > RULES.tolerance_w
+        size = is_overloaded * RULES.line_violation_micro_per_mwh / MICRO
+        buses = integers(network.bus_ids.index(region.resources[row.resource].bus) for row in rows)
+        if rows and not is_overloaded.all():
+            rest = [per_mwh(row.price) for row in rows] - (price[own.buses] + size @ factors)[buses]
+            size[~is_overloaded] = nnls(factors[~is_overloaded][:, buses].T, rest)[0]
+        np.add.at(shadow, own.branches[lines], sign * size)
+        price[own.buses] += size @ factors
 
     def _delivered_w(self, number: int, injected_w: IntArray, held_w: IntArray | None) -> IntArray:
         """Return the power that a region delivers to the others at its boundary buses.

@@ -23,7 +23,7 @@ from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.grid_changes import grid_changes
-from gridaccord.scenario.groups import can_begin, check_fits, groups_of
+from gridaccord.scenario.groups import can_begin, check_fits, groups_of, runs_as_tree
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
 from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
 from topology.errors import suggestion
@@ -53,7 +53,9 @@ def prepare(
     groups = groups_of(scenario, market.case.grid, market.region_of_site)
     _check_silence(scenario, groups, len(market.regions), len(market.intervals))
     changes = grid_changes(market.case.grid, market.region_of_site, market.intervals, scenario.faults)
-    check_fits(scenario, groups, has_changes=bool(changes or market.outages))
+    has_changes, cut = bool(changes or market.outages), market.cut_of(market.network_of(market.case.grid))
+    check_fits(scenario, groups, has_changes=has_changes)
+    is_tree, about_feeders = runs_as_tree(scenario, groups, cut, has_changes=has_changes)
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
     planned_stores, days = [site.store for site in market.parameters.stores], []
     if not has_begun:
@@ -73,9 +75,9 @@ def prepare(
         if days:
             store_plans(folder, days)
         stores = stores_of(scenario, market.case, market.intervals)
-        ports = _ports(scenario)
+        ports, tree = _ports(scenario), groups if is_tree else None
         write_consortium(
-            scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium, groups
+            scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium, tree
         )
     return Run(
         scenario,
@@ -85,7 +87,7 @@ def prepare(
         tuple(
             _part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()
         ),
-        (*market.warnings, *(line for day in days for line in day.warnings)),
+        (*market.warnings, *about_feeders, *(line for day in days for line in day.warnings)),
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),

@@ -162,8 +162,8 @@ def write_consortium(
 ) -> None:
     """Write the folders of all organizations to `output`, which must not exist yet.
 
-    `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if there are
-    several. Raises ConfigurationError.
+    `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if they form
+    a tree. Raises ConfigurationError.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     for region in regions:
@@ -184,7 +184,7 @@ def write_consortium(
         assets=assets,
         parameters=any_time,
     )
-    tree = groups if groups is not None and len(groups) > 1 else {}
+    tree = groups or {}
     group_of = {member: name for name, members in tree.items() for member in members if name != HUB}
     limits = {market.asset: min(_LIMIT * len(regions), INT64_MAX)}
     chains = {
@@ -223,5 +223,6 @@ def write_consortium(
         chains=(hub, *chains.values()),
         intervals=_interval_settings(scenario, intervals, owners, extra, contracts),
         day_ahead=DayAheadSettings() if scenario.commitment else None,
+        tree=bool(tree),
     )
     create_consortium(consortium, output, datetime.datetime.now(datetime.UTC))

@@ -6,12 +6,14 @@ from collections.abc import Container, Mapping
 
 from coordinator.interval.chain.hub_books import HELD
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
-from coordinator.market.tree.layout import TOP, Groups, Tree, check_supported, grouped, named
+from coordinator.market.tree.feeder import feeders_of, is_feeder
+from coordinator.market.tree.layout import TOP, Groups, Tree, check_supported, grouped, named, region_outlines
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties
 from topology.dc import build_dc_network
+from topology.errors import GridError
 from topology.grid import Grid
-from topology.regions import cut_network
+from topology.regions import RegionCut, cut_network
 
 
 def tree_of(scenario: Scenario) -> int | Tree | None:
@@ -36,13 +38,36 @@ def groups_of(scenario: Scenario, grid: Grid, region_of_site: Mapping[str, str])
 
 def check_fits(scenario: Scenario, groups: Groups, *, has_changes: bool) -> None:
     """Raise ConfigurationError if a run with groups needs what their chains lack. `has_changes` is about the grid."""
-    for number, fault in enumerate(scenario.faults if len(groups) > 1 else ()):
+    if len(groups) > 1:
+        _check_fits_tree(scenario, has_changes)
+
+
+def runs_as_tree(scenario: Scenario, groups: Groups, cut: RegionCut, *, has_changes: bool) -> tuple[bool, list[str]]:
+    """Return whether the chains form a tree, and a warning if its feeders cannot go upward as curves.
+
+    If `groups` gives only one hub, a tree serves only for these curves. A run that no tree supports does without them.
+    """
+    if len(groups) > 1:
+        feeders_of(cut)
+        return True, []
+    if scenario.groups is None or not any(map(is_feeder, cut.regions, region_outlines(cut.interconnection))):
+        return False, []
+    try:
+        _check_fits_tree(scenario, has_changes)
+        feeders_of(cut)
+    except (ConfigurationError, GridError) as error:
+        return False, [f"the hub sees the rows and offers of feeders, not their curves: {error}"]
+    return True, []
+
+
+def _check_fits_tree(scenario: Scenario, has_changes: bool) -> None:
+    for number, fault in enumerate(scenario.faults):
         if fault.kind in OUTAGES or meters_ties([fault]):
             problem = f"groups of regions do not support {fault.kind}"
             raise ConfigurationError(f"faults[{number}]: {problem}; remove the fault, or the key `groups`")
-    if len(groups) > 1 and scenario.market.fallback == HELD:
+    if scenario.market.fallback == HELD:
         raise ConfigurationError("market: groups of regions do not support `fallback: held`; remove it, or `groups`")
-    if len(groups) > 1 and has_changes:
+    if has_changes:
         remedy = "list the series of ratings and outages under `ignore_series`, or remove the key `groups`"
         raise ConfigurationError(f"groups: the grid of a tree cannot change; {remedy}")
 

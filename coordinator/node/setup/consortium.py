@@ -156,6 +156,8 @@ class Consortium(Strict):
     certificate_days: Annotated[int, Field(ge=1, le=3650)] = 398
     day_ahead: DayAheadSettings | None = None
     """Lets regions decide a day ahead which units run. It needs `intervals`. `{}` takes the defaults."""
+    tree: bool = False
+    """Whether the hub couples as a tree even without groups, so that feeders go upward as offer curves."""
 
     def seats(self, chain: ConsortiumChain) -> tuple[str, ...]:
         """Return the organizations that validate a chain."""
@@ -248,10 +250,12 @@ def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
 
 
 def _tree(consortium: Consortium, grid: CutGrid | None) -> PublicTree | None:
-    """Return the networks of the groups, or None if there are no groups."""
+    """Return the networks of the groups, or None if the hub is not the top of a tree."""
     groups = members_by_hub({chain.name: chain for chain in consortium.chains})
-    if len(groups) <= 1:
+    if len(groups) <= 1 and not consortium.tree:
         return None
+    if grid is None and consortium.tree:
+        raise ConfigurationError("tree: there is no market; add the section `intervals`, or remove `tree`")
     if grid is None:
         raise ConfigurationError(f"chain {next(iter(groups))}: a group needs a market; add the section `intervals`")
     return public_tree(grid, groups, has_day_ahead=consortium.day_ahead is not None)

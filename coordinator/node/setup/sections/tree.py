@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from coordinator.interval.chain import hub_books
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.tree.feeder import feeders_of
 from coordinator.market.tree.layout import Groups, check_supported
 from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.errors import ConfigurationError
@@ -25,6 +26,7 @@ def public_tree(grid: CutGrid, groups: Groups, *, has_day_ahead: bool) -> Public
     settings = grid.settings
     try:
         check_supported(grid.cut.network, commitment=has_day_ahead)
+        feeders_of(grid.cut)
     except GridError as error:
         raise ConfigurationError(f"intervals: {error}") from None
     for key, is_used in (("tie_meters", settings.tie_meters), ("fallback: held", settings.fallback == hub_books.HELD)):

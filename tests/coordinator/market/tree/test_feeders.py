@@ -72,7 +72,7 @@ def test_the_messages_upward_hold_no_row_and_no_household():
     steps = message["steps"]
     assert (steps.base_w, steps.width_w) == ([-8 * KW], [50 * KW, 15 * KW])
     assert (steps.price_micro_per_mwh, steps.bus) == ([0, 60 * MICRO], [0, 0])
-    assert not (steps.leaf or steps.salt_seed or steps.proof)
+    assert not any((steps.leaf, steps.salt_seed, steps.proof))
     assert message["factors"] == (1 << 40).to_bytes(8, "little")
 
 

@@ -1,0 +1,46 @@
+"""A run in which a village goes upward as one offer curve."""
+
+import pytest
+
+from gridaccord.results.collect import read_run
+from tests.gridaccord.runner.support import METERS, run, scenario_file
+from tests.gridaccord.runner.test_groups import rows
+from topology.csv_folder import write_csv_folder
+from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
+
+pytestmark = pytest.mark.slow
+
+
+def village(folder, **changes):
+    """Return a scenario in which two roofs of 3 and 6 MW lie behind a cable for 6 MW."""
+    scenario = scenario_file(
+        folder, intervals=1, batteries=[], devices={"meters": METERS, "flexible_share": 0}, **changes
+    )
+    buses = [Bus("a", area="grid"), Bus("b", 60.0, area="grid"), Bus("c", area="town")]
+    buses += [Bus(name, area="village") for name in ("green", "near", "far")]
+    ends = [("a", "b", None), ("a", "c", None), ("b", "green", 20.0), ("green", "near", 6.0), ("near", "far", 9.0)]
+    lines = [Branch(f"{a}-{b}", a, b, 0.02, 0.1, ratings=Ratings(mw)) for a, b, mw in ends]
+    units = {
+        "plant": ("a", 90.0, 40.0),
+        "mill": ("c", 5.0, 30.0),
+        "small": ("near", 3.0, 0.0),
+        "large": ("far", 6.0, 0.0),
+    }
+    resources = (Resource(name, bus, 0.0, mw) for name, (bus, mw, _) in units.items())
+    costs = (CostRow(name, polynomial=(0.0, cost)) for name, (*_, cost) in units.items())
+    write_csv_folder(Case(Grid("village", 100.0, (*buses,), (*lines,), (*resources,)), (*costs,)), folder / "village")
+    scenario.write_text(scenario.read_text().replace("case: case", "case: village"))
+    return scenario
+
+
+def test_a_run_with_one_hub_verifies_a_curve_with_a_full_cable_and_losses(tmp_path):
+    run(village(tmp_path, groups=10, losses=True), tmp_path / "run", "--in-process")
+    (ended,) = read_run(tmp_path / "run").hub.ended
+    assert ended.agreement.curves == (2,)
+    assert not [gate for gate in ended.agreement.outcome.flowgates if gate.is_line]
+    assert {role for (role,) in rows(tmp_path, "chains", "role")} == {"hub", "region"}
+    price = dict(rows(tmp_path, "prices", "bus", "lmp_eur_per_mwh"))
+    shadow_price = dict(rows(tmp_path, "flows", "branch", "shadow_price_eur_per_mwh"))
+    assert 40 < price["green"] < price["b"], "the tie-line has losses too"
+    assert price["near"] == pytest.approx(0, abs=0.1)
+    assert shadow_price["green-near"] == pytest.approx(price["green"], abs=0.2)
