@@ -24,6 +24,8 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
 
 _SAME_PRICE_PER_MWH = 1e-7
+_NEAR_PER_MWH = 1e-4
+"""Only steps whose price is this near to their LMP can have equal ones to share with."""
 _REVIEW_INTERVALS = 100
 """After this many intervals, the program drops the lines that have not been full since the last review."""
 _LINES = -1
@@ -91,7 +93,7 @@ class DirectClearing:
                 return None
             lmp = optimum.duals @ self._factors
             margin = price_per_mwh - values_at_sites(self._network, lmp)[site]
-            tied = np.flatnonzero((np.abs(margin) < _SAME_PRICE_PER_MWH) & (width_w > 0))
+            tied = np.flatnonzero((np.abs(margin) < _NEAR_PER_MWH) & (width_w > 0))
             accepted_w = optimum.accepted_w
             if len(tied) > 1:
                 steps = Steps.of(price_per_mwh[tied], width_w[tied], accepted_w[tied], self._balance[site[tied]])

@@ -18,11 +18,12 @@ import scipy.sparse as sp
 from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED
 from coordinator.market.certificate import Certificate
 from coordinator.market.clearing import Clearing, first_limits
+from coordinator.market.coupling.rows.stated_rows import with_ties
 from coordinator.market.coupling.wire import integers, to_fine
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, dot, exact_sum, from_fixed, to_fixed_price
 from coordinator.market.flowgate_program import ROOM_W
-from coordinator.market.limits import FlowSums, Limits
+from coordinator.market.limits import FlowSums, Limits, Operation
 from coordinator.market.offers import MICRO, MarketRules, Objective
 from coordinator.market.tree.curve import Curve, Dispatch, FeederProgram
 from coordinator.market.tree.layout import Outline, region_outlines
@@ -97,27 +98,12 @@ class FeederRegion(MemberRegion):
 
         Losses and voltages count the flows of the tie-lines too. The group keeps their ratings.
         """
-        own, whole, ties = self._region.network, self._whole, self.outline.ties
-        near, far, starts_here = self._region.boundary[0], own.bus_count, self._tie_sign > 0
-        unlimited_w, far_end = (
-            np.full_like(ties, UNLIMITED_W),
-            (whole.tie_to if starts_here[0] else whole.tie_from)[ties[0]],
-        )
-        return replace(
-            own,
-            bus_ids=(*own.bus_ids, whole.boundary_ids[far_end]),
-            branch_ids=(*own.branch_ids, *(whole.tie_ids[tie] for tie in ties)),
-            branch_labels=(*own.branch_labels, *(whole.tie_labels[tie] for tie in ties)),
-            from_bus=np.append(own.from_bus, np.where(starts_here, near, far)),
-            to_bus=np.append(own.to_bus, np.where(starts_here, far, near)),
-            susceptance_w_per_rad=np.append(own.susceptance_w_per_rad, whole.tie_susceptance_w_per_rad[ties]),
-            shift_flow_w=np.append(own.shift_flow_w, whole.tie_shift_flow_w[ties]),
-            flow_min_w=np.append(own.flow_min_w, -unlimited_w),
-            flow_max_w=np.append(own.flow_max_w, unlimited_w),
-            carriers=(),
-            angle_scales=(),
-            resistance=None,
-        )
+        own, joined = self._region.network, with_ties(self._region, self._whole)
+        ties = own.branch_count + self.outline.ties
+        buses = np.append(np.arange(own.bus_count), max(joined.from_bus[ties[0]], joined.to_bus[ties[0]]))
+        joined = joined.subnetwork(own.name, buses, np.append(np.arange(own.branch_count), ties))
+        unlimited_w = np.full_like(ties, UNLIMITED_W)
+        return joined.with_flow_limits(np.append(own.flow_min_w, -unlimited_w), np.append(own.flow_max_w, unlimited_w))
 
     @property
     def _sends_curve(self) -> bool:
@@ -175,12 +161,16 @@ class FeederRegion(MemberRegion):
 
     def _take_better_rows(self, dispatch: Dispatch) -> bool:
         """Search the kinds besides losses at a dispatch. Return False if their rows are final."""
-        flow_w = dispatch.value_w[: self._network.branch_count]
+        flow_w, operation = dispatch.value_w[: self._network.branch_count], self._operation(dispatch)
         for place, search in enumerate(self._searches):
-            if (better := search(self._kinds[place], flow_w)) is not None:
+            if (better := search(self._kinds[place].at(operation), flow_w)) is not None:
                 self._kinds[place] = better
                 return True
         return False
+
+    def _operation(self, dispatch: Dispatch) -> Operation:
+        steps = self._current.steps
+        return Operation(steps, dispatch.column_w[: steps.count], steps.injection_w(dispatch.column_w[: steps.count]))
 
     def _submission(self, price: float) -> bytes:
         """Return the curve, with exact steps around this price. All of it acts at the boundary bus, and on no row."""
@@ -225,6 +215,8 @@ class FeederRegion(MemberRegion):
         dispatch = curve.dispatch(export_w, price)
         self._follow_curve(result, dispatch)
         if not any([self._take_better_rows(dispatch), self._refine_losses()]):
+            stated = (one.at(self._operation(dispatch)).stated() for one in self.clearing.others)
+            self.clearing = replace(self.clearing, others=(*stated,))
             return ACCEPT
         # The margin grows, so that the rows end up fitting the group's export, even if they move the price.
         self._draw_curve(price, export_w, margin=MICRO * 2.0**state.round)

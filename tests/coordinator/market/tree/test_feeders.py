@@ -22,6 +22,7 @@ from tests.coordinator.market.test_never_refused import direct, flat
 from tests.coordinator.market.test_outages_and_losses import operated
 from tests.coordinator.market.tree.test_optimum import checked, random_tree, steps_of
 from tests.support.coupling import demand_bid, generator, interval, small_market
+from tests.support.feeders import case33bw, feeder_market, sunny_lane
 from topology.dc import UNLIMITED_W
 from topology.errors import GridError
 
@@ -211,3 +212,35 @@ def test_many_random_feeders():
     for seed in range(2, 22):
         check_feeders(seed)
         check_losses(seed)
+
+
+def with_voltages(market):
+    """Return the tree's outcome and its whole clearing, which the certificate of one network has accepted."""
+    cut, steps = market.cut(), steps_of(market)
+    session = Overheard(cut, market.rules, 2)
+    outcome = session.couple(interval(), steps)
+    table, clearing = combined_clearing(cut, outcome, steps)
+    assert verify(Problem(cut.network, table, market.rules), clearing).objective == outcome.agreement.objective
+    assert not outcome.public.flowgates or market.network.resistance is not None
+    return outcome, clearing
+
+
+@pytest.mark.parametrize(
+    ("losses", "cost", "prices"), [(False, 12.2488, [100, 77.80, 43.27, 0]), (True, 12.5136, [100, 76.28, 41.34, 0])]
+)
+def test_voltage_limits_stay_in_the_curve_and_give_the_ac_optimum(losses, cost, prices):
+    """The values come from an AC optimal power flow. The first cable is the tie-line, and the rows count its flow."""
+    outcome, clearing = with_voltages(feeder_market(sunny_lane(losses=losses)))
+    assert outcome.agreement.objective.per_h == pytest.approx(cost, abs=0.01)
+    assert lmp(clearing) == pytest.approx(prices, abs=0.5)
+    assert clearing.voltages.voltage_pu(4)[3] == pytest.approx(1.05, abs=1e-4)
+    assert losses or outcome.rounds == 1, "the feeder has made its passes before it sent the curve"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("load", "sun", "meshed"), [(0.4, 1, False), (0.4, 1, True), (1, 0.1, False), (0.4, 0.2, False)]
+)
+def test_a_feeder_with_voltage_limits_costs_what_it_costs_with_one_hub(load, sun, meshed):
+    market = feeder_market(case33bw(load, sun, meshed=meshed))
+    assert with_voltages(market)[0].agreement.objective_micro_per_h == pytest.approx(flat(market)[0], rel=1e-5)
