@@ -2,6 +2,7 @@
 
 Bidder     a load, or a unit that offers at cost; its offers are fixed in advance in the fleet's plan
 Store      a store, whose offer follows from the value of its stored energy
+Committed  a unit that has sold a day ahead, and moves within its ramps in real time
 Strategic  a unit or store whose offers come from a user-defined class (`strategies`)
 
 `number` is the index of an interval in the plan. Power is in W, and is positive for injection. A `price` is a
@@ -10,8 +11,9 @@ fixed-point number, as in schedules: its unit is 2**-20 micro-units per MWh.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from copy import copy, deepcopy
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import accumulate, pairwise
 from math import isfinite
@@ -19,14 +21,20 @@ from random import Random
 
 from actors.fleet import storage
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import FleetPlan, Planned, PlannedStore, PlannedStrategy
+from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position
 from actors.fleet.production import per_mwh, profit
 from actors.fleet.strategies import Result, Steps, Unit, UserStrategy
+from coordinator.commitment.bands import Band, within
+from coordinator.commitment.model import Output
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
+from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules, Step
 from topology.units import W_PER_MW, watts
 
 _SECONDS_PER_HOUR = 3600
+HELD_MICRO_PER_MWH = 1000
+"""A unit that is held leaves its position only if the price differs from the day-ahead price by this much."""
+_SLIVER_W = 10
 
 
 class Bidder:
@@ -34,7 +42,7 @@ class Bidder:
 
     _CHANGING: tuple[str, ...] = ()
 
-    def __init__(self, curves: Sequence[Curve]) -> None:
+    def __init__(self, curves: Sequence[Curve] | Mapping[int, Curve]) -> None:
         self.curves = curves
 
     def __deepcopy__(self, memo: dict[int, object]) -> Bidder:
@@ -52,9 +60,13 @@ class Bidder:
         """Return the offer for the next interval. Each call for the same interval returns the same offer."""
         return self.curves[number]
 
+    def cost(self, number: int) -> Curve:
+        """Return the true cost of the power that the resource can have in the next interval."""
+        return self.offer(number)
+
     def idle_w(self, number: int) -> int:
         """Return the power at which the resource runs if it gets no instruction."""
-        return self.curves[number].fixed_w
+        return self.cost(number).fixed_w
 
     def operate(self, number: int, power_w: int, price: int) -> None:
         """Run the next interval at `power_w`, which must be within the offer. `price` is the LMP at the bus."""
@@ -111,6 +123,66 @@ class Store(Bidder):
         (self._stored,) = state
 
 
+class Committed(Bidder):
+    """A unit that has sold a day ahead. In real time, it offers the power that it can reach from its last output."""
+
+    _CHANGING = ("curves", "course")
+
+    def __init__(self, curves: Sequence[Curve] | Mapping[int, Curve], course: Course) -> None:
+        super().__init__(curves)
+        self.course = course
+        self.last_w = course.before_w
+        """The power in the last interval, if the unit ran."""
+
+    def cost(self, number: int) -> Curve:
+        """Return the cost within the ramps. Where a unit's limits have moved by more than its ramp, they win."""
+        curve, ramps_w = self.curves[number], self.course.ramps_w
+        if ramps_w is None or self.last_w is None:
+            return curve
+        reach_w = (self.last_w - ramps_w[1], self.last_w + ramps_w[0])
+        band = Band(*(min(max(power_w, curve.fixed_w), curve.highest_w) for power_w in reach_w))
+        return Curve.of(within(Output.of(curve.offer("", "")), band).offer("", ""))
+
+    def offer(self, number: int) -> Curve:
+        """Return the cost, at the prices to which the position holds the unit."""
+        return held(self.cost(number), self.course.positions[number])
+
+    def operate(self, number: int, power_w: int, price: int) -> None:
+        """Note the output."""
+        curve = self.curves[number]
+        self.last_w = max(power_w, curve.fixed_w) if curve.highest_w else None
+
+    def state(self) -> list[int]:
+        """Return the last output, if there is one."""
+        return [] if self.last_w is None else [self.last_w]
+
+    def resume(self, state: Sequence[int]) -> None:
+        """Restore the last output."""
+        self.last_w = state[0] if state else None
+
+
+def held(curve: Curve, position: Position) -> Curve:
+    """Return an offer at the prices to which a position holds its unit.
+
+    The unit gives up a few watts on the other side at nearly the same price. If the forecast is right and no other unit
+    sets the price at its bus, that price is then the day-ahead price.
+    """
+    if not position.held:
+        return curve
+    at_w, edge_w = position.power_w, position.power_w + position.held * _SLIVER_W
+    steps, begin_w = [], curve.fixed_w
+    for width_w, price in curve.steps:
+        cuts_w = {begin_w, begin_w + width_w, *(one for one in (at_w, edge_w) if 0 < one - begin_w < width_w)}
+        for low_w, high_w in pairwise(sorted(cuts_w)):
+            limit = position.held_micro_per_mwh + (HELD_MICRO_PER_MWH if low_w >= at_w else -HELD_MICRO_PER_MWH)
+            if position.held < 0:
+                steps.append(Step(high_w - low_w, max(price, limit) if low_w >= edge_w else price))
+            else:
+                steps.append(Step(high_w - low_w, min(price, limit) if high_w <= edge_w else price))
+        begin_w += width_w
+    return replace(curve, steps=tuple(steps))
+
+
 class Strategic(Bidder):
     """A unit or store whose offers come from a user-defined class.
 
@@ -142,28 +214,41 @@ class Strategic(Bidder):
     def offer(self, number: int) -> Curve:
         """Return the strategy's offer. The strategy is called only once per interval. Raises FleetError."""
         if self._offered is None:
-            cost, start = self._honest.offer(number), self._start(number)
-            unit = Unit(
-                name=self._name,
-                start=start,
-                hours=self._hours,
-                cost=_signed_steps(cost),
-                fixed_mw=self.idle_w(number) / W_PER_MW,
-                past=tuple(self._past),
-                random=self._random,
-            )
-            steps = self._strategy.offer(unit)
-            problem = _problem(steps, unit)
-            if problem:
-                raise FleetError(f"strategy of unit {self._name}, interval {start.isoformat()}: {problem}")
-            lowest_w = self.idle_w(number) - watts(_bought_mw(steps))
-            self._offered = Curve(lowest_w, _in_whole_numbers(steps), cost.fixed_cost_micro_per_h)
+            for interval, cost in self._course.ahead.get(number, ()):
+                self.offer_ahead(interval, cost)
+            cost, sold = self._honest.cost(number), self._course.positions.get(number)
+            unit = self._unit(self._start(number), self._hours, cost)
+            if sold is not None:
+                forecast_mw, position_mw = sold.forecast_w / W_PER_MW, sold.power_w / W_PER_MW
+                unit = replace(
+                    unit, forecast_mw=forecast_mw, position_mw=position_mw, day_ahead_price=per_mwh(sold.price)
+                )
+            offered = self._asked(unit, cost)
+            self._offered = offered if sold is None else held(offered, sold)
         return self._offered
+
+    def offer_ahead(self, interval: Interval, cost: Curve) -> Curve:
+        """Return the strategy's offer for the day-ahead market, given the expected cost. Raises FleetError."""
+        unit = self._unit(datetime.fromtimestamp(interval.start_s, UTC), interval.duration_s / _SECONDS_PER_HOUR, cost)
+        return self._asked(replace(unit, stage="day_ahead", forecast_mw=cost.highest_w / W_PER_MW), cost)
+
+    @property
+    def _course(self) -> Course:
+        return self._honest.course if isinstance(self._honest, Committed) else Course()
+
+    def _unit(self, start: datetime, hours: float, cost: Curve) -> Unit:
+        fixed_mw = _idle_w(cost) / W_PER_MW
+        return Unit(self._name, start, hours, _signed_steps(cost), fixed_mw, tuple(self._past), self._random)
+
+    def _asked(self, unit: Unit, cost: Curve) -> Curve:
+        steps = self._strategy.offer(unit)
+        if problem := _problem(steps, unit):
+            raise FleetError(f"strategy of unit {self._name}, interval {unit.start.isoformat()}: {problem}")
+        return Curve(_idle_w(cost) - watts(_bought_mw(steps)), _in_whole_numbers(steps), cost.fixed_cost_micro_per_h)
 
     def idle_w(self, number: int) -> int:
         """Return the power of the unit if it neither buys nor sells."""
-        cost = self._honest.offer(number)
-        return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
+        return _idle_w(self._honest.cost(number))
 
     def operate(self, number: int, power_w: int, price: int, extra_per_h: float = 0.0) -> None:
         """Run the interval, and tell the strategy the resulting price, power and profit. Raises FleetError.
@@ -171,7 +256,9 @@ class Strategic(Bidder):
         `extra_per_h` is the money that a study's pricing rule pays in addition to the price.
         """
         self.offer(number)
-        earned = (profit(self._honest.offer(number), power_w, per_mwh(price)) + extra_per_h) * self._hours
+        if sold := self._course.positions.get(number):
+            extra_per_h += sold.power_w / W_PER_MW * per_mwh(sold.price - price) + sold.reserve_micro_per_h / MICRO
+        earned = (profit(self._honest.cost(number), power_w, per_mwh(price)) + extra_per_h) * self._hours
         result = Result(self._start(number), per_mwh(price), power_w / W_PER_MW, earned)
         self._strategy.operate(result)
         self._honest.operate(number, power_w, price)
@@ -190,6 +277,10 @@ class Strategic(Bidder):
 
     def _start(self, number: int) -> datetime:
         return datetime.fromtimestamp(self._plan.intervals[number].start_s, UTC)
+
+
+def _idle_w(cost: Curve) -> int:
+    return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
 
 
 def _signed_steps(curve: Curve) -> Steps:
@@ -239,5 +330,8 @@ def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
 
 def bidder_of(plan: FleetPlan, entry: Planned) -> Bidder:
     """Return the bidder of a resource in a plan. Raises FleetError if its strategy cannot be used."""
-    honest = Store(plan, entry) if isinstance(entry, PlannedStore) else Bidder(entry.curves)
+    if isinstance(entry, PlannedStore):
+        honest: Bidder = Store(plan, entry)
+    else:
+        honest = Bidder(entry.curves) if entry.course is None else Committed(entry.curves, entry.course)
     return honest if entry.strategy is None else Strategic(plan, entry.name, honest, entry.strategy)

@@ -100,6 +100,37 @@ class PlannedStrategy:
 
 
 @dataclass(frozen=True, slots=True)
+class Position:
+    """What a unit has sold a day ahead for an interval. `price` has the unit of schedules.
+
+    `forecast_w` is the most power that it expected. The day-ahead market may have held the unit below or above its
+    best power, for reserve or for a later ramp. `held` is then -1 or 1, and the unit moves towards that power only at a
+    price beyond `held_micro_per_mwh`.
+    """
+
+    power_w: int
+    price: int
+    forecast_w: int
+    reserve_micro_per_h: int = 0
+    held: int = 0
+    held_micro_per_mwh: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Course:
+    """A unit's course through a market in two stages. Both tables are by the number of the interval.
+
+    `ramps_w` is the most by which its power rises and falls from one interval to the next, beginning at `before_w`.
+    `ahead` has the true costs for which a strategy offers a day ahead, at the first interval of each day.
+    """
+
+    positions: dict[int, Position] = field(default_factory=dict)
+    ramps_w: tuple[int, int] | None = None
+    before_w: int | None = None
+    ahead: dict[int, tuple[tuple[Interval, Curve], ...]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
 class PlannedResource:
     """A unit or a load with one offer for each interval.
 
@@ -109,6 +140,8 @@ class PlannedResource:
     `injected` is true if the resource has a meter for injection. `withdrawn` is the number of its meters for
     withdrawal. If there are several, each belongs to a household. If `feeder` is true, a feeder meter also measures the
     households' total.
+
+    A unit with a `course` has sold a day ahead. Its `curves` are its true costs before its ramps narrow them.
     """
 
     name: str
@@ -117,6 +150,7 @@ class PlannedResource:
     withdrawn: int = 0
     feeder: bool = False
     strategy: PlannedStrategy | None = None
+    course: Course | None = None
 
     @property
     def meters(self) -> int:

@@ -67,11 +67,12 @@ def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
 
 
 def honest_offers(plans: Iterable[FleetPlan]) -> dict[tuple[Interval, str], Curve]:
-    """Return the true costs of fuel-burning stores and of units with a strategy. Other units offer at cost."""
+    """Return the true costs of fuel-burning stores and of units with a strategy or a position. Others offer at cost."""
     costs: dict[tuple[Interval, str], Curve] = {}
     for plan in plans:
         for number, interval in enumerate(plan.intervals):
-            costs |= {(interval, unit.name): unit.curves[number] for unit in plan.resources if unit.strategy}
+            units = (unit for unit in plan.resources if unit.strategy or unit.course)
+            costs |= {(interval, unit.name): unit.curves[number] for unit in units}
             costs |= {
                 (interval, store.name): Curve(0, (Step(store.limits_in(number).charge_w, store.fuel_micro_per_mwh),))
                 for store in plan.stores

@@ -46,7 +46,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from random import Random
 from types import ModuleType
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import FleetPlan, PlannedStrategy
@@ -69,7 +69,7 @@ class Result:
     power_mw: float
     """Dispatch: the power that the unit injected. Negative power is withdrawal."""
     profit: float
-    """Revenue of the interval, less the true cost of the unit."""
+    """Revenue of the interval in both stages, less the true cost of the unit. Starts and side payments do not count."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +89,14 @@ class Unit:
     """The results of all earlier intervals."""
     random: Random
     """Random numbers that depend only on the scenario's seed and the unit."""
+    stage: Literal["day_ahead", "real_time"] = "real_time"
+    """With the key `day_ahead`, a unit first offers for each interval of the next day. `cost` is then a forecast."""
+    forecast_mw: float | None = None
+    """With `day_ahead`: the most power that the forecast gives the unit, including `fixed_mw`."""
+    position_mw: float = 0.0
+    """In real time: the power that the unit has sold a day ahead. It buys back what it does not deliver."""
+    day_ahead_price: float | None = None
+    """In real time: the price at which the unit has sold its position."""
 
     @property
     def available_mw(self) -> float:

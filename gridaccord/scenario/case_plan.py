@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 
 from actors.fleet.curves import Curves
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import PER_MILLE, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
+from actors.fleet.plan import PER_MILLE, Course, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
@@ -71,6 +71,7 @@ class FleetParameters:
     `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`
     has an entry for each unit whose offers come from a user-defined class. `planned` has the offers that a day-ahead
     plan sets, by the start of the interval and the name of the resource. `forecast` has the prices that stores expect.
+    `courses` has what resources have sold a day ahead, by their names.
     """
 
     seed: int = 0
@@ -91,6 +92,7 @@ class FleetParameters:
     relax_minimum: bool = True
     segments: int | None = None
     on_chains: bool = True
+    courses: Mapping[str, Course] = field(default_factory=dict)
 
     def unit_offers(self, case: Case, market: MarketInterval) -> list[Offer]:
         """Return the offers of all units in an interval, under the names of their resources."""
@@ -222,10 +224,8 @@ def _units(case: Case, markets: Sequence[MarketInterval], parameters: FleetParam
             bus_of[name] = offer.bus
     found = {}
     for name, offered in curves.items():
-        found[name] = (
-            PlannedResource(name, offered, True, int(name in withdrawing), strategy=strategy_of.get(name)),
-            bus_of[name],
-        )
+        own = strategy_of.get(name), parameters.courses.get(name)
+        found[name] = PlannedResource(name, offered, True, int(name in withdrawing), False, *own), bus_of[name]
     return found
 
 

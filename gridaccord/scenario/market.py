@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from functools import partial
 from statistics import fmean
 from typing import Any
 
-from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
+import numpy as np
+
+from actors.fleet.plan import MILLION, PER_MILLE, Course, FleetPlan, Late, Lie, Lying
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.stage import Say, quiet
@@ -26,9 +29,11 @@ from gridaccord.scenario.case_plan import (
 )
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
+from gridaccord.scenario.day_ahead.actual import in_real_time, series_of
 from gridaccord.scenario.day_ahead.inputs import days, region_days
 from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead, with_free_stores
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
+from gridaccord.scenario.day_ahead.reserves import unbought_warnings
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.grid_changes import networks_of
 from gridaccord.scenario.horizon import (
@@ -42,10 +47,18 @@ from gridaccord.scenario.horizon import (
 )
 from gridaccord.scenario.households import battery_sites, homes_of
 from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
-from gridaccord.scenario.scenario import DEFAULT_MIN_MARGIN, DEFAULT_WINDOW_PER_MWH, Fault, FaultKind, Scenario
+from gridaccord.scenario.scenario import (
+    DEFAULT_MIN_MARGIN,
+    DEFAULT_WINDOW_PER_MWH,
+    STORE_KEYS,
+    Fault,
+    FaultKind,
+    Scenario,
+)
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
 from topology.ac.feeders import check_has_feeders, feeder_warnings, market_network
+from topology.arrays import FloatArray
 from topology.case_files import choose_regions
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
@@ -94,6 +107,10 @@ class ScenarioMarket:
     """Whether the units of `case` have the costs of leaving their saved dispatch."""
     reshapes: tuple[Reshape, ...] = ()
     look_ahead_h: int = 0
+    ahead: ScenarioMarket | None = None
+    """With two stages: the market that is expected a day ahead. This one then has the intervals of real time."""
+    is_priced: bool = False
+    """Whether the plans of this market have prices and positions."""
     _stored: list[StoredEnergy] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -149,7 +166,7 @@ class ScenarioMarket:
         """
         intervals, offers = self.intervals[first : first + count], [*map(self.offers, range(first, first + count))]
         rules, segments = self.parameters.rules, self.parameters.segments
-        return region_days(self.case, intervals, self.region_of_site, offers, rules, segments)
+        return region_days(self.case, intervals, self.region_of_site, offers, rules, segments, day_ahead=self.is_priced)
 
     def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
         """Plan each day from the true costs. Raises the errors of `planning.planned_days`."""
@@ -177,29 +194,59 @@ class ScenarioMarket:
 
     def with_plans(self, days: Iterable[PlannedDay] | DayPlans) -> ScenarioMarket:
         """Return the market in which units, and the stores of the case, offer what these plans allow."""
-        planned = days if isinstance(days, DayPlans) else DayPlans(days)
-        market, names = self._with(planned=planned), next(iter(planned.values()))
+        return self.with_offers(days if isinstance(days, DayPlans) else DayPlans(days))
+
+    def with_offers(
+        self, planned: Mapping[int, Mapping[str, Offer]], courses: Mapping[str, Course] | None = None
+    ) -> ScenarioMarket:
+        """Return the market with these offers of planned resources, by the start of the interval, and their courses."""
+        market, names = self._with(planned=planned, courses=courses or {}), next(iter(planned.values()))
         stores = tuple(site for site in self.parameters.stores if site.store.name not in names)
         return market.with_fleets(stores) if self.plans else market._with(stores=stores)
 
     def focused(self) -> ScenarioMarket:
         """Return the market in which quadratic costs have narrow steps around their expected dispatch."""
-        return self._with(focus_w=expected_dispatch(self.case, self.intervals, self.parameters, self.network_of))
+        market = self._with(focus_w=expected_dispatch(self.case, self.intervals, self.parameters, self.network_of))
+        return replace(market, ahead=self.ahead and self.ahead.focused())
+
+    def reshaped(self, reshapes: tuple[Reshape, ...]) -> ScenarioMarket:
+        """Return the market that sees another grid, in both stages."""
+        return replace(self, reshapes=reshapes, ahead=self.ahead and self.ahead.reshaped(reshapes))
 
     def with_fleets(self, stores: tuple[StoreSite, ...]) -> ScenarioMarket:
         """Return the market with a forecast for all its stores, and with the `plans` of fleets that have `stores`."""
-        position, rules = self.case.grid.site_position, self.parameters.rules
-        books = (build_book(self.offers(number), {}, position, rules) for number in range(len(self.intervals)))
-        market = self._with(
-            stores=stores, forecast=self.parameters.forecast if self.is_stored else self.forecast(books)
-        )
+        forecast = self.parameters.forecast if self.is_stored else self.forecast(self.books())
+        market = self._with(stores=stores, forecast=forecast)
         plans = plans_of_case(self.case, self.intervals, self.region_of_site, self.owners, market.parameters)
         return replace(market, plans=plans)
 
     def forecast(self, books: Iterable[OfferBook]) -> Forecast:
-        """Return the prices at the buses of stores, given the `offers` of each interval."""
-        networks, parameters = networks_of(self.case.grid, self.intervals, self.network_of), self.parameters
-        return local_prices(networks, books, dict.fromkeys(site.bus for site in parameters.stores), parameters.rules)
+        """Return the prices at the buses of stores, given the `offers` of each interval.
+
+        With two stages, they follow from the offers that are expected a day ahead.
+        """
+        known, buses = self.ahead or self, dict.fromkeys(site.bus for site in self.parameters.stores)
+        networks = networks_of(self.case.grid, known.intervals, self.network_of)
+        found = local_prices(networks, known.books() if self.ahead else books, buses, self.parameters.rules)
+        parts = range(len(self.intervals) // len(known.intervals))
+        return {bus: tuple(price for price in prices for _ in parts) for bus, prices in found.items()}
+
+    def forecast_and_actual(self) -> tuple[dict[str, FloatArray], dict[str, FloatArray]]:
+        """Return the expected and the real MW of each series of demand and available power, in each real interval."""
+        grid, known = self.case.grid, self.ahead or self
+        usual = {("demand", bus.id): bus.demand_mw for bus in grid.buses}
+        usual |= {("available", unit.id): unit.max_mw for unit in grid.resources}
+        expected, real = series_of(known.intervals), series_of(self.intervals)
+        keys, parts = [key for key in real if key in usual], len(self.intervals) // len(known.intervals)
+        return (
+            {":".join(key): expected.get(key, np.full(len(known.intervals), usual[key])).repeat(parts) for key in keys},
+            {":".join(key): real[key] for key in keys},
+        )
+
+    def books(self) -> Iterator[OfferBook]:
+        """Yield the `offers` of each interval."""
+        position, rules = self.case.grid.site_position, self.parameters.rules
+        return (build_book(self.offers(number), {}, position, rules) for number in range(len(self.intervals)))
 
     def _with(self, **parameters: Any) -> ScenarioMarket:
         return replace(self, parameters=replace(self.parameters, **parameters))
@@ -236,6 +283,23 @@ def market_of(
     _check_keys(scenario, on_chains)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses, scenario.voltage)
+    of_intervals = partial(_market, on_chains=on_chains, choices=choices)
+    if scenario.day_ahead:
+        expected = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
+        case, real, notes = in_real_time(scenario, case, expected)
+        # The lists of these keys count the intervals of real time. A day ahead, they have no effect.
+        of_forecast = scenario.model_copy(update=dict.fromkeys((*STORE_KEYS, "strategies", "events", "faults"), ()))
+        market = of_intervals(scenario, case, real)
+        ahead = replace(of_intervals(of_forecast, case, expected), is_priced=True)
+        market = replace(market, ahead=ahead, notes=(*market.notes, *notes))
+    else:
+        market = of_intervals(scenario, case, intervals)
+    return (market if choices else market.focused()).with_fleets(market.parameters.stores) if with_plans else market
+
+
+def _market(
+    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], *, on_chains: bool, choices: Choices | None
+) -> ScenarioMarket:
     network, is_saved = market_network(case.grid), keeps_saved(scenario, case)
     check_has_feeders(case.grid, network)
     if scenario.co2_price:
@@ -285,8 +349,7 @@ def market_of(
     market = ScenarioMarket(
         case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices), is_saved
     )
-    market = replace(market, look_ahead_h=scenario.look_ahead_h)
-    return (market if choices else market.focused()).with_fleets(parameters.stores) if with_plans else market
+    return replace(market, look_ahead_h=scenario.look_ahead_h)
 
 
 def _with_co2_price(
@@ -337,6 +400,10 @@ def _notes(scenario: Scenario, case: Case, network: DcNetwork, rules: MarketRule
     if case.stores and scenario.idle_stores and not scenario.commitment:
         problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
         yield counted(problem, [store.id for store in case.stores])
+    if not scenario.day_ahead:
+        yield from unbought_warnings(case, is_planned=scenario.commitment)
+        if case.actual is not None:
+            yield f"the actual values ({case.actual.name}) are not used; they are for a market with `day_ahead`"
     if rules != MarketRules():
         lost = rules.value_of_lost_load_micro_per_mwh // MICRO
         yield f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh"

@@ -49,7 +49,7 @@ from gridaccord.scenario.stores import (
     WaterPump,
 )
 from gridaccord_base.identities import counted_settings
-from topology.case_files import case_files, commitment_files, read_case, regions_file
+from topology.case_files import actual_files, case_files, commitment_files, read_case, regions_file
 from topology.csv_folder import write_csv_folder
 from topology.grid import Case, Convention
 
@@ -458,7 +458,7 @@ class Scenario(Strict):
         cluster = counted_settings(self.cluster)
         left_out = ("address", "processes", "spread")
         settings["cluster"] = {key: value for key, value in cluster.items() if key not in left_out}
-        settings["case"] = self._held.hashes if self._held else _case_hashes(self.case, self.commitment)
+        settings["case"] = self._held.hashes if self._held else _case_hashes(self.case, self.commitment, self.day_ahead)
         file = regions_file(self.regions)
         return settings if file is None else settings | {"regions": _file_hash(file)}
 
@@ -483,8 +483,9 @@ _Dumper.add_representer(
 )
 
 
-def _case_hashes(case: Path, with_commitment: bool) -> dict[str, JsonValue]:
+def _case_hashes(case: Path, with_commitment: bool, with_actual: bool = False) -> dict[str, JsonValue]:
     files = {path.name: path for path in case_files(case)} | (commitment_files(case) if with_commitment else {})
+    files |= actual_files(case) if with_actual else {}
     return {name: _file_hash(path) for name, path in files.items()}
 
 

@@ -19,10 +19,11 @@ from coordinator.market.direct import clearing as direct
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO, MarketRules, tabulate
-from gridaccord.simulation.book import Book, Columns
+from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
+from topology.units import W_PER_MW
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +40,14 @@ class Dispatch:
     limits: Sequence[LimitResult] = ()
     coupling: Outcome | None = None
 
+    def objective_per_h(self, book: Book, rules: MarketRules) -> float:
+        """Return the cost of the accepted offers, with the penalties for shed and curtailed power and for overloads."""
+        accepted = Columns.of(book, rules).price_per_mwh @ accepted_columns_w(book, self.power_w)
+        # The columns count a fixed injection as a gain, and not its curtailment as a loss.
+        fixed = np.maximum(book.fixed_w, 0).sum() * (rules.value_of_lost_load_micro_per_mwh / MICRO)
+        overloads = sum(one.overload_w for one in self.limits) * rules.line_violation_micro_per_mwh / MICRO
+        return float((accepted + fixed + overloads) / W_PER_MW + book.fixed_cost_micro_per_h.sum() / MICRO)
+
 
 class DirectClearing:
     """Clears the intervals of one network with a single program."""
@@ -48,12 +57,12 @@ class DirectClearing:
         self._direct, self._site, self._rules = direct.DirectClearing(network, rules), site, rules
         self._sites = len(network.site_ids)
 
-    def clear(self, book: Book) -> Dispatch | None:
-        """Return the optimum, or None if only the coupling can decide it."""
+    def clear(self, book: Book, *, any_prices: bool = False) -> Dispatch | None:
+        """Return the optimum, or None if only the coupling can decide it. With `any_prices`, ties need no rule."""
         columns = Columns.of(book, self._rules)
         fixed_w = np.asarray(np.bincount(self._site, columns.lowest_w, self._sites), dtype=np.float64)
         found = self._direct.clear(self._site[columns.owner], columns.width_w, columns.price_per_mwh, fixed_w)
-        if found is None or not found.is_unique:
+        if found is None or not (found.is_unique or any_prices):
             return None
         return Dispatch(np.rint(columns.power_w(found.accepted_w)), found.lmp, found.flow_w, found.link_w, found.limits)
 

@@ -6,7 +6,7 @@ single price are therefore rows of tables. Only stores, strategies, households a
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from operator import attrgetter
@@ -223,8 +223,13 @@ def _single_price(cost: CostRow | None) -> float | None:
 class Bidders:
     """The resources that make their own offers, with their state in one simulation."""
 
-    def __init__(self, tables: OfferTables, strategies: Mapping[str, PlannedStrategy]) -> None:
-        """`strategies` is keyed by the names of resources. Raises FleetError."""
+    def __init__(
+        self,
+        tables: OfferTables,
+        strategies: Mapping[str, PlannedStrategy],
+        committed: Mapping[str, Bidder] = MappingProxyType({}),
+    ) -> None:
+        """`strategies` and the bidders that have sold a day ahead are keyed by resource. Raises FleetError."""
         market, site_of = tables.market, dict(zip(tables.names, tables.sites, strict=True))
         has_state = bool(strategies or market.parameters.stores)
         intervals, seed = case_intervals(without_gaps(market.intervals)) if has_state else (), market.parameters.seed
@@ -238,32 +243,40 @@ class Bidders:
             {name: plans[market.region_of_site[at]] for name, at in site_of.items() if plans},
         )
         self.stores = {one.store.name: Store(plan_of[one.store.name], one.store) for one in market.parameters.stores}
-        self._honest = {name: Bidder(curves) for name, curves in tables.curves.items()} | self.stores
-        self._bidders = [
-            Strategic(plan_of[name], name, one, strategies[name]) if name in strategies else one
+        self._honest = {name: Bidder(curves) for name, curves in tables.curves.items()} | {**self.stores, **committed}
+        self.strategic = {
+            name: Strategic(plan_of[name], name, one, strategies[name])
             for name, one in self._honest.items()
-        ]
-        self._is_honest = not strategies
+            if name in strategies
+        }
+        self._bidders = [*(self._honest | self.strategic).values()]
+        self._offer_at_cost = not (strategies or committed)
         self._slots = [0] * len(self._bidders)
 
     def books(self, number: int, instead: Mapping[str, Offer] = MappingProxyType({})) -> tuple[Book, Book]:
-        """Return the offers of the next interval, and those that the resources would make without strategies.
+        """Return the offers of the next interval, and the true costs of the same resources.
 
         The resources in `instead` make these offers in both books. They must not be in tables.
         """
 
-        def of(bidders: Iterable[Bidder]) -> list[Curve]:
-            named = zip(self._honest, bidders, strict=True)
-            return [Curve.of(instead[name]) if name in instead else one.offer(number) for name, one in named]
+        def of(curves: Iterable[Callable[[int], Curve]]) -> list[Curve]:
+            named = zip(self._honest, curves, strict=True)
+            return [Curve.of(instead[name]) if name in instead else curve(number) for name, curve in named]
 
-        curves = of(self._bidders)
+        offered = self._book(number, of(one.offer for one in self._bidders))
+        if self._offer_at_cost:
+            return offered, offered
+        honest = of(one.cost for one in self._honest.values())
+        return offered, self._tables.book(number, honest, [len(curve.steps) for curve in honest])
+
+    def without_strategies(self, number: int) -> Book:
+        """Return the offers that the resources would make without strategies. No strategy is asked."""
+        return self._book(number, [one.offer(number) for one in self._honest.values()])
+
+    def _book(self, number: int, curves: Sequence[Curve]) -> Book:
         # The steps keep their places from one interval to the next, so that the solver can keep its program.
         self._slots = [max(count, len(curve.steps)) for count, curve in zip(self._slots, curves, strict=True)]
-        offered = self._tables.book(number, curves, self._slots)
-        if self._is_honest:
-            return offered, offered
-        honest = of(self._honest.values())
-        return offered, self._tables.book(number, honest, [len(curve.steps) for curve in honest])
+        return self._tables.book(number, curves, self._slots)
 
     def operate(self, number: int, power_w: FloatArray, price: FloatArray, extra_per_h: FloatArray) -> None:
         """End the interval. The arrays have an entry for each resource; `price` has the unit of schedules."""

@@ -13,6 +13,7 @@ from rich.progress import track
 
 from coordinator.market.limits import LimitResult
 from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.two_stages import Sold
 from gridaccord.simulation.zones import ZonalResult
 from topology.arrays import FloatArray
 from topology.grid import INSIDE
@@ -20,6 +21,16 @@ from topology.units import W_PER_MW
 
 _INTERVALS_WITH_PROGRESS = 1000
 _KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", "payment", "cost", "profit", "co2_t")
+
+_SOLD = {
+    "positions": "position_mw",
+    "reserves": "up_mw",
+    "downward_reserves": "down_mw",
+    "day_ahead_payments": "day_ahead_payment",
+    "reserve_payments": "reserve_payment",
+    "real_time_payments": "real_time_payment",
+    "side_payments": "side_payment",
+}
 
 
 @dataclass(frozen=True, eq=False)
@@ -60,6 +71,28 @@ class StudyResult:
     """The MW that each zone exports in the market, before redispatch."""
     margins: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The MW that flow-based trade may add to each critical line, in the directions `forward` and `reverse`."""
+    day_ahead_prices: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The day-ahead price per MWh at each bus. This frame and the following ones need the key `day_ahead`."""
+    positions: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The MW that each resource has sold a day ahead. A purchase is negative."""
+    reserve_prices: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The price of each product of reserve, per MW and hour."""
+    reserves: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The MW of upward reserve that each resource has sold."""
+    downward_reserves: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The MW of downward reserve that each resource has sold."""
+    day_ahead_payments: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The part of `payments` that is the position times the day-ahead price."""
+    reserve_payments: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The part of `payments` that each resource receives or pays for reserves."""
+    real_time_payments: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The part of `payments` that is the dispatch less the position, times the real-time price."""
+    side_payments: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The rest of `payments`: what keeps a unit from a loss, and what consumers pay for that."""
+    forecasts: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The forecast of each series of demand and available power in MW, in columns such as `available:wind`."""
+    actuals: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The same series in real time."""
 
 
 def finished(simulation: Simulation) -> StudyResult:
@@ -68,11 +101,13 @@ def finished(simulation: Simulation) -> StudyResult:
     found: dict[str, FloatArray] = {}
     limits: list[tuple[int, LimitResult]] = []
     zonal: list[ZonalResult] = []
+    sold: list[Sold] = []
     is_quiet = len(intervals) < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
     for number in track(range(len(intervals)), "simulating", console=Console(stderr=True), disable=is_quiet):
         outcome = simulation.step()
         limits += ((number, one) for one in outcome.cleared.limits)
         zonal += [outcome.zonal] if outcome.zonal else []
+        sold += [outcome.sold] if outcome.sold else []
         for key in _KEPT:
             values = getattr(outcome, key)
             if not number:
@@ -98,6 +133,17 @@ def finished(simulation: Simulation) -> StudyResult:
     def frame(values: FloatArray, names: Sequence[str] | np.ndarray, kind: str = "resource") -> pd.DataFrame:
         return pd.DataFrame(values, index, pd.Index(list(names), name=kind), copy=False)
 
+    of_stages = {}
+    if sold:
+        of_stages = {
+            name: frame(np.array([getattr(one, key) for one in sold]), resources) for name, key in _SOLD.items()
+        }
+        of_stages |= {
+            "day_ahead_prices": frame(np.array([one.prices[is_shown] for one in sold]), buses, "bus"),
+            "reserve_prices": pd.DataFrame([one.reserve_prices for one in sold], index).rename_axis(columns="product"),
+        }
+        for name, series in zip(("forecasts", "actuals"), setting.market.forecast_and_actual(), strict=True):
+            of_stages[name] = pd.DataFrame(series, index).rename_axis(columns="series")
     return StudyResult(
         totals=pd.Series(simulation.totals, dtype=np.float64),
         prices=frame(found["prices"][:, is_shown], buses, "bus"),
@@ -114,6 +160,7 @@ def finished(simulation: Simulation) -> StudyResult:
         overloads=frame(overloads, list(column), "limit"),
         emissions=frame(found["co2_t"][:, setting.is_unit], resources[setting.is_unit]),
         **(_zonal_frames(zonal, index, lines[: len(branches)]) if len(zonal) == len(index) else {}),
+        **of_stages,
     )
 
 

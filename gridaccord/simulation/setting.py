@@ -8,17 +8,18 @@ from dataclasses import replace
 import numpy as np
 
 from actors.fleet.plan import LOAD, STORES
-from coordinator.market.offers import MICRO
+from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
+from gridaccord.scenario.day_ahead.inputs import committed_units, store_name
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
 from gridaccord.scenario.groups import tree_of
 from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.offers import OfferTables
-from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, pricing_rule, unused_inputs
+from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, nodal, pricing_rule, rule_name, unused_inputs
 from topology.arrays import FloatArray
 from topology.emissions import Emissions
 from topology.errors import suggestion
@@ -32,6 +33,14 @@ def _with_demand(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, .
     return tuple(
         replace(one, changes=Row(places, (*one.changes.values(), *one.demand_mw.values()))) for one in intervals
     )
+
+
+def _idle_offers(case: Case) -> dict[str, Offer]:
+    """Return an empty offer for each unit and store that a day-ahead stage plans."""
+    planned, names = committed_units(case), case.grid.resource_names
+    sites = {names[unit.id]: unit.bus for unit in case.grid.resources if unit.id in planned}
+    sites |= {store_name(store): store.bus for store in case.stores}
+    return {name: Offer(name, site, 0, ()) for name, site in sites.items()}
 
 
 class Setting:
@@ -60,7 +69,10 @@ class Setting:
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
-        market = replace(market, reshapes=tuple(reshapes))
+        market = market.reshaped(tuple(reshapes))
+        if scenario.day_ahead and self.rule is not nodal:
+            problem = f"pricing {rule_name(self.rule)}: `day_ahead` settles both stages at nodal prices"
+            raise ConfigurationError(f"{problem}; use `commitment` with this rule, or nodal pricing")
         if self.groups is not None:
             check_supported(market.network_of(market.case.grid), commitment=scenario.commitment)
         grid, stores = market.case.grid, [site.store for site in market.parameters.stores]
@@ -76,8 +88,13 @@ class Setting:
         # Strategies, forecasts and plans see quadratic costs before any clearing has refined their steps.
         if self._strategic or stores or is_steered or scenario.commitment:
             market = market.focused()
-        self.plans = DayPlans(market.planned_days() if scenario.commitment else ())
-        self.market = first = market.with_plans(self.plans) if scenario.commitment else market
+        # With two stages, a plan depends on how the day before went, so each simulation makes its own.
+        self.plans = DayPlans(market.planned_days() if scenario.commitment and not scenario.day_ahead else ())
+        if scenario.day_ahead:
+            market = market.with_offers(
+                dict.fromkeys((one.start_s for one in market.intervals), _idle_offers(market.case))
+            )
+        self.market = first = market.with_plans(self.plans) if scenario.commitment and not market.ahead else market
         if isinstance(self.rule, Zonal):
             first = replace(market, reshapes=(*market.reshapes, self.rule.grid))
             if isinstance(self.rule, FlowBased) and (stores or scenario.commitment or has_quadratic_costs(market.case)):

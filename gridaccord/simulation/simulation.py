@@ -16,11 +16,14 @@ from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy
 from actors.fleet.production import stored_price
 from actors.fleet.strategies import LiveStrategy
+from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.refinement import refined
+from coordinator.market.sites import values_at_sites
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
 from gridaccord.simulation.commitment import DayAccounts
@@ -28,6 +31,7 @@ from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
 from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.two_stages import Sold, TwoStages
 from gridaccord.simulation.zones import ZonalResult
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
@@ -79,6 +83,7 @@ class ClearedOutcome(Outcome):
     """An outcome with its origin: the offers that were cleared, the true costs, and the result of the clearing.
 
     `co2_t` has the emission of each resource, and `zonal` the market before redispatch, under a zonal rule.
+    With two stages, `sold` is the day-ahead market.
     """
 
     book: Book
@@ -86,6 +91,7 @@ class ClearedOutcome(Outcome):
     cleared: Dispatch
     co2_t: FloatArray
     zonal: ZonalResult | None
+    sold: Sold | None
 
 
 class _Network:
@@ -124,6 +130,7 @@ class Simulation:
         rule: PricingRule | None = None,
         *,
         coupled: bool = False,
+        say: Say = quiet,
     ) -> None:
         """With `coupled`, or with groups, the regions couple every interval. Raises FleetError, GridError."""
         self.setting, self.number = setting, 0
@@ -133,7 +140,9 @@ class Simulation:
             for unit, made in self.strategies.items()
         }
         self._strategic = {setting.bidding[unit]: one for unit, one in (setting.strategies | live).items()}
-        self._bidders, self._rule = Bidders(setting.tables, self._strategic), rule or setting.rule
+        self.stages = TwoStages(setting, self._strategic, say) if setting.market.ahead else None
+        self._bidders = Bidders(setting.tables, self._strategic, self.stages.bidders if self.stages else {})
+        self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
         self.accounts = DayAccounts(setting.plans.reached, setting.tables.names)
         self._money = np.zeros((3, len(setting.resources)))
@@ -174,12 +183,26 @@ class Simulation:
         return self.number == len(self.setting.market.intervals)
 
     @property
+    def settled(self) -> list[Account]:
+        """The money of each planned unit on each day that has passed."""
+        return [one for day in self.stages.passed for one in day.accounts] if self.stages else self.accounts.settled
+
+    @property
     def stored_mwh(self) -> FloatArray:
         """The energy in each store."""
         return np.array([store.stored_wh / W_PER_MW for store in self._bidders.stores.values()])
 
     def go_to(self, number: int) -> None:
-        """Let another interval be the next one. Stores keep their energy, or get the least that they need by then."""
+        """Let another interval be the next one. Stores keep their energy, or get the least that they need by then.
+
+        With two stages, an interval depends on all earlier ones, so these are run. Raises the errors of `step`.
+        """
+        if self.stages and number < self.number:
+            raise ConfigurationError(
+                "`day_ahead`: an interval that has passed cannot run again; begin a new simulation"
+            )
+        while self.stages and self.number < number:
+            self.step()
         if number != self.number:
             self.number = number
             for store in self._bidders.stores.values():
@@ -187,6 +210,7 @@ class Simulation:
 
     def honest_offers(self) -> Book:
         """Return the offers for the next interval that the resources would make without strategies."""
+        self._open()
         return self._bidders.books(self.number)[1]
 
     def step(self, mark_up_per_mwh: FloatArray | None = None) -> ClearedOutcome:
@@ -195,9 +219,7 @@ class Simulation:
         Raises FleetError, ConfigurationError, GridError, OfferError, SolverError, RoundLimitError, CertificateError.
         """
         setting, timed = self.setting, self.setting.market.intervals[self.number]
-        values, network = of_network(timed.changes), self._network
-        if network is None or values != network.values:
-            self._network = network = _Network(setting, values)
+        network = self._open()
         # Under zonal pricing, units offer within the zonal plan. Redispatch then follows the plan for the real grid.
         is_zonal = setting.tables.market is not setting.market
         plan = setting.market.parameters.planned_in(timed) if is_zonal else {}
@@ -214,23 +236,25 @@ class Simulation:
         price_paid, (cost_per_h, value_per_h, forgone_per_h) = auction.at_resources(prices), honest.money_per_h(power_w)
         # A strategy knows only its costs within the zonal plan.
         unknown_per_h = cost_per_h - self.honest_offers().cost_per_h(power_w) if plan else 0.0
-        self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
+        self._bidders.operate(self.number, power_w, price := price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
         self.number += 1
         flow_mw = np.zeros(len(network.in_service))
         flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
         is_store, paid_per_h, hours = setting.is_store, price_paid * power_mw + extra, timed.hours
-        switching_cost, side_payment = self.accounts.due(timed, power_w, paid_per_h)
+        sold = self.stages.close(power_w, price) if self.stages else None
+        due = (sold.switching_cost, sold.side_payment) if sold else self.accounts.due(timed, power_w, paid_per_h)
+        switching_cost, side_payment = due
         outcome = ClearedOutcome(
             lmp=cleared.lmp,
             prices=prices,
             flow_mw=flow_mw,
             power_mw=power_mw,
             redispatch_mw=redispatch_mw,
-            payment=paid_per_h * hours + side_payment,
+            payment=sold.payment if sold else paid_per_h * hours + side_payment,
             cost=np.where(is_store, setting.fuel_per_mwh * power_mw, cost_per_h) * hours + switching_cost,
             value=np.where(is_store, 0.0, value_per_h) * hours,
             price_paid=price_paid,
-            extra=float(extra.sum() * hours + side_payment.sum()),
+            extra=float(extra.sum() * hours + np.maximum(side_payment, 0).sum()),
             flexed_cost=float(forgone_per_h[setting.is_load].sum()) * hours,
             shed_mwh=float(shed_w(book, power_w)[~is_store].sum()) * hours / W_PER_MW,
             stored_mwh=self.stored_mwh,
@@ -239,11 +263,30 @@ class Simulation:
             honest=honest,
             co2_t=setting.co2_t_per_mwh(timed) * power_mw * hours,
             zonal=settlement.zonal,
+            sold=sold,
         )
         if settlement.zonal:
             self._sums["redispatch_cost"] += float(extra.sum() + price_paid @ redispatch_mw) * hours
         self._count(outcome, hours)
         return outcome
+
+    def _open(self) -> _Network:
+        """Return the network of the next interval. With two stages, also decide once which units run in it."""
+        timed = self.setting.market.intervals[self.number]
+        values, network = of_network(timed.changes), self._network
+        if network is None or values != network.values:
+            self._network = network = _Network(self.setting, values)
+        if self.stages and self._opened != self.number:
+            self._opened, rules = self.number, network.venue.rules
+
+            def tried() -> tuple[float, FloatArray]:
+                book = self._bidders.without_strategies(self.number)
+                found = network.direct.clear(book, any_prices=True)
+                found = found or self._clear(network, Interval(timed.start_s, timed.duration_s), book)
+                return found.objective_per_h(book, rules), values_at_sites(network.venue.network, found.lmp)
+
+            self.stages.open(self.number, self._bidders.strategic, tried)
+        return network
 
     def _zonal_network(self) -> DcNetwork:
         market = self.setting.tables.market
@@ -319,6 +362,7 @@ class Simulation:
             "redispatch_cost": sums["redispatch_cost"],
             "co2_t": sums["co2_t"],
         }
+        totals |= self.stages.totals(cost.sum() + sums["flexed_cost"]) if self.stages else {}
         return {name: float(total) + 0.0 for name, total in totals.items()}
 
     @property
@@ -326,7 +370,8 @@ class Simulation:
         """The warnings of the setting, and one if the intervals so far have overloaded a limit."""
         worst = self._overload_w.most_common()
         problem = f"limits that are overloaded, by up to {max(self._overload_w.values(), default=0) / W_PER_MW:,.6g} MW"
-        return (*self.setting.warnings, *([counted(problem, [name for name, _ in worst])] if worst else ()))
+        planned = (text for day in (self.stages.planned if self.stages else ()) for text in day.warnings)
+        return (*self.setting.warnings, *planned, *([counted(problem, [name for name, _ in worst])] if worst else ()))
 
 
 def _own_object(unit: str, given: object) -> object:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import nullcontext
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
@@ -17,11 +17,11 @@ from gridaccord.scenario.cases import interval_at, market_intervals, run_interva
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
 from gridaccord.study import display
 from gridaccord.study.coupled import IntervalResult
-from gridaccord.study.day_ahead import PaymentRow, PlanRow
+from gridaccord.study.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
 from gridaccord.study.output import ResultFolder, claim_folder
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
-from topology.case_files import BY_AREA, commitment_files, input_files, read_case, scenario_folders
+from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
 from topology.plausibility import convention_warnings
@@ -342,7 +342,11 @@ def _run_scenario(
     )
     show_line(display.interval_heading(study.area_labels, settings.asset))
     documents: list[display.Json] = []
-    with ResultFolder(target) if target is not None else nullcontext() as written:
+    with (
+        ResultFolder(target, SOLD_COLUMNS if settings.day_ahead else {})
+        if target is not None
+        else nullcontext() as written
+    ):
 
         def coupled() -> Iterator[IntervalResult]:
             for result in map(study.couple, intervals):
@@ -350,16 +354,17 @@ def _run_scenario(
                 if as_json:
                     documents.append(display.interval_json(result))
                 if written is not None:
-                    written.add(result)
+                    written.add(result, study.sold)
                 yield result
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
         inputs = {path.name: path for path in input_files(folder, settings.regions)}
         if (day_ahead := study.day_ahead) is not None:
-            summary, inputs = summary.with_day_ahead(day_ahead.report()), inputs | commitment_files(folder)
+            summary = summary.with_day_ahead(replace(day_ahead.report(), real_time=study.real_time))
+            inputs |= commitment_files(folder) | (actual_files(folder) if settings.day_ahead else {})
             if written is not None:
                 written.add_table(
-                    "plan", PlanRow._fields, (row for one in intervals for row in day_ahead.plan_rows(one))
+                    "plan", PlanRow._fields, (row for one in study.expected for row in day_ahead.plan_rows(one))
                 )
                 written.add_table("side_payments", PaymentRow._fields, day_ahead.payment_rows())
         if written is not None:

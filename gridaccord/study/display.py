@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass
 from rich.console import Console
 from rich.table import Table
 
+from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.study.coupled import BranchFlow, CentralReference, IntervalResult, LimitFlow, NamedPower, OutageFlow
 from gridaccord.study.day_ahead import COMMITTED, DayAheadReport, PlanRow
 from gridaccord.study.output import records
@@ -438,6 +439,19 @@ def _day_ahead_pairs(report: DayAheadReport, asset: str) -> dict[str, str]:
         "commitment": f"{COMMITTED}; {report.broken_limits} limits broken; {report.bytes:,} bytes published",
         "starts": f"{report.starts}; starts and stops cost {report.switching_cost:,.2f} {asset} of the totals above",
         "side payments": f"{sum(report.side_payments.values()):,.2f} {asset}, by region: {paid}",
+        **{
+            f"plan {number}": f"from {one['time']}, {PlanCost(**one)}"
+            for number, one in enumerate(report.plans, start=1)
+        },
+    } | ({} if report.real_time is None else _real_time_pairs(report.real_time, asset))
+
+
+def _real_time_pairs(totals: Mapping[str, float], asset: str) -> dict[str, str]:
+    money = {name: f"{round(total, 2) + 0.0:,.2f} {asset}" for name, total in totals.items()}
+    return {
+        "day ahead": f"the positions cost {money['planned_cost']}, and earn {money['day_ahead_payments']}",
+        "reserves": f"earn {money['reserve_payments']}",
+        "real time": f"deviations cost {money['forecast_error_cost']}; {totals['quick_starts']:g} unplanned starts",
     }
 
 

@@ -44,22 +44,23 @@ def claim_folder(path: Path) -> None:
 class ResultFolder:
     """The open files with the results of one scenario. `finish` writes the manifest; an unfinished folder has none."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, path: Path, more_columns: Mapping[str, str] | None = None) -> None:
+        """`more_columns` has further tables with rows for each interval."""
+        self._path, self._columns = path, {**_COLUMNS, **(more_columns or {})}
         self._files = ExitStack()
         self._started = _now()
-        self._tables = list(_COLUMNS)
+        self._tables = list(self._columns)
 
     def __enter__(self) -> Self:
         self._path.mkdir(parents=True, exist_ok=True)
         with ExitStack() as opened:
             streams = {
                 name: opened.enter_context((self._path / f"{name}.csv").open("x", encoding="utf-8", newline=""))
-                for name in _COLUMNS
+                for name in self._columns
             }
             self._files = opened.pop_all()
         self._writers = {name: csv.writer(stream, lineterminator="\n") for name, stream in streams.items()}
-        for name, columns in _COLUMNS.items():
+        for name, columns in self._columns.items():
             self._writers[name].writerow(columns.split())
         return self
 
@@ -68,9 +69,9 @@ class ResultFolder:
     ) -> None:
         self._files.close()
 
-    def add(self, result: IntervalResult) -> None:
-        """Write the results of one interval."""
-        for name, rows in _rows(result).items():
+    def add(self, result: IntervalResult, more: Mapping[str, Iterable[Sequence[_Cell]]] | None = None) -> None:
+        """Write the results of one interval, and `more` rows for the further tables."""
+        for name, rows in {**_rows(result), **(more or {})}.items():
             self._writers[name].writerows([result.interval.time, *map(_text, row)] for row in rows)
 
     def add_table(self, name: str, columns: Sequence[str], rows: Iterable[Sequence[_Cell]]) -> None:

@@ -17,8 +17,9 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, D
 from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.two_stages import TOTALS
 from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
-from gridaccord.study.day_ahead import COMMITTED, DayAhead, shown_names
+from gridaccord.study.day_ahead import COMMITTED, DayAhead, shown_names, sold_rows
 from gridaccord.study.reading import CoupledInterval, read_outcome
 from gridaccord.study.saved import SavedReport, saved_report
 from gridaccord.study.summary import commitment_note
@@ -94,8 +95,26 @@ class Study:
         self.settings = replace(settings, convention=self.case.grid.convention)
         self._cut = self._simulation.markets.latest.cut
         self._coupled: MarketInterval | None = None
-        results = self._simulation.accounts.results
-        self.day_ahead = DayAhead(self.case, setting.plans, results) if settings.commitment else None
+        self.expected = (setting.market.ahead or setting.market).intervals
+        """The intervals of the plans. With two stages, `intervals` are those of real time."""
+        self.sold: dict[str, list[Sequence[str | float]]] = {}
+        """With two stages: the rows of the `SOLD_COLUMNS` in the interval that was coupled last."""
+        self._offers: list[Offer] = []
+
+    @property
+    def day_ahead(self) -> DayAhead | None:
+        """The plans so far, if the study has a day-ahead stage."""
+        simulation = self._simulation
+        if stages := simulation.stages:
+            return DayAhead(self.case, iter(stages.planned), passed=stages.passed)
+        plans, results = simulation.setting.plans, simulation.accounts.results
+        return DayAhead(self.case, plans, results) if self.settings.commitment else None
+
+    @property
+    def real_time(self) -> dict[str, float] | None:
+        """The totals that only a market in two stages has."""
+        totals = self._simulation.totals
+        return {name: totals[name] for name in TOTALS} if self._simulation.stages else None
 
     def _begin(self, intervals: Sequence[MarketInterval]) -> None:
         setting = Setting(self._scenario, self._given, intervals=(dated := [*map(_dated, intervals)]))
@@ -132,7 +151,10 @@ class Study:
         assert outcome.cleared.coupling is not None
         market, tables = self._simulation.markets.latest, self._simulation.setting.tables
         named = zip(tables.names, tables.sites, outcome.book.curves(), strict=True)
-        offers = self._shown(curve.offer(name, site) for name, site, curve in named)
+        self._offers = offers = self._shown(curve.offer(name, site) for name, site, curve in named)
+        if outcome.sold:
+            interval = self.intervals[number]
+            self.sold = sold_rows(self._simulation.setting, outcome.sold, outcome.power_mw)
         book, cut = _book(self.case, interval, offers, market.rules), market.cut
         own = [tabulate(regional_book(cut, book, region.index), market.rules) for region in cut.regions]
         coupled = CoupledInterval(cut, market.rules, interval, offers, book, own, outcome.cleared.coupling)
@@ -147,13 +169,20 @@ class Study:
 
         If the interval was the last to be coupled, its agreed rows apply. Stores without a plan stay idle.
         """
-        number = self._number(interval)
-        market, demand_w = self._simulation.setting.market, interval_demand_w(self.case.grid, interval)
+        number, market = self._number(interval), self._simulation.setting.market
+        if market.ahead and interval is not self._coupled:
+            self.couple(interval)
+        is_latest, interval = interval is self._coupled, self.intervals[number] if market.ahead else interval
+        demand_w = interval_demand_w(self.case.grid, interval)
         grid = varied_grid(self.case.grid, self.intervals[number].changes)
         network, rules = market.network_of(grid), market.parameters.rules
-        offers = refined(network, self._shown(market.offers(number)), demand_w, rules).offers
+        offers = (
+            self._offers
+            if market.ahead
+            else refined(network, self._shown(market.offers(number)), demand_w, rules).offers
+        )
         latest = self._simulation.markets.latest
-        agreed = (latest.losses, latest.given) if interval is self._coupled else (None, ())
+        agreed = (latest.losses, latest.given) if is_latest else (None, ())
         solution = true_optimum(network, offers, demand_w, rules, *agreed)
         lost = lost_decimals(self.case, self.intervals[number], offers)
         more = lost_centrally(network, _book(self.case, interval, offers, rules), rules, lost) if lost.any() else 0.0

@@ -80,6 +80,12 @@ FIGURES = (
     Column("redispatch_mwh", _REAL, _ENERGY, "energy that the operator ordered after the market, up and down"),
     Column("redispatch_cost", _REAL, _MONEY, "what the operator paid for redispatch under a zonal or flow-based rule"),
     Column("co2_t", _REAL, "t", "CO2 that units emitted"),
+    Column("planned_cost", _REAL, _MONEY, "with `day_ahead`: the production_cost of the positions. Otherwise null"),
+    Column("forecast_error_cost", _REAL, _MONEY, "production_cost + flexed_cost, less what the positions would cost"),
+    Column("day_ahead_payments", _REAL, _MONEY, "what all resources received for their positions"),
+    Column("reserve_payments", _REAL, _MONEY, "what all resources received for reserves"),
+    Column("reserve_cost", _REAL, _MONEY, "what they asked for these reserves"),
+    Column("quick_starts", _REAL, "", "number of starts in real time that no plan had"),
     Column("warnings", _TEXT, "", "what the market left out, approximated or overloaded, a line for each; or null"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")

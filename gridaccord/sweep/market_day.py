@@ -116,6 +116,7 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
         cuts = {key: market.cut_of(one) for key, one in {id(one): one for one in networks}.items()}
         resources = {name: Resource(site, "") for name, site in zip(tables.names, tables.sites, strict=True)}
         in_order = [cuts[id(one)] for one in networks]
+        market = market.with_offers(simulation.stages.offers(are_stores_fixed=True)) if simulation.stages else market
         best = foresight(market, in_order, market.parameters.rules, resources, tables.expected_prices)
     stored = zip(market.parameters.stores, simulation.stored_mwh.tolist(), strict=True)
     return MarketDay(
@@ -124,7 +125,7 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
         simulation.totals["stored_value"],
         best,
         time.perf_counter() - started,
-        tuple(simulation.accounts.settled),
+        tuple(simulation.settled),
         simulation.totals,
         simulation.warnings,
     )

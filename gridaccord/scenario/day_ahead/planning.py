@@ -12,6 +12,7 @@ from coordinator.commitment.bands import continued, state_after
 from coordinator.commitment.costs import day_cost_micro, side_payment_micro, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay, Turn
 from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
+from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.rehearsal import planned_outputs
 from coordinator.commitment.stage import MOST_REHEARSALS, Say, Stage, plan_day, quiet
 from coordinator.market.coupling.session import CouplingSession
@@ -97,14 +98,23 @@ class PlannedDay:
         region, day = next(iter(self.inputs.items()))
         return PlanCost.of(self.intervals[0].time, day, self.stage.planned[region].turn)
 
+    @cached_property
+    def scale(self) -> float:
+        """The money in totals for each micro-unit of this day. Weights can make a day count several times."""
+        return fmean(one.hours for one in self.intervals) * SECONDS_PER_HOUR / self.intervals[0].duration_s / MILLION
+
+    @property
+    def priced(self) -> dict[str, Priced]:
+        """The day-ahead market of each region, if the day has one."""
+        return {region: one.priced for region, one in self.stage.planned.items() if one.priced}
+
     def is_cleared(self, results: Results) -> bool:
         """Return whether the market has cleared all intervals of the day."""
         return all(one.start_s in results for one in self.intervals)
 
     def accounts(self, results: Results) -> Iterator[Account]:
         """Yield the money of each planned unit, once the market has cleared the whole day."""
-        duration_s = self.intervals[0].duration_s
-        scale = fmean(one.hours for one in self.intervals) * SECONDS_PER_HOUR / duration_s / MILLION
+        duration_s, scale = self.intervals[0].duration_s, self.scale
         for region, unit, plan in self.units:
             cleared = [results[one.start_s][unit.name] for one in self.intervals]
             power_w = [power for power, _ in cleared]

@@ -1,0 +1,178 @@
+"""What happens in real time: the intervals of a case with its actual values, or with random errors of its forecast."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from random import Random
+from statistics import NormalDist
+
+import numpy as np
+
+from actors.fleet.plan import drawn
+from coordinator.commitment.check import broken_limits
+from coordinator.commitment.model import Unit, UnitPlan
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, market_intervals
+from gridaccord.scenario.day_ahead.inputs import committed_units
+from gridaccord.scenario.scenario import ForecastErrors, Scenario
+from topology.arrays import FloatArray, IntArray
+from topology.errors import GridError
+from topology.grid import Case
+from topology.plausibility import check_plausibility
+from topology.series import DURATION, WEIGHT, Key, Series
+from topology.varying import QUANTITIES
+
+_SHORTEST_S = 300
+_Columns = dict[Key, FloatArray]
+
+
+def in_real_time(
+    scenario: Scenario, case: Case, expected: Sequence[MarketInterval]
+) -> tuple[Case, tuple[MarketInterval, ...], list[str]]:
+    """Return the case with all loads that occur, the intervals of real time, and the warnings about their values.
+
+    A series without actual values follows its forecast. Raises GridError, ConfigurationError.
+    """
+    actual, warnings = _actual_series(scenario, case)
+    length_s = _length_s(scenario, actual, expected[0].duration_s)
+    parts = expected[0].duration_s // length_s
+    times = tuple(_time(one, part * length_s) for one in expected for part in range(parts))
+    starts_s = np.array([one.start_s + part * length_s for one in expected for part in range(parts)])
+    columns = {key: values.repeat(parts) for key, values in series_of(expected).items()}
+    if scenario.forecast_errors is not None:
+        columns |= _with_errors(scenario.forecast_errors, scenario.seed, case, columns, starts_s)
+    elif actual and case.actual:
+        columns |= _means(actual, starts_s, length_s, times, (scenario.shown_case, case.actual.name))
+    for (element, unit), values in columns.items():
+        if element == "must_take" and (element, unit) not in actual.columns:
+            columns[element, unit] = np.minimum(values, columns.get(("available", unit), math.inf))
+    columns[DURATION] = np.full(len(times), length_s / SECONDS_PER_HOUR)
+    if expected[0].weight_h is not None:
+        columns[WEIGHT] = np.repeat([one.hours / parts for one in expected], parts)
+    planned = {key: tuple(one.repeat(parts)) for key, one in Row.columns([one.day_ahead for one in expected]).items()}
+    real = replace(case, series=Series(times, columns), commitment=replace(case.commitment, series=planned))
+    if new_loads := [bus for bus in real.load_buses if bus not in case.load_buses]:
+        idle = {("demand", bus): np.zeros(len(case.table.times)) for bus in new_loads}
+        case = replace(case, series=Series(case.table.times, {**case.table.columns, **idle}))
+    return case, market_intervals(real, scenario.shown_case), warnings
+
+
+def broken_in_real_time(unit: Unit, real: UnitPlan) -> Iterator[tuple[int, str]]:
+    """Yield each limit that a unit breaks, unless an outage or a change of its limits left it no choice."""
+    for number, problem in broken_limits(unit, real):
+        output = unit.output(number)
+        has_moved = not number or output != unit.output(number - 1)
+        if output is None and not real.power_w[number]:
+            continue
+        if not (has_moved and output and real.on[number] and real.power_w[number] in (output.min_w, output.max_w)):
+            yield number, problem
+
+
+def _actual_series(scenario: Scenario, case: Case) -> tuple[Series, list[str]]:
+    if case.actual is None:
+        return Series(), []
+    name, source = case.actual.name, scenario.shown_case
+    if scenario.forecast_errors is not None:
+        return Series(), [f"the actual values ({name}) are not used, because `forecast_errors` replaces them"]
+    series, warnings = case.actual.content
+    if not series:
+        raise GridError(source, name, "has no values", "add them, or remove the file")
+    if WEIGHT in series.columns:
+        raise GridError(source, name, "intervals keep the `weight` of their forecast", "remove this series")
+    kept = {key: values for key, values in series.columns.items() if key[0] not in scenario.ignore_series}
+    series = Series(series.times, kept).completed(source, name)
+    try:
+        doubts = check_plausibility(replace(case, series=series, warnings=()), source).warnings
+    except GridError as error:
+        raise GridError(source, name, error.problem.replace("series.csv", name), error.remedy) from None
+    return series, [
+        *warnings,
+        *(f"{name}: {one.replace(' in series.csv', '')}" for one in doubts if "kW" in one or "GW" in one),
+    ]
+
+
+def _length_s(scenario: Scenario, actual: Series, plan_s: int) -> int:
+    """Return the length of an interval in real time, which divides that of the plan."""
+    given_s = math.gcd(plan_s, *actual.durations_s) if actual else plan_s
+    length_s = 60 * scenario.real_time_minutes if scenario.real_time_minutes else given_s
+    remedy = f"give 5 minutes or more that divide the {plan_s / 60:g} minutes of the forecast"
+    if plan_s % length_s:
+        raise ConfigurationError(f"real_time_minutes: {scenario.real_time_minutes} does not fit; {remedy}")
+    if length_s < min(plan_s, _SHORTEST_S):
+        problem = f"the actual values need intervals of {length_s} s, which is too short"
+        raise ConfigurationError(
+            f"{scenario.shown_case}: {problem}; to use their means, set real_time_minutes: {remedy}"
+        )
+    return length_s
+
+
+def _time(interval: MarketInterval, later_s: int) -> str:
+    if interval.time and not later_s:
+        return interval.time
+    start = datetime.fromisoformat(interval.time) if interval.time else datetime.fromtimestamp(interval.start_s, UTC)
+    return (start + timedelta(seconds=later_s)).isoformat()
+
+
+def series_of(intervals: Sequence[MarketInterval]) -> _Columns:
+    """Return the values of each series in these intervals."""
+    found = Row.columns([one.changes for one in intervals])
+    for element in ("demand", "available", "must_take"):
+        powers = Row.columns([getattr(one, f"{element}_mw") for one in intervals])
+        found |= {(element, name): values for name, values in powers.items()}
+    return found
+
+
+def _means(actual: Series, starts_s: IntArray, length_s: int, times: Sequence[str], place: tuple[str, str]) -> _Columns:
+    """Return the mean of each series in each interval. What is out of service for a part of it is out for all of it."""
+    begins_s = np.array(actual.starts_s)
+    ends_s = begins_s + actual.durations_s
+    cuts_s = np.unique(np.concatenate([starts_s, starts_s + length_s, begins_s, ends_s]))
+    number = np.searchsorted(starts_s, cuts_s[:-1], "right") - 1
+    is_inside = (number >= 0) & (cuts_s[:-1] < starts_s[number] + length_s)
+    pieces_s, share, number = cuts_s[:-1][is_inside], np.diff(cuts_s)[is_inside] / length_s, number[is_inside]
+    row = np.searchsorted(begins_s, pieces_s, "right") - 1
+    for missing in number[(row < 0) | (pieces_s >= ends_s[row])]:
+        raise GridError(*place, f"no values cover the interval at {times[missing]}", "add them, or clear other hours")
+    firsts = np.flatnonzero(np.diff(number, prepend=-1))
+    return {
+        key: np.minimum.reduceat(values[row], firsts)
+        if QUANTITIES[key[0]].is_switch
+        else np.add.reduceat(values[row] * share, firsts).round(9)
+        for key, values in actual.columns.items()
+        if key != DURATION
+    }
+
+
+def _with_errors(
+    errors: ForecastErrors, seed: int, case: Case, forecast: Mapping[Key, FloatArray], starts_s: IntArray
+) -> _Columns:
+    """Return the series that err. A unit that is switched on and off has a known availability."""
+
+    def factors(element: str, name: str, deviation: float) -> FloatArray:
+        draws = _normal_walk(Random(drawn(seed, element, "forecast error", name, 32)), starts_s, errors.hours)
+        return np.maximum(1 + deviation * np.fromiter(draws, np.float64), 0)
+
+    found, committed = {}, committed_units(case)
+    for unit in case.grid.resources if errors.available else ():
+        if ("available", unit.id) in forecast and unit.id not in committed:
+            factor = factors("available", unit.id, errors.available)
+            for key in forecast.keys() & {("available", unit.id), ("must_take", unit.id)}:
+                found[key] = np.minimum((np.minimum(forecast[key], unit.max_mw) * factor).round(6), unit.max_mw)
+    loads = [bus for bus in case.grid.buses if errors.demand and (bus.demand_mw or ("demand", bus.id) in forecast)]
+    of_area = {area: factors("demand", area, errors.demand) for area in {bus.area for bus in loads}}
+    for bus in loads:
+        found["demand", bus.id] = (forecast.get(("demand", bus.id), bus.demand_mw) * of_area[bus.area]).round(6)
+    return found
+
+
+def _normal_walk(random: Random, starts_s: IntArray, hours: float) -> Iterator[float]:
+    """Yield a standard normal number for each time. Their correlation decays exponentially with their distance."""
+    value, normal = 0.0, NormalDist()
+    for step_s in np.diff(starts_s, prepend=-math.inf).tolist():
+        kept = math.exp(-step_s / (hours * SECONDS_PER_HOUR)) if hours else 0.0
+        # Of all methods of `Random`, only this one gives the same numbers in every version of Python.
+        value = kept * value + math.sqrt(1 - kept**2) * normal.inv_cdf(random.random() or 0.5)
+        yield value

@@ -1,0 +1,331 @@
+"""A market in two stages. Each day is planned and sold from the state in which real time has left the day before."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, Strategic
+from actors.fleet.plan import Course, Position
+from actors.fleet.production import operation
+from coordinator.commitment.bands import begun
+from coordinator.commitment.costs import (
+    as_operated,
+    day_cost_micro,
+    shares_micro,
+    side_payment_micro,
+    switching_costs_micro,
+)
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit, UnitPlan
+from coordinator.commitment.pricing.settlement import Payment, amount_micro, payments
+from coordinator.commitment.stage import Say, quiet
+from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import Offer
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days
+from gridaccord.scenario.day_ahead.planning import Account, PlannedDay
+from gridaccord.simulation.operating import RunningStore, RunningUnit, Trial, switch_quick_units
+from gridaccord.simulation.setting import Setting
+from topology.arrays import FloatArray
+from topology.units import W_PER_MW
+
+QUICK_H = 3.0
+"""Unless its rules say otherwise, a unit is quick if neither of its minimum times is longer."""
+TOTALS = (
+    "planned_cost",
+    "forecast_error_cost",
+    "day_ahead_payments",
+    "reserve_payments",
+    "reserve_cost",
+    "quick_starts",
+)
+_SAME_MICRO_PER_MWH = 2 * HELD_MICRO_PER_MWH
+
+
+class Sold(NamedTuple):
+    """An interval in both stages. `prices` is by bus, and the other arrays by resource.
+
+    Money is that of the interval. The costs of starts and stops, and side payments, count when a day ends.
+    """
+
+    prices: FloatArray
+    position_mw: FloatArray
+    up_mw: FloatArray
+    down_mw: FloatArray
+    reserve_prices: Mapping[str, float]
+    day_ahead_payment: FloatArray
+    reserve_payment: FloatArray
+    real_time_payment: FloatArray
+    side_payment: FloatArray
+    switching_cost: FloatArray
+
+    @property
+    def payment(self) -> FloatArray:
+        return self.day_ahead_payment + self.reserve_payment + self.real_time_payment + self.side_payment
+
+
+class RealDay(NamedTuple):
+    """A day that has passed: its plan, and each planned unit with its region and its course in real time."""
+
+    planned: PlannedDay
+    intervals: Sequence[MarketInterval]
+    units: Sequence[tuple[str, Unit, UnitPlan]]
+    accounts: Sequence[Account]
+
+
+class _Shared(list):  # type: ignore[type-arg]
+    """A list whose entries never change, so that copies of a simulation can share them."""
+
+    def __deepcopy__(self, memo: object) -> _Shared:
+        return _Shared(self)
+
+
+class TwoStages:
+    """The state of both stages in one simulation. `bidders` make the real-time offers of the units with a position.
+
+    `planned` has the days so far, and `passed` those that have ended. `asked` has the costs for which strategies have
+    offered a day ahead, by their resource and by the number of the day's first interval.
+    """
+
+    def __init__(self, setting: Setting, strategic: Iterable[str], say: Say = quiet) -> None:
+        market, tables = setting.market, setting.tables
+        assert market.ahead is not None
+        self._setting, self._say, self._days = setting, say, days(market.ahead.intervals)
+        self._parts = len(market.intervals) // len(market.ahead.intervals)
+        self._place = {name: place for place, name in enumerate(tables.names)}
+        duration_s, rules = market.intervals[0].duration_s, committed_units(market.case).values()
+        self.units = {
+            market.case.grid.resource_names[one.id]: RunningUnit(
+                duration_s, is_quick=max(one.min_up_h, one.min_down_h) <= QUICK_H if one.quick is None else one.quick
+            )
+            for one in rules
+        }
+        planned = market.parameters.planned_in(market.intervals[0])
+        self.stores = {
+            name: RunningStore(duration_s, market.parameters.rules) for name in planned if name not in self.units
+        }
+        self._running: dict[str, RunningUnit | RunningStore] = {**self.units, **self.stores}
+        self.bidders = {name: Committed(tables.curves[name], Course()) for name in strategic if name in tables.curves}
+        self.bidders |= {name: one.bidder for name, one in self._running.items()}
+        self.planned: list[PlannedDay] = _Shared()
+        self.passed: list[RealDay] = _Shared()
+        self.asked: dict[str, dict[int, tuple[tuple[Interval, Curve], ...]]] = {}
+        self._sums, self._planned_flexed_cost = dict.fromkeys(TOTALS, 0.0), 0.0
+        self._numbers, self._opened = range(0), -1
+        self._revenue_micro = dict.fromkeys(self.units, 0)
+        self._withdrawn_w = np.zeros(len(tables.names), dtype=np.int64)
+
+    def open(self, number: int, strategies: Mapping[str, Strategic], tried: Trial) -> None:
+        """Decide what can run in the next interval. If a day begins, plan and sell it first."""
+        if number not in self._numbers:
+            self._begin_day(strategies)
+        self._opened, site = number, self._setting.site
+        for one in self._running.values():
+            one.open()
+        switch_quick_units(((unit, site[self._place[name]]) for name, unit in self.units.items()), tried)
+
+    def _begin_day(self, strategies: Mapping[str, Strategic]) -> None:
+        market, periods = self._setting.market, self._days[len(self.planned)]
+        assert market.ahead is not None
+        expected, true = market.ahead.intervals[periods.start : periods.stop], dict[str, RegionDay]()
+        is_continued = bool(self.planned) and self.planned[-1].intervals[-1].end_s == expected[0].start_s
+        self._numbers = numbers = range(periods.start * self._parts, periods.stop * self._parts)
+
+        def begin(day: RegionDay) -> RegionDay:
+            true[day.region] = day
+            return self._with_strategies(self._in_real_state(day) if is_continued else day, expected, strategies)
+
+        heading = f"day {len(self.planned) + 1} of {len(self._days)}: "
+        self.planned.append(day := market.ahead.planned_day(periods, begin, lambda line: self._say(heading + line)))
+        self._note_positions(day, true)
+        intervals, rules = market.intervals[numbers.start : numbers.stop], market.parameters.rules
+        real = region_days(
+            market.case, intervals, market.region_of_site, [()] * len(intervals), rules, market.parameters.segments
+        )
+        models = {unit.name: unit for one in real.values() for unit in one.assets.units}
+        for _, unit, plan in day.units:
+            model = replace(models[unit.name], start_w=unit.start_w, stop_w=unit.stop_w)
+            planned_on = [is_on for is_on in plan.on for _ in range(self._parts)]
+            self.units[unit.name].begin_day(numbers.start, model, planned_on, is_continued=is_continued)
+        for store in (store for one in real.values() for store in one.assets.stores):
+            self.stores[store.name].begin_day(numbers.start, store, is_continued=is_continued)
+
+    def _in_real_state(self, day: RegionDay) -> RegionDay:
+        states = (self.units[unit.name].state for unit in day.assets.units)
+        in_periods = (replace(one, intervals=max(one.intervals // self._parts, 1)) for one in states)
+        stores = (
+            replace(one, initial_wh=min(self.stores[one.name].energy_wh, one.max_wh)) for one in day.assets.stores
+        )
+        units = map(begun, day.assets.units, in_periods)
+        return replace(day, assets=replace(day.assets, units=tuple(units), stores=tuple(stores)))
+
+    def _with_strategies(
+        self, day: RegionDay, expected: Sequence[MarketInterval], strategies: Mapping[str, Strategic]
+    ) -> RegionDay:
+        """Return a day with the offers of strategies. Its look-ahead keeps the true costs."""
+
+        def offered(name: str, period: int, cost: Curve) -> Curve:
+            interval, asked = (
+                Interval(expected[period].start_s, expected[period].duration_s),
+                self.asked.setdefault(name, {}),
+            )
+            asked[self._numbers.start] = (*asked.get(self._numbers.start, ()), (interval, cost))
+            return strategies[name].offer_ahead(interval, cost)
+
+        def offering(unit: Unit) -> Unit:
+            costs = enumerate(map(unit.output, range(day.assets.count)))
+            outputs = (one and _output(offered(unit.name, period, _curve(one))) for period, one in costs)
+            return replace(unit, outputs=tuple(outputs))
+
+        units = tuple(offering(unit) if unit.name in strategies else unit for unit in day.assets.units)
+        offers = [
+            [
+                offered(one.id, period, Curve.of(one)).offer(one.id, one.bus) if one.id in strategies else one
+                for one in given
+            ]
+            for period, given in enumerate(day.offers)
+        ]
+        return replace(day, assets=replace(day.assets, units=units), offers=offers)
+
+    def _note_positions(self, day: PlannedDay, true: Mapping[str, RegionDay]) -> None:
+        """Tell each bidder what it has sold, and add up what the positions would cost."""
+        duration_s = day.intervals[0].duration_s
+        self._planned_costs = np.zeros(2)
+        for region, own in true.items():
+            priced = day.priced[region]
+            prices, sold = dict(priced.prices), {one.name: one for one in priced.positions}
+            costs = [{one.id: Curve.of(one) for one in given} for given in own.offers]
+            for period, (timed, curves) in enumerate(zip(day.intervals, costs, strict=True)):
+                done = operation((name, curve, sold[name].power_w[period]) for name, curve in curves.items())
+                self._planned_costs += (done.production_cost * timed.hours, done.flexed_cost * timed.hours)
+            offered = {unit.name: unit for unit in day.inputs[region].assets.units}
+            for unit, plan in zip(own.assets.units, day.stage.planned[region].plan.units, strict=True):
+                unit = replace(unit, before=offered[unit.name].before)
+                self._planned_costs[0] += day_cost_micro(unit, plan.on, sold[unit.name].power_w, duration_s) * day.scale
+                for period, curves in enumerate(costs):
+                    curves[unit.name] = _curve(unit.output(period) or Output(0))
+            for period, curves in enumerate(costs):
+                paid = payments(priced, period * duration_s, duration_s, lambda _: 0)
+                for name in self.bidders.keys() & sold.keys():
+                    power_w, price = sold[name].power_w[period], prices[sold[name].site][period]
+                    reserve_per_h = paid[name].reserve * SECONDS_PER_HOUR // duration_s
+                    most_w = curves[name].highest_w if name in curves else 0
+                    position = Position(power_w, price << PRICE_BITS, most_w, reserve_per_h)
+                    if name in offered and power_w + sold[name].up_w[period]:
+                        position = self._held(position, offered[name].output(period) or Output(0))
+                    first = self._numbers.start + period * self._parts
+                    self.bidders[name].course.positions.update(
+                        dict.fromkeys(range(first, first + self._parts), position)
+                    )
+
+    def _held(self, position: Position, offered: Output) -> Position:
+        """Return a position that says whether the unit would rather have sold more or less at its price."""
+        price, rules = position.price >> PRICE_BITS, self._setting.market.parameters.rules
+        least_w, most_w = (
+            offered.min_w + sum(width_w for width_w, asked in offered.steps if asked < price + slack)
+            for slack in (-_SAME_MICRO_PER_MWH, _SAME_MICRO_PER_MWH)
+        )
+        floor, cap = rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh
+        limited = min(max(price, floor + HELD_MICRO_PER_MWH), cap - HELD_MICRO_PER_MWH)
+        held = (position.power_w > most_w) - (position.power_w < least_w)
+        return replace(position, held=held, held_micro_per_mwh=limited) if held else position
+
+    def close(self, power_w: FloatArray, price: FloatArray) -> Sold:
+        """End the interval, and settle it. `price` is by resource, in the unit of schedules."""
+        market, day = self._setting.market, self.planned[-1]
+        timed, whole_w = market.intervals[self._opened], np.rint(power_w).astype(np.int64)
+        self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
+        for name, one in self._running.items():
+            one.close(int(whole_w[self._place[name]]))
+        self._withdrawn_w -= np.minimum(whole_w, 0)
+        after_s = timed.start_s - day.intervals[0].start_s
+        period, price_at = after_s // day.intervals[0].duration_s, dict[str, int]()
+        powers_w, money = np.zeros((3, len(power_w))), np.zeros((len(Payment._fields), len(power_w)))
+        price_of = dict(zip(self._place, map(round, price.tolist()), strict=True))
+        for priced in day.priced.values():
+            price_at |= {site: prices[period] for site, prices in priced.prices}
+            paid = payments(priced, after_s, timed.duration_s, lambda one: price_of[one.name])
+            for one in (one for one in priced.positions if one.name):
+                place, own = self._place[one.name], paid[one.name]
+                powers_w[:, place], money[:, place] = (one.power_w[period], one.up_w[period], one.down_w[period]), own
+                if one.name in self.units:
+                    bill = amount_micro(int(whole_w[place]) * price_of[one.name], timed.duration_s, PRICE_BITS)
+                    self._revenue_micro[one.name] += own.revenue + bill - own.reserve_cost
+        ahead, bought_back, reserve, charge, asked = money * timed.hours * SECONDS_PER_HOUR / timed.duration_s / MILLION
+        self._sums["day_ahead_payments"] += np.maximum(ahead, 0).sum()
+        self._sums["reserve_payments"] += reserve.sum()
+        self._sums["reserve_cost"] += asked.sum()
+        position_mw, up_mw, down_mw = powers_w / W_PER_MW
+        return Sold(
+            np.array([price_at.get(bus, np.nan) for bus in market.case.grid.bus_position]) / MILLION,
+            position_mw,
+            up_mw,
+            down_mw,
+            {name: prices[period] / MILLION for name, prices in priced.reserve_prices},
+            ahead,
+            reserve + charge,
+            power_w / W_PER_MW * price / (MILLION << PRICE_BITS) * timed.hours + bought_back,
+            *self._end_day(),
+        )
+
+    def _end_day(self) -> tuple[FloatArray, FloatArray]:
+        """Return each resource's side payment, and its cost of starts and stops. Both are zero until a day ends.
+
+        The consumers of a unit's region pay, in proportion to the energy that they withdrew.
+        """
+        switching_cost, side_payment = np.zeros((2, len(self._place)))
+        if self._opened != self._numbers[-1]:
+            return side_payment, switching_cost
+        market, day, accounts = self._setting.market, self.planned[-1], []
+        intervals = market.intervals[self._numbers.start : self._numbers.stop]
+        units = [(region, self.units[one.name].model, self.units[one.name].operated) for region, one, _ in day.units]
+        owed_micro = dict.fromkeys(day.inputs, 0)
+        region_of = np.array([market.region_of_site[site] for site in self._setting.tables.sites])
+        withdrawn_w = {region: (self._withdrawn_w * (region_of == region)).tolist() for region in owed_micro}
+        for (region, unit, real), (_, offered, plan) in zip(units, day.units, strict=True):
+            duration_s, revenue = intervals[0].duration_s, self._revenue_micro[unit.name]
+            cost = day_cost_micro(unit, real.on, real.power_w, duration_s)
+            # A chain knows only the costs that were offered a day ahead.
+            paid = side_payment_micro(*as_operated(offered, plan.on, real.power_w), real.power_w, duration_s, revenue)
+            paid *= any(withdrawn_w[region])
+            owed_micro[region] += paid
+            money = (cost, sum(switching_costs_micro(unit, real.on)), revenue, paid)
+            accounts.append(account := Account(unit.name, region, *(one * day.scale for one in money)))
+            switching_cost[self._place[unit.name]] = account.switching_cost
+            side_payment[self._place[unit.name]] = account.side_payment
+        for region, total_micro in owed_micro.items():
+            side_payment -= np.array(shares_micro(total_micro, withdrawn_w[region])) * day.scale
+        self.passed.append(RealDay(day, intervals, units, accounts))
+        self._sums["planned_cost"] += self._planned_costs[0]
+        self._planned_flexed_cost += self._planned_costs[1]
+        self._revenue_micro, self._withdrawn_w[:] = dict.fromkeys(self.units, 0), 0
+        return side_payment, switching_cost
+
+    def totals(self, real_cost: float) -> dict[str, float]:
+        """Return the sums that only two stages have. `real_cost` is that of production and of flexed demand."""
+        return {**self._sums, "forecast_error_cost": real_cost - self._sums["planned_cost"] - self._planned_flexed_cost}
+
+    def offers(self, *, are_stores_fixed: bool = False) -> dict[int, dict[str, Offer]]:
+        """Return the offers of planned resources so far, before ramps and positions, by the start of the interval."""
+        curves = {name: one.bidder.curves for name, one in self._running.items()}
+        if are_stores_fixed:
+            curves |= {name: [Curve(power_w, ()) for power_w in one.power_w] for name, one in self.stores.items()}
+        sites, intervals = self._setting.tables.sites, self._setting.market.intervals[: self._opened + 1]
+        return {
+            timed.start_s: {name: own[number].offer(name, sites[self._place[name]]) for name, own in curves.items()}
+            for number, timed in enumerate(intervals)
+        }
+
+
+def _curve(output: Output) -> Curve:
+    return Curve.of(output.offer("", ""))
+
+
+def _output(curve: Curve) -> Output:
+    return Output.of(curve.offer("", ""))
