@@ -7,7 +7,7 @@ import re
 import signal
 import sys
 import threading
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, redirect_stdout, suppress
 from dataclasses import dataclass, field
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from gridaccord.runner.driver import Run
     from gridaccord.runner.events import Value
     from gridaccord.runner.run_folder import RunFolder
-    from gridaccord.scenario.day_ahead.planning import PlannedDay
-    from gridaccord.scenario.market import ScenarioMarket
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +134,6 @@ def run(
 def _run_intervals(
     scenario: Scenario, folder: RunFolder, resume: bool, in_process: bool, listener: RunListener, auditors: Auditors
 ) -> None:
-    from gridaccord.runner.day_ahead import make_plans
     from gridaccord.runner.prepare import prepare
 
     with ExitStack() as stack:
@@ -149,14 +146,14 @@ def _run_intervals(
 
             backend = on_ray = RayBackend(scenario.cluster, folder.logs)
 
-        def plan(market: ScenarioMarket) -> list[PlannedDay]:
+        def begin_planning() -> Callable[[str], None]:
             listener.say("the areas first decide which units run")
             if not in_process:
                 # The chains depend on the plans, but the processes that will run them do not.
                 stack.enter_context(on_ray.warming_up(len(scenario.organizations)))
-            return make_plans(market, lambda line: listener.say(f"  {line}"))
+            return lambda line: listener.say(f"  {line}")
 
-        prepared = prepare(scenario, folder, resume=resume, plan=plan)
+        prepared = prepare(scenario, folder, resume=resume, begin_planning=begin_planning)
         listener.heading(prepared)
         _drive(prepared, backend, listener, auditors)
     folder.complete(prepared.scenario)

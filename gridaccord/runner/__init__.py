@@ -5,6 +5,7 @@ events         the events of a run, one JSON object per line
 run_folder     the folder of a run
 run_market     stores the market of a run, and rebuilds it
 network        delays and cuts the links between organizations
+real_time      the rehearsal of a run with two stages, and what its devices take from it
 day_ahead      makes and keeps the day-ahead plans of a run
 audit_worker   a process that audits the ledgers of a run, also while they grow
 driver         runs the intervals one after another, and causes the faults

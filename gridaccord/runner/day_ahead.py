@@ -13,6 +13,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.runner.real_time import stored_real_time
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.day_ahead.inputs import days
 from gridaccord.scenario.day_ahead.planning import PlannedDay
@@ -44,7 +45,7 @@ def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:
     """Return each region's plan as its chain takes it."""
     span = Interval(day.intervals[0].start_s, day.intervals[-1].end_s - day.intervals[0].start_s)
     return {
-        region: DayPlan(span, own.assets, day.stage.planned[region].plan, tuple(own.reserve_w))
+        region: DayPlan(span, own.assets, day.stage.planned[region].plan, tuple(own.reserve_w), day.priced.get(region))
         for region, own in day.inputs.items()
     }
 
@@ -61,7 +62,7 @@ def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:
 
 def stored_plans(folder: RunFolder, market: ScenarioMarket) -> list[PlannedDay]:
     """Return the plans with which a run began. Raises ConfigurationError."""
-    path, found = folder.path / _FILE, []
+    path, found, market = folder.path / _FILE, [], market.ahead or market
     try:
         stored = list(zip(days(market.intervals), _Days.decode(path.read_bytes()).days, strict=True))
     except (OSError, DecodeError, ValueError):
@@ -69,6 +70,15 @@ def stored_plans(folder: RunFolder, market: ScenarioMarket) -> list[PlannedDay]:
     for numbers, day in stored:
         given = market.region_days(numbers.start, len(numbers))
         inputs = {region: replace(given[region], assets=own.assets) for region, own in day.plans}
-        planned = {region: Planned(own.plan, day.turn, day.reserve_w, day.is_settled) for region, own in day.plans}
+        planned = {
+            region: Planned(own.plan, day.turn, day.reserve_w, day.is_settled, own.priced) for region, own in day.plans
+        }
         found.append(PlannedDay(market.intervals[numbers.start : numbers.stop], inputs, Stage(planned, 0)))
     return found
+
+
+def as_planned(folder: RunFolder, market: ScenarioMarket) -> ScenarioMarket:
+    """Return the market of a stored run whose devices follow its plans. Raises ConfigurationError."""
+    if market.ahead:
+        return stored_real_time(folder).applied_to(market)
+    return market.with_plans(stored_plans(folder, market))

@@ -11,17 +11,18 @@ from actors.fleet.devices import device_keys
 from actors.fleet.keys import PublicKeys
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
 from actors.fleet.strategies import check_strategies
+from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.layout import Groups
 from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.runner.day_ahead import make_plans, plans_for_chains, store_plans, stored_plans
+from gridaccord.runner.day_ahead import as_planned, make_plans, plans_for_chains, store_plans, stored_plans
 from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
+from gridaccord.runner.real_time import rehearse, store_real_time
 from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
-from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.grid_changes import grid_changes
 from gridaccord.scenario.groups import can_begin, check_fits, groups_of, runs_as_tree
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
@@ -36,16 +37,17 @@ def prepare(
     folder: RunFolder,
     *,
     resume: bool,
-    plan: Callable[[ScenarioMarket], list[PlannedDay]] = make_plans,
+    begin_planning: Callable[[], Say] = lambda: quiet,
 ) -> Run:
     """Create the folder of a run, or check it if `resume` is true. Return the run, which can then start.
 
-    `plan` makes the day-ahead plans of a new run with commitment, after all quick checks have passed.
+    A new run with commitment calls `begin_planning` after all quick checks. Its result gets the progress of the plans.
 
     Raises ConfigurationError, GridError, OfferError, FleetError and FileExistsError.
     """
     has_begun = resume and folder.has_chains(scenario)
-    market = stored_market(folder, scenario) if has_begun else market_of(scenario, scenario.read_case())
+    case = None if has_begun else scenario.read_case()
+    market = stored_market(folder, scenario) if case is None else market_of(scenario, case)
     for fleet in market.plans.values():
         check_strategies(fleet)
     _check_faults(scenario, market)
@@ -61,9 +63,14 @@ def prepare(
     if not has_begun:
         _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
         folder.begin(scenario, again=resume)
-    if scenario.commitment:
-        days = stored_plans(folder, market) if has_begun else plan(market)
-        market = market.with_plans(days)
+    if scenario.commitment and case is None:
+        days, market = stored_plans(folder, market), as_planned(folder, market)
+    elif scenario.day_ahead and case is not None:
+        days, real_time = rehearse(scenario, case, begin_planning())
+        store_real_time(folder, real_time)
+        market = as_planned(folder, market)
+    elif scenario.commitment:
+        market = market.with_plans(days := make_plans(market, begin_planning()))
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
     if not has_begun:

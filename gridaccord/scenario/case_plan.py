@@ -19,8 +19,8 @@ from actors.fleet.errors import FleetError
 from actors.fleet.plan import PER_MILLE, Course, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from coordinator.market.direct.refinement import refined
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
-from coordinator.market.refinement import refined
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.forecast import Forecast, expected_prices
 from gridaccord.scenario.grid_changes import networks_of

@@ -18,9 +18,9 @@ from actors.fleet.production import stored_price
 from actors.fleet.strategies import LiveStrategy
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.topics import Interval
+from coordinator.market.direct.refinement import refined
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
-from coordinator.market.refinement import refined
 from coordinator.market.sites import values_at_sites
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.day_ahead.planning import Account
