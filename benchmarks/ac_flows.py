@@ -20,7 +20,7 @@ _VOLTS, _BASE_W = 1e3, 1e6
 _CABLES, _CABLE_REACTANCE, _REACTIVE, _MOST_DROP = 4, 0.4, 0.33, 0.15
 
 
-def _array(kind: ComponentType, ids: IntArray, **columns: object) -> Any:
+def pgm_array(kind: ComponentType, ids: IntArray, **columns: object) -> Any:
     array = initialize_array(DatasetType.input if ids.ndim == 1 else DatasetType.update, kind, ids.shape)
     for name, value in {"id": ids, **columns}.items():
         array[name] = value
@@ -38,9 +38,9 @@ def _line_flows(ends: tuple[IntArray, IntArray], impedance: Any, load: Any) -> A
         ComponentType.sym_load: (loads, {"node": buses, "status": 1, "type": 0}),
         ComponentType.source: (lines[-1:] + 1, {"node": 0, "status": 1, "u_ref": 1.0, "sk": 1e12}),
     }
-    model = PowerGridModel({kind: _array(kind, ids, **columns) for kind, (ids, columns) in parts.items()})
+    model = PowerGridModel({kind: pgm_array(kind, ids, **columns) for kind, (ids, columns) in parts.items()})
     powers = {"p_specified": load.real * _BASE_W, "q_specified": load.imag * _BASE_W}
-    hours = {ComponentType.sym_load: _array(ComponentType.sym_load, np.broadcast_to(loads, load.shape), **powers)}
+    hours = {ComponentType.sym_load: pgm_array(ComponentType.sym_load, np.broadcast_to(loads, load.shape), **powers)}
     flows: Any = model.calculate_power_flow(update_data=hours, output_component_types=[ComponentType.line])
     return flows[ComponentType.line]["p_from"] / _BASE_W
 

@@ -10,10 +10,11 @@ from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import GRID, Home
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.offering import checked_curve, next_open, own_resource
 from gridaccord.gateway.settings import DeviceSettings, GatewaySettings, MeterConnection
+from topology.region_files import read_region
 
 
 def plan(settings: GatewaySettings, folder: Path) -> list[str]:
@@ -32,6 +33,7 @@ def plan(settings: GatewaySettings, folder: Path) -> list[str]:
     for name in settings.connections:
         own_resource(name, resources, home.settings.organization, "connections")
         lines += [f"{name}  {line}" for line in _describe_connection(name, settings, resources, ledger.limit_rules)]
+        _check_feeder(name, resources[name].bus, home.chain_folder(settings.chain))
     meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
     ledger.check_meter_names(meters, home.settings.organization)
     return lines
@@ -64,6 +66,11 @@ def _describe_connection(
         yield f"keeps {', '.join([*scheduled, *own.devices])} within the limits, {measured}"
     floors = f"{rules.export_floor_w:,} W of export and {rules.import_floor_w:,} W of import"
     yield f"falls back to {floors} if a schedule is {rules.hold_s} s late"
+
+
+def _check_feeder(name: str, bus: str, folder: Path) -> None:
+    if not any(bus in feeder.bus_ids[1:] for feeder in read_region(folder / GRID).network.feeders):
+        raise ConfigurationError(f"connections.{name}: its bus {bus} is in no feeder, and gets no limits; remove it")
 
 
 def _describe_meter(register: str, connection: MeterConnection, interval: Interval) -> str:

@@ -128,6 +128,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "blocks": [row for chain in record.folder.chains for row in _block_rows(chain)],
         "rounds": list(_round_rows(record.hub)),
         "offers": [row for region in record.regions for row in _offer_rows(region)],
+        "connection_limits": [row for region in record.regions for row in _connection_rows(region)],
         "bills": [row for region in record.regions for row in _bill_rows(region)],
         "contracts": [row for region in record.regions for row in contract_rows(region)],
         "responses": [row for region in record.regions for row in response_rows(region)],
@@ -241,6 +242,16 @@ def _dispatch_rows(region: RegionHistory, interval: Interval, costs: Costs | Non
         if costs is not None and not row.resource.startswith((LOAD, *STORES)):
             earned = profit(costs.get((interval, row.resource), curve), row.power_w, price)
         yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
+
+
+def _connection_rows(region: RegionHistory) -> Iterator[Row]:
+    for interval, found in sorted(region.schedules.items()):
+        if (limits := found.schedule.limits) is not None:
+            power_w = {row.resource: row.power_w for row in found.schedule.rows}
+            for row in limits.rows:
+                first, net_w = region.resources[row.resources[0]], sum(power_w.get(name, 0) for name in row.resources)
+                powers = map(_mw, (net_w, row.export_w, row.import_w, row.beyond_w(net_w)))
+                yield (_start_ms(interval), region.name, row.name, first.bus, first.owner, *powers, row.is_below_floor)
 
 
 def _region_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.day_ahead.books import FITTED_EVENT
@@ -214,7 +214,7 @@ class RegionHistory:
             # For tables and checks, a resource without an offer is one that has offered nothing.
             nothing = {row.resource: Curve(0, ()) for row in schedule.unoffered}
             rows = sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource)
-            schedule = Schedule(schedule.transfer, tuple(rows), losses=schedule.losses)
+            schedule = replace(schedule, rows=tuple(rows), unoffered=())
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms, spread)
             # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
             # owner's score is too low.

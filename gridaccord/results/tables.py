@@ -192,6 +192,22 @@ DISPATCH = Table(
         Column("alone", _FLAG, "", "whether the region cleared its own market"),
     ),
 )
+CONNECTION_LIMITS = Table(
+    "connection_limits",
+    "interval and connection in a feeder, with the key `connection_limits`",
+    (
+        _INTERVAL,
+        _REGION,
+        Column("connection", _TEXT, "", "the resources of one owner at one bus, joined with +"),
+        _BUS,
+        _OWNER,
+        Column("power_mw", _REAL, "MW", "scheduled net injection of these resources"),
+        Column("export_limit_mw", _REAL, "MW", "most that they may inject together"),
+        Column("import_limit_mw", _REAL, "MW", "most that they may withdraw together"),
+        Column("beyond_mw", _REAL, "MW", "part of the schedule that the limits do not allow"),
+        Column("below_floor", _FLAG, "", "whether a limit is below its floor, because the floor is not safe"),
+    ),
+)
 FLOWS = Table(
     "flows",
     "interval and branch",
@@ -540,6 +556,7 @@ TABLES = (
     COUPLING,
     OFFERS,
     DISPATCH,
+    CONNECTION_LIMITS,
     FLOWS,
     TIE_LINES,
     SETTLEMENTS,
@@ -704,7 +721,7 @@ def read_tables(folder: Path) -> dict[str, pa.Table]:
     ac = AC_TABLES if all((folder / f"{table.name}.parquet").is_file() for table in AC_TABLES) else ()
     planned = DAY_AHEAD_TABLES if (folder / "commitment.parquet").is_file() else ()
     # Earlier releases did not write these tables.
-    lacking = (one for one in (OUTAGES, LIMITS) if not (folder / f"{one.name}.parquet").is_file())
+    lacking = (one for one in (CONNECTION_LIMITS, OUTAGES, LIMITS) if not (folder / f"{one.name}.parquet").is_file())
     empty = {one.name: one.schema.empty_table() for one in lacking}
     stored = (one.name for one in (*TABLES, *PROOFS, *ac, *planned) if one.name not in empty)
     return {name: pq.read_table(folder / f"{name}.parquet") for name in stored} | empty

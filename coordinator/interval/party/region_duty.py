@@ -72,6 +72,7 @@ class RegionDuty:
         self._attempt: Topic | None = None
         self._ties_out: tuple[str, ...] = ()
         self._cleared_alone: tuple[_AloneKey, bytes | None] | None = None
+        self._limited: tuple[object, bytes] | None = None
 
     @property
     def fault(self) -> str:
@@ -200,12 +201,23 @@ class RegionDuty:
             gives_up = is_late or is_over or self._patience.has_run_out(on_hub, here, gate, now_s)
             alone = self._schedule_alone(here, gate, on_hub) if gives_up and here.offers(gate) else None
             if alone is not None:
-                return {Topic(gate, Step.SCHEDULE, ALONE): alone}
+                return {Topic(gate, Step.SCHEDULE, ALONE): self._with_limits(alone, here, gate, on_hub)}
             topic = self._awaited_topic(on_hub, here)
             if topic is not None and (topic.interval, topic.step) == (gate, Step.SCHEDULE) and not is_late:
                 message = self._party.message(topic)
-                return {} if message is None else {topic: message}
+                return {} if message is None else {topic: self._with_limits(message, here, gate, on_hub)}
         return {Topic(target, Step.GATE): b""} if target is not None and is_late else {}
+
+    def _with_limits(self, message: bytes, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes:
+        """Return a schedule with the limits of its connections, if the region gives any."""
+        rules = here.limit_rules
+        if rules is None or not here.is_of_version_3(interval):
+            return message
+        ties_out, resources = on_hub.ties_out(interval), here.resources()
+        key = interval, message, rules, ties_out, resources
+        if self._limited is None or self._limited[0] != key:
+            self._limited = key, self._party.with_limits(message, rules, here.offers(interval), resources, ties_out)
+        return self._limited[1]
 
     def _schedule_alone(self, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes | None:
         held, ties_out = on_hub.held_injections().get(self._number), on_hub.ties_out(interval)

@@ -13,8 +13,10 @@ from dataclasses import dataclass, replace
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.connections.limits import Award, connection_limits
 from coordinator.interval.party.dispatch import known_prices, offered, priced, scheduled, scheduled_losses
 from coordinator.interval.party.fallback import fixed_injection_w
+from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.decisions import (
     Agreed,
     Blamed,
@@ -30,6 +32,7 @@ from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import OfferingRegion, RegionAgent
+from coordinator.market.coupling.rows.stated_rows import with_ties
 from coordinator.market.direct.alone import clear_alone
 from coordinator.market.errors import CertificateError, OfferError, ProtocolError, SolverError
 from coordinator.market.fixed_point import PRICE_BITS
@@ -178,6 +181,22 @@ class RegionParty:
         return Schedule(
             0, scheduled(own, cleared.clearing), others, scheduled_losses(cleared.clearing, duration_s)
         ).encode()
+
+    def with_limits(
+        self,
+        message: bytes,
+        rules: LimitRules,
+        offers: Mapping[str, Curve],
+        resources: Mapping[str, Resource],
+        ties_out: tuple[str, ...],
+    ) -> bytes:
+        """Return a schedule together with the export and import limits of the connections in the region's feeders."""
+        schedule, grid = Schedule.decode(message), self._known.grid
+        network = with_ties(grid, self._known.public.interconnection.without_ties(ties_out))
+        awards = {row.resource: Award(row.power_w, offers[row.resource].highest_w) for row in schedule.rows}
+        linked = {network.bus_ids[bus] for bus in (*(end.bus for end in grid.link_ends), *grid.network.conversions.bus)}
+        feeders = [one for one in network.feeders if linked.isdisjoint(one.bus_ids[1:])]
+        return replace(schedule, limits=connection_limits(feeders, rules, resources, awards)).encode()
 
     def on_hub_message(self, topic: Topic, message: HubMessage) -> None:
         """Process the hub's next statement. If that fails, abstain until the next attempt."""

@@ -21,7 +21,7 @@ HOLD_MAX_S = 3600
 class LimitRules(Record):
     """The change `connection_limits`. The limits of an interval outlast it by `hold_s`, unless later ones arrive.
 
-    The limits rely on each connection to withdraw `base_load_per_mille` of its scheduled withdrawal.
+    The limits rely on each connection to use `base_load_per_mille` of its scheduled demand.
     """
 
     export_floor_w: Uint32
@@ -50,6 +50,10 @@ class ConnectionLimit(Record):
     def name(self) -> str:
         """The name of the connection in results."""
         return "+".join(self.resources)
+
+    def beyond_w(self, net_w: int) -> int:
+        """Return by how much a net injection exceeds the limits."""
+        return max(net_w - self.export_w, -net_w - self.import_w, 0)
 
 
 @dataclass(frozen=True, slots=True)

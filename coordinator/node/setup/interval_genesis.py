@@ -46,7 +46,7 @@ import datetime
 import math
 import secrets
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -58,7 +58,10 @@ from coordinator.economy.sites import sites_section
 from coordinator.economy.terms import CONTRACTS_MAX, Contracts
 from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.region import recovery, sealing
+from coordinator.interval.chain.region.books import CONNECTION_LIMITS
+from coordinator.interval.connections.limits import check_limitable
 from coordinator.interval.statements.changes import BILLING_DELAY_MAX_S, GATE_CLOSURE_MAX_S, WAIT_MAX_S
+from coordinator.interval.statements.connection_limits import HOLD_MAX_S, LIMIT_MAX_W, LimitRules
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.market.coupling.public import PublicNetwork, topology_id
@@ -88,6 +91,7 @@ _BELIEVED = 2
 """The hub ignores meter readings above this multiple of a tie-line's limit."""
 
 Seconds = Annotated[int, Field(ge=1, le=WAIT_MAX_S)]
+_Floor = Annotated[float, Field(ge=0, le=LIMIT_MAX_W // 1000)]
 OutageList = Annotated[Outages, BeforeValidator(outage_list)]
 
 
@@ -148,6 +152,33 @@ class SuspectSettings(Strict):
     """Participants whose check meters override suspected meters."""
 
 
+class ConnectionLimits(Strict):
+    """The rules for the export and import limits of the connections in feeders."""
+
+    import_floor_kw: _Floor = 4.2
+    """The import that each connection may always use, as far as that is safe. It is also the fallback."""
+    export_floor_kw: _Floor = 0.0
+    """The same for exports."""
+    base_load_share: Annotated[float, Field(ge=0, le=1)] = 0.0
+    """The share of its scheduled demand that each connection is trusted to use. With 0, any demand may vanish."""
+    hold_s: Annotated[int, Field(ge=0, le=HOLD_MAX_S)] = 120
+    """Seconds for which devices keep their last limits if the next schedule is late."""
+
+    @property
+    def rules(self) -> LimitRules:
+        """The rules as a chain stores them."""
+        floors_w = round(self.export_floor_kw * 1000), round(self.import_floor_kw * 1000)
+        return LimitRules(*floors_w, round(self.base_load_share * 1000), self.hold_s)
+
+
+def _rules_or_flag(given: object) -> object:
+    return ({} if given else None) if isinstance(given, bool) else given
+
+
+OptionalLimits = Annotated[ConnectionLimits | None, BeforeValidator(_rules_or_flag)]
+"""`true` stands for the default rules."""
+
+
 class IntervalSettings(Strict):
     """The section `intervals` of a consortium file."""
 
@@ -202,6 +233,8 @@ class IntervalSettings(Strict):
     """Whether the market produces the losses of lines, and includes them in prices."""
     voltage: bool = False
     """Whether the market keeps the voltages and currents of feeders within their limits."""
+    connection_limits: OptionalLimits = None
+    """Gives each connection in a feeder an export and an import limit with its schedule. It needs `voltage`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,6 +292,8 @@ class CutGrid:
         suspects = None if settings.suspects is None else settings.suspects.model_dump(mode="json")
         conduct = {"suspects": suspects, "least_score": settings.least_score}
         own = {"resources": self.resources[name], **self._ends(name), **conduct}
+        if settings.connection_limits and self.cut.regions[self.names.index(name)].network.feeders:
+            own[CONNECTION_LIMITS] = asdict(settings.connection_limits.rules)
         return {
             region.NAME: {**self._common(), **times, **rules, **own},
             sealing.NAME: {"opening_s": settings.opening_s, "penalty": settings.unopened_penalty},
@@ -337,6 +372,8 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
         case = read_case(base / settings.grid, allow_unread=settings.allow_unread)
         case = case.operated_with(settings.security, settings.losses, settings.voltage)
         network = market_network(case.grid, settings.convention)
+        if settings.connection_limits:
+            check_limitable(network)
         file = regions_file(settings.regions)
         choice = settings.regions if file is None else str(base / file)
         region_of_bus = choose_regions(case.grid, network, choice)
@@ -390,7 +427,7 @@ def _resources(
     ]
     loads = [ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in case.load_buses]
     known: set[str] = set()
-    ratings_mw = _ratings_mw(case)
+    ratings_w = unit_ratings_w(case)
     for resource in sorted((*units, *loads, *settings.resources), key=lambda resource: (resource.name, resource.bus)):
         if resource.bus not in region_of:
             problem = f"there is no bus {resource.bus}{suggestion(resource.bus, region_of)}"
@@ -401,7 +438,7 @@ def _resources(
         region = region_of[resource.bus]
         owner = resource.owner or settings.owners.get(region, first)
         entry = {"name": resource.name, "bus": resource.bus, "owner": owner, "kind": resource.kind}
-        limits = _limits_w(settings.connections.get(resource.name, Connection()), ratings_mw.get(resource.name))
+        limits = _limits_w(settings.connections.get(resource.name, Connection()), ratings_w.get(resource.name))
         found[region].append(entry | limits | ({"agent": resource.agent} if resource.agent else {}))
     for name in settings.connections:
         if name not in known:
@@ -409,17 +446,21 @@ def _resources(
     return found
 
 
-def _ratings_mw(case: Case) -> dict[str, float]:
+def unit_ratings_w(case: Case) -> dict[str, int]:
     """Return the most power of each unit in either direction, by the name of its resource."""
     lowest_mw = {unit: float(np.nanmin(values)) for unit, values in case.table.of_element("must_take").items()}
     return {
-        case.grid.resource_names[unit.id]: max(unit.max_mw, -unit.min_mw, -lowest_mw.get(unit.id, 0.0))
+        case.grid.resource_names[unit.id]: _limit_w(max(unit.max_mw, -unit.min_mw, -lowest_mw.get(unit.id, 0.0)))
         for unit in case.grid.resources
     }
 
 
-def _limits_w(stated: Connection, rating_mw: float | None) -> dict[str, int]:
+def _limit_w(limit_mw: float) -> int:
+    return math.ceil(min(limit_mw * W_PER_MW, RESOURCE_MAX_W))
+
+
+def _limits_w(stated: Connection, rating_w: int | None) -> dict[str, int]:
     """Return the limits of a connection that are known, as genesis lists them."""
     given = {"withdraws_w": stated.withdraws_mw, "injects_w": stated.injects_mw}
-    limits_mw = {key: rating_mw if mw is None else mw for key, mw in given.items()}
-    return {key: math.ceil(min(mw * W_PER_MW, RESOURCE_MAX_W)) for key, mw in limits_mw.items() if mw is not None}
+    limits_w = {key: rating_w if mw is None else _limit_w(mw) for key, mw in given.items()}
+    return {key: limit_w for key, limit_w in limits_w.items() if limit_w is not None}

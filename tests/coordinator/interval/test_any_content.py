@@ -24,6 +24,7 @@ from coordinator.escrow.protocol.types import Receipt as Verdict
 from coordinator.interval.chain.region import CONNECTION
 from coordinator.interval.chain.region_records import Mandate, NamedResource
 from coordinator.interval.statements.changes import CouplingChange, IntervalChange, SealingChange
+from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.decisions import Committed
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
@@ -92,6 +93,7 @@ RULES: dict[str, type[Record]] = {
     "coupling_rules": CouplingChange,
     "interval_rules": IntervalChange,
     "sealing_rules": SealingChange,
+    "connection_limits": LimitRules,
     "resource": NamedResource,
 }
 RECORDS: dict[str, type[Record]] = {

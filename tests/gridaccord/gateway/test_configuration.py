@@ -14,6 +14,8 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from gridaccord.runner.locking import locked_folder
 from tests.gridaccord.support import ROOT, gridaccord
+from tests.support.feeders import feeder_case, sunny_lane
+from topology.csv_folder import write_csv_folder
 
 EXAMPLE = ROOT / "examples" / "gateway"
 
@@ -21,9 +23,12 @@ EXAMPLE = ROOT / "examples" / "gateway"
 @pytest.fixture(scope="module")
 def consortium(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the example's consortium. The region `valley` has a ledger with the genesis block."""
-    folder = tmp_path_factory.mktemp("gateway") / "quick"
-    assert gridaccord("init", EXAMPLE / "consortium.yaml", "-o", folder).code == 0
-    for chain in ("valley", "hub"):
+    return initialized(EXAMPLE / "consortium.yaml", tmp_path_factory.mktemp("gateway") / "quick", "valley")
+
+
+def initialized(file: Path, folder: Path, region: str) -> Path:
+    assert gridaccord("init", file, "-o", folder).code == 0
+    for chain in (region, "hub"):
         home = Home(folder / "beta")
         genesis = home.genesis(chain)
         machine = machine_of(genesis, MODULES, Ed25519Scheme())
@@ -102,3 +107,63 @@ def test_only_one_gateway_uses_a_folder(consortium: Path) -> None:
         code, line = check(consortium, is_start=True)
     assert code == 1
     assert "another process is writing there" in line
+
+
+ROOF = "{sunspec: {address: '127.0.0.1:1'}, lowest_w: 0, highest_w: 9000, safe_w: 0}"
+METER = "meter: {sunspec: {address: '127.0.0.1:1'}, positive: import}"
+
+
+def lane_file(folder, keys="voltage: true\n  connection_limits: {export_floor_kw: 1.5}"):
+    write_csv_folder(feeder_case(sunny_lane()), folder / "grid")
+    text = (EXAMPLE / "consortium.yaml").read_text().replace("coast", "town").replace("valley", "lane")
+    (folder / "consortium.yaml").write_text(text.replace("../five_buses/grid", f"grid\n  {keys}"))
+    return folder / "consortium.yaml"
+
+
+@pytest.fixture(scope="module")
+def lane(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("lane")
+    return initialized(lane_file(folder), folder / "nodes", "lane")
+
+
+def check_connections(folder, connections, chain="lane"):
+    (folder / "house.yaml").write_text(f"home: beta\nchain: {chain}\nconnections: {{{connections}}}")
+    return gridaccord("gateway", folder / "house.yaml", "--check")
+
+
+def test_the_check_says_how_the_limits_of_a_connection_take_effect(lane):
+    ran = check_connections(
+        lane, f"load-far: {{{METER}, devices: {{roof: {ROOF}}}, import_limit: {{csv: {{file: x}}}}}}"
+    )
+    assert ran.out.splitlines() == [
+        "load-far  has one export and one import limit for load-far, unit-roof-far",
+        "load-far  passes on the import limit",
+        "load-far  keeps roof within the limits, at the meter",
+        "load-far  falls back to 1,500 W of export and 4,200 W of import if a schedule is 120 s late",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("connections", "problem"),
+    [
+        ("load-fra: {}", "connections.load-fra: this resource does not exist"),
+        ("load-far: {}", "nothing gets the limits"),
+        ("load-far: {}, unit-roof-far: {}", "unit-roof-far has the same owner and bus"),
+        (
+            f"load-far: {{devices: {{roof: {ROOF.replace('safe_w: 0', 'safe_w: 1501')}}}}}",
+            "export 1,501 W, but the floor",
+        ),
+        (f"load-far: {{devices: {{store: {ROOF.replace('lowest_w: 0', 'lowest_w: -1')}}}}}", "store can inject and"),
+        (f"load-far: {{{METER}, export_limit: {{csv: {{file: x}}}}}}", "must also read the power of each device"),
+        ("load-far: {export_limit: {sunspec: {address: '127.0.0.1:1'}}}", "SunSpec limits a device, not a connection"),
+    ],
+)
+def test_a_connection_that_could_not_keep_its_limits_is_refused(lane, connections, problem):
+    ran = check_connections(lane, connections)
+    assert (ran.code != 0, problem in ran.err) == (True, True), ran.err
+
+
+def test_limits_need_the_rules_of_the_chain_and_these_need_voltages(consortium, tmp_path):
+    assert "the chain gives no limits" in check_connections(consortium, "load-town: {}", "valley").err
+    ran = gridaccord("init", lane_file(tmp_path, "connection_limits: true"), "-o", tmp_path / "nodes")
+    assert "the grid has no feeder; set `voltage: true`" in ran.err

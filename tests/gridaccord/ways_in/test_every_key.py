@@ -145,7 +145,8 @@ def nested(keys):
 def simulated(given, key, _):
     # A direct clearing has neither regions nor rounds, and no ties between prices.
     result = given.simulate(coupled=key in ("regions", "seed") or key.startswith("market."))
-    return result.dispatch.round(4).to_dict(), result.payments.round(4).to_dict()
+    frames = result.dispatch, result.payments, result.redispatch
+    return [frame.round(4).to_dict() for frame in frames]
 
 
 def swept(given, key, _):

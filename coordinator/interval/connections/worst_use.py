@@ -1,0 +1,150 @@
+"""Finds limits at which a feeder keeps its voltages and currents, whatever each connection does within them.
+
+Each bound has a worst use of its own: those who load it use their limit, and those who relieve it do nothing. That is
+not always full use, because an export can lower the voltage of another branch, or relieve a line of a mesh. Each pass
+solves the AC power flow at the worst uses, and shares the room anew along the slopes there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from coordinator.interval.connections.sharing import Claim, shared
+from topology.ac.feeder_flow import FeederFlow
+from topology.ac.newton import NoSolutionError, Solution
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import CURRENT, LOWER, UPPER
+from topology.units import RATIO_BITS
+
+_MOST_PASSES = 10
+_MOST_HALVINGS = 12
+_SETTLED = 2**-8
+"""The passes end at safe limits that the next pass would change by less than this share."""
+_SLOPE_BITS, _ROOM_BITS = 16, 14
+"""Slopes and rooms are rounded this coarsely, so that the last digits of a power flow do not reach the limits."""
+_LEAST_USE_W = 64
+"""A current of 0 has no direction, and so no slopes."""
+_RESERVE = 2**-11
+"""This share of each room stays free, so that the passes arrive on the safe side."""
+
+
+@dataclass(frozen=True)
+class Uses:
+    """The powers that can vary, each between `least_w` and its limit.
+
+    1 W of a use injects `injects` W at its `bus`, and adds `demands` W to the demand that sets the reactive power. No
+    limit is below `first_w`.
+    """
+
+    bus: IntArray
+    injects: FloatArray
+    demands: FloatArray
+    least_w: FloatArray
+    first_w: FloatArray
+
+
+class _Rows(NamedTuple):
+    """Bounds of the feeder, each as a linear function around the uses `at_w`. A positive slope takes up the margin."""
+
+    bound: IntArray
+    limit: FloatArray
+    margin: FloatArray
+    slope: FloatArray
+    at_w: FloatArray
+
+    def of(self, chosen: BoolArray) -> _Rows:
+        return _Rows(*(column[chosen] for column in self))
+
+    def worst_w(self, least_w: FloatArray, limit_w: FloatArray) -> FloatArray:
+        return np.where(self.slope > 0, limit_w, least_w)
+
+    def worst_margin(self, least_w: FloatArray, limit_w: FloatArray) -> FloatArray:
+        return np.asarray(self.margin - (self.slope * (self.worst_w(least_w, limit_w) - self.at_w)).sum(axis=1))
+
+
+def _joined(parts: Sequence[_Rows]) -> _Rows:
+    return _Rows(*(np.concatenate(column) for column in zip(*parts, strict=True)))
+
+
+def safe_limits_w(flow: FeederFlow, uses: Uses, claims: Sequence[Claim], guess_w: FloatArray) -> FloatArray:
+    """Return a limit for each use. If the feeder breaks a bound even at `first_w`, no limit makes that worse."""
+    feeder, limit_w, safe_w = _Feeder(flow, uses), np.maximum(guess_w, uses.first_w), uses.first_w
+    for number in range(_MOST_PASSES + _MOST_HALVINGS):
+        try:
+            rows = feeder.rows(limit_w)
+        except NoSolutionError:
+            limit_w = (limit_w + safe_w) // 2
+            continue
+        room = rows.worst_margin(uses.least_w, uses.first_w)
+        is_safe = (rows.worst_margin(uses.least_w, limit_w) >= np.minimum(room, 0)).all()
+        safe_w = limit_w if is_safe else safe_w
+        if number < _MOST_PASSES:
+            limit_w = shared(np.maximum(rows.slope, 0), _rounded(room * (1 - _RESERVE)), uses.first_w, claims)
+        elif not is_safe:
+            limit_w = limit_w - np.ceil((limit_w - uses.first_w) / 2 ** (_MOST_PASSES + _MOST_HALVINGS - number - 1))
+        if is_safe and (np.abs(limit_w - safe_w) <= _SETTLED * safe_w + 1).all():
+            break
+    return safe_w
+
+
+def _rounded(room: FloatArray) -> FloatArray:
+    mantissa, exponent = np.frexp(room)
+    return np.floor(np.ldexp(np.rint(np.ldexp(mantissa, _ROOM_BITS)), exponent - _ROOM_BITS))
+
+
+class _Feeder:
+    def __init__(self, flow: FeederFlow, uses: Uses) -> None:
+        self._flow, self._uses, self._buses = flow, uses, len(flow.circuit.bus_ids)
+        self._bounds = np.flatnonzero(flow.feeder.is_limited)
+        self._var_per_w = uses.demands * flow.feeder.var_per_w[uses.bus] / (1 << RATIO_BITS)
+        self._last: Solution | None = None
+
+    def rows(self, limit_w: FloatArray) -> _Rows:
+        """Return each bound around its worst use, or around full use if the difference cannot matter."""
+        least_w, rows = self._uses.least_w, self._at_full_use(limit_w)
+        guessed = np.abs(rows.slope * (rows.worst_w(least_w, limit_w) - rows.at_w)).sum(axis=1)
+        is_close = (guessed > 0) & (rows.worst_margin(least_w, limit_w) < 2 * guessed)
+        close, parts = rows.of(is_close), [rows.of(~is_close)]
+        worst_w, place = np.unique(close.worst_w(least_w, limit_w), axis=0, return_inverse=True)
+        parts += [self._around(use_w, close.bound[place == number]) for number, use_w in enumerate(worst_w)]
+        return _joined(parts)
+
+    def _at_full_use(self, limit_w: FloatArray) -> _Rows:
+        """Return the bounds around full export and full import.
+
+        A voltage needs only one of the two. A current needs both, with the least and the most reactive demand.
+        """
+        injects, least_w, bounds = self._uses.injects, self._uses.least_w, self._bounds
+        full_w, kinds = np.maximum(limit_w, least_w + _LEAST_USE_W * np.abs(injects)), self._flow.feeder.kinds[bounds]
+        is_current = kinds == CURRENT
+
+        def around(is_used: BoolArray, chosen: BoolArray) -> _Rows:
+            return self._around(np.where(is_used, full_w, least_w), bounds[chosen])
+
+        out, into = around(injects > 0, kinds != LOWER), around(injects <= 0, kinds != UPPER)
+        parts = [out, into]
+        if is_current.any() and (self._var_per_w * (full_w - least_w))[injects == 0].any():
+            parts += [around(injects >= 0, is_current), around(injects < 0, is_current)]
+        # If a current has the same direction at both, some other use may still reverse it.
+        out, into = (one.of(self._flow.feeder.kinds[one.bound] == CURRENT) for one in (out, into))
+        into = into.of((out.slope * into.slope).sum(axis=1) > 0)
+        return _joined([*parts, into._replace(margin=2 * into.limit - into.margin, slope=-into.slope)])
+
+    def _around(self, use_w: FloatArray, bounds: IntArray) -> _Rows:
+        """Solve the power flow. Return some of its bounds, scaled so that the largest slope of each is 2**16."""
+        uses, flow = self._uses, self._flow
+        injection_w, demand_w = (
+            np.bincount(uses.bus, one * use_w, self._buses) for one in (uses.injects, uses.demands)
+        )
+        self._last = solution = flow.solve(injection_w, demand_w, self._last)
+        of_bus = flow.slopes(solution, bounds)[:, uses.bus]
+        slope = of_bus.real * uses.injects - of_bus.imag * self._var_per_w
+        largest = np.abs(slope).max(axis=1)
+        scale = 2**_SLOPE_BITS / np.where(largest > 0, largest, 1)
+        at_w = np.broadcast_to(use_w, slope.shape)
+        limit, margin = flow.limit[bounds] * scale, flow.margins(solution)[bounds] * scale
+        return _Rows(bounds, limit, margin, np.rint(slope * scale[:, None]), at_w)
