@@ -46,7 +46,7 @@ def _describe_connection(
     if rules is None:
         raise ConfigurationError(f"{place}: the chain gives no limits; its validators must set `connection_limits`")
     sharing = [other for other, one in resources.items() if (one.bus, one.owner) == (here.bus, here.owner)]
-    for other in sorted(settings.connections.keys() & sharing - {name}):
+    for other in sorted((settings.connections.keys() - {name}) & set(sharing)):
         raise ConfigurationError(f"{place}: {other} has the same owner and bus, and so the same limits; join the two")
     scheduled = {one: control for one in sharing if (control := settings.devices.get(one, DeviceSettings()).control)}
     controls = [*scheduled.values(), *own.devices.values()]
