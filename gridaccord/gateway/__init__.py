@@ -7,6 +7,7 @@ store      saves readings, offers and instructions, so that nothing is lost if t
 meter_keys  the keys of meters that cannot sign
 metering   reads the meters at the end of each interval, and delivers the readings
 offering   submits offers for coming intervals
+controlled  a device whose power the gateway sets
 limiting   keeps the devices behind a connection within its limits
 dispatch   verifies instructions and limits, and sets the devices' power
 plan       checks the configuration against the chain

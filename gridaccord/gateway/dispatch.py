@@ -6,11 +6,8 @@ At a connection with limits, an interval's limits and instructions stay valid wh
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field, replace
-from threading import Lock
 
 from actors.fleet.orders import (
     DispatchOrder,
@@ -33,18 +30,15 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.node.network.node_calls import event_proof
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.adapters.adapter import REPEAT_S, Adapter, DeviceError, problem_of
-from gridaccord.gateway.adapters.sunspec import Inverter
+from gridaccord.gateway.adapters.adapter import REPEAT_S, problem_of
+from gridaccord.gateway.controlled import Controlled
 from gridaccord.gateway.ledger import interval_at
-from gridaccord.gateway.limiting import Flow, Site, within
-from gridaccord.gateway.settings import Control
+from gridaccord.gateway.limiting import Site, limited_w
 from gridaccord.gateway.store import Store
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _STOP_PAUSES_S = (0, 1, 2)
 """The pause before each attempt to reach the safe states when the gateway stops."""
-_DEAD_BAND = 50
-"""A device that follows a meter gets more power only in steps of this fraction of its range, to spare its memory."""
 
 
 def order_of(
@@ -77,26 +71,8 @@ def _proven(proof: pb.ReceiptProof, kind: str) -> tuple[bytes, tuple[bytes, ...]
     return event_proof(proof, event), tuple(proof.finality.boundaries)
 
 
-@dataclass(slots=True)
-class Controlled:
-    """A device, and the last power that it has confirmed."""
-
-    control: Control
-    adapter: Adapter
-    power_w: int | None = None
-    written_s: float = 0.0
-    problem: str = ""
-    wanted_w: int = 0
-    _writing: Lock = field(default_factory=Lock, compare=False)
-
-    def write(self) -> None:
-        """Send `wanted_w`. A thread outlives its cancelled task, and must not overwrite a later set point."""
-        with self._writing:
-            self.adapter.write(self.wanted_w)
-
-
 class Dispatching:
-    """The controlled devices of a gateway, by resource. Those of `sites` have the names that these give them."""
+    """The controlled devices of a gateway, by resource. `sites` are the connections that its configuration lists."""
 
     def __init__(
         self,
@@ -106,13 +82,14 @@ class Dispatching:
         store: Store,
         sites: Mapping[str, Site] | None = None,
     ) -> None:
-        self._devices = devices
+        self._scheduled = devices
         self._parameters = parameters
         self._genesis = genesis
         self._store = store
         self._sites = sites or {}
-        others = {name for one in self._sites.values() for name in (*one.devices, *one.outputs.values())}
-        self._scheduled = [name for name in devices if name not in others]
+        self._devices = dict(devices)
+        for site in self._sites.values():
+            self._devices |= site.devices | site.outputs
         self._orders: dict[str, LimitOrder] = {}
 
     @property
@@ -142,7 +119,7 @@ class Dispatching:
         except InstructionRefused as error:
             log.error("instructions refused", reason=f"{error.reason}: {error}")
             return
-        for name in proven.keys() & self._scheduled - self._within_limits(proven).keys():
+        for name in (proven.keys() & self._scheduled.keys()) - self._within_limits(proven).keys():
             control = self._devices[name].control
             limits = f"the limits are {control.lowest_w} to {control.highest_w} W"
             log.warning("instruction refused", resource=name, power_w=proven[name], reason=limits)
@@ -152,7 +129,7 @@ class Dispatching:
         """Return the instructions that are within the currently configured limits."""
         return {
             name: instructions[name]
-            for name, device in self._devices.items()
+            for name, device in self._scheduled.items()
             if name in instructions and device.control.lowest_w <= instructions[name] <= device.control.highest_w
         }
 
@@ -165,21 +142,12 @@ class Dispatching:
         except StoreError:
             await self.stop(log)
             raise
-        wanted_w = self._safe_w() | instructed_w
-        for site in self._sites.values():
-            for name in site.devices:
-                instructed_w[name] = self._devices[name].control.highest_w or self._devices[name].control.lowest_w
-        limited = (self._limited(*one, wanted_w | instructed_w, log) for one in self._connections(now_s))
-        for power_w in await asyncio.gather(*limited):
-            wanted_w |= power_w
-        is_valid = {name for name, order in self._orders.items() if now_s < order.until_s}
-        falling_back = {
-            one
-            for name, site in self._sites.items()
-            if name not in is_valid
-            for one in (*site.devices, *site.outputs.values())
-        }
-        is_safe = {*self._scheduled} - instructed_w.keys() | falling_back
+        wanted_w, is_safe = self._safe_w() | instructed_w, self._scheduled.keys() - instructed_w.keys()
+        for name, site in self._sites.items():
+            wanted_w |= site.full_w
+            if name not in self._orders or now_s >= self._orders[name].until_s:
+                is_safe |= {*site.devices, *site.outputs}
+        wanted_w = await self._limited_w(wanted_w, now_s, log)
         await asyncio.gather(*(self._set(name, power_w, name in is_safe, log) for name, power_w in wanted_w.items()))
 
     def _instructed_w(self, now_s: float) -> dict[str, int]:
@@ -192,50 +160,27 @@ class Dispatching:
     def _safe_w(self) -> dict[str, int]:
         return {name: device.control.safe_w for name, device in self._devices.items()}
 
-    def _connections(self, now_s: float) -> list[tuple[ConnectionLimit, Site]]:
-        """Return the limits in force at each connection, and what the gateway has there."""
-        found = {name: site.before for name, site in self._sites.items()}
-        found |= {name: one.limit if now_s < one.until_s else one.fallback for name, one in self._orders.items()}
-        sites = {limit: Site(limit) for limit in found.values()} | {
-            found[name]: one for name, one in self._sites.items()
-        }
-        return list(sites.items())
+    async def _limited_w(self, wanted_w: Mapping[str, int], now_s: float | None, log: Log) -> dict[str, int]:
+        """Return the wanted powers as far as the limits allow them. Without a time, use the fallback and no meter."""
+        limits = {name: site.floors for name, site in self._sites.items()}
+        for name, order in self._orders.items():
+            limits[name] = order.limit if now_s is not None and now_s < order.until_s else order.fallback
+        site_of = {limits[name]: site for name, site in self._sites.items()}
 
-    async def _limited(
-        self, limit: ConnectionLimit, site: Site, wanted_w: Mapping[str, int], log: Log
-    ) -> dict[str, int]:
-        """Return the power of each device at a connection, and the value of each output."""
-        names = (*(name for name in self._scheduled if name in limit.resources), *site.devices)
-        flow = await self._flow(limit, site, names, log) if site.meter else None
-        allowed_w = within(limit, {name: wanted_w[name] for name in names}, flow)
-        for name, power_w in allowed_w.items():
-            control, last_w = self._devices[name].control, self._devices[name].power_w
-            band_w = (control.highest_w - control.lowest_w) // _DEAD_BAND if flow and power_w != wanted_w[name] else 0
-            is_calm = last_w is not None and last_w * power_w >= 0 and 0 < abs(power_w) - abs(last_w) < band_w
-            allowed_w[name] = min(max(last_w or 0 if is_calm else power_w, control.lowest_w), control.highest_w)
-        return allowed_w | {name: getattr(limit, key) for key, name in site.outputs.items()}
+        async def at_connection(limit: ConnectionLimit) -> dict[str, int]:
+            devices = {name: self._scheduled[name] for name in limit.resources if name in self._scheduled}
+            if (site := site_of.get(limit)) is None:
+                return limited_w(limit, devices, wanted_w)
+            devices |= site.devices
+            flow = None if now_s is None else await site.flow(devices, log)
+            return limited_w(limit, devices, wanted_w, flow) | site.output_w(limit)
 
-    async def _flow(self, limit: ConnectionLimit, site: Site, names: Collection[str], log: Log) -> Flow | None:
-        """Read the power at a connection's meter and at its devices. Return None if one of them does not answer."""
-        sources = [site.meter, *(self._devices[name].adapter for name in names)]
-        try:
-            if not all(isinstance(one, Inverter) for one in sources):
-                raise DeviceError("only SunSpec devices report their power")
-            reads = (asyncio.to_thread(one.power_w) for one in sources if isinstance(one, Inverter))
-            net_w, *device_w = await asyncio.gather(*reads)
-        except Exception as error:
-            if site.problem != problem_of(error):
-                log.warning("power not read", connection=limit.name, reason=problem_of(error))
-            site.problem = problem_of(error)
-            return None
-        site.problem = ""
-        return Flow(site.sign * net_w, dict(zip(names, device_w, strict=True)))
+        found = await asyncio.gather(*map(at_connection, set(limits.values())))
+        return {name: power_w for part in (wanted_w, *found) for name, power_w in part.items()}
 
     async def stop(self, log: Log) -> None:
         """Put all devices into their safe states, because the gateway is about to stop controlling them."""
-        safe_w = self._safe_w()
-        for limit, site in self._connections(math.inf):
-            safe_w |= await self._limited(limit, replace(site, meter=None), safe_w, log)
+        safe_w = await self._limited_w(self._safe_w(), None, log)
         for pause_s in _STOP_PAUSES_S:
             await asyncio.sleep(pause_s)
             await asyncio.gather(*(self._set(name, power_w, True, log) for name, power_w in safe_w.items()))

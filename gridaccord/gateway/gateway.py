@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from coordinator.interval.statements.connection_limits import ConnectionLimit, LimitRules
+from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
@@ -20,7 +20,8 @@ from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed, ConfigurationError, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.dispatch import Controlled, Dispatching, limits_of, order_of
+from gridaccord.gateway.controlled import Controlled
+from gridaccord.gateway.dispatch import Dispatching, limits_of, order_of
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.limiting import Site
 from gridaccord.gateway.meter_keys import key_transaction, meter_key, meter_secret
@@ -36,20 +37,9 @@ _Part = Callable[[Log], Awaitable[None]]
 def controlled_devices(
     settings: GatewaySettings, folder: Path, rules: LimitRules | None
 ) -> tuple[dict[str, Controlled], dict[str, Site]]:
-    """Connect everything that the gateway sets, and say which of it belongs to each listed connection."""
+    """Connect the controls of resources and the listed connections. `plan` refuses connections without `rules`."""
     controls = {name: device.control for name, device in settings.devices.items() if device.control}
-    sites = {}
-    for name, own in settings.connections.items():
-        assert rules is not None, "the plan refuses connections on a chain without limits"
-        controls |= {f"{name}: {key}": one for key, one in own.devices.items()}
-        controls |= {f"{name}/{key}": one.control for key, one in own.outputs.items()}
-        sites[name] = Site(
-            ConnectionLimit((name,), rules.export_floor_w, rules.import_floor_w),
-            tuple(f"{name}: {key}" for key in own.devices),
-            {key: f"{name}/{key}" for key in own.outputs},
-            own.meter.sunspec.connect(folder) if own.meter else None,
-            -1 if own.meter and own.meter.positive == "import" else 1,
-        )
+    sites = {name: Site(name, own, rules, folder) for name, own in settings.connections.items()} if rules else {}
     return {name: Controlled(one, one.connect(folder)) for name, one in controls.items()}, sites
 
 

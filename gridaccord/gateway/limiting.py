@@ -6,12 +6,20 @@ uses itself, and a battery may charge only with what the other loads leave.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from pathlib import Path
 from typing import NamedTuple
 
-from coordinator.interval.statements.connection_limits import ConnectionLimit
+from coordinator.interval.statements.connection_limits import ConnectionLimit, LimitRules
+from coordinator.node.setup.log import Log
+from gridaccord.gateway.adapters.adapter import Adapter, problem_of
 from gridaccord.gateway.adapters.sunspec import Inverter
+from gridaccord.gateway.controlled import Controlled
+from gridaccord.gateway.settings import ConnectionSettings
+
+_DEAD_BAND = 50
+"""A device that follows a meter gets more power only in steps of this fraction of its range, to spare its memory."""
 
 
 class Flow(NamedTuple):
@@ -19,22 +27,6 @@ class Flow(NamedTuple):
 
     net_w: int
     device_w: Mapping[str, int]
-
-
-@dataclass(slots=True)
-class Site:
-    """What a gateway has at a connection, besides the controls of resources. All are named as in the log.
-
-    `before` are the limits until the first ones arrive. `devices` follow no schedule. `outputs` maps a field of the
-    limits to the receiver of its value. `meter` shows a net injection with the `sign`.
-    """
-
-    before: ConnectionLimit
-    devices: tuple[str, ...] = ()
-    outputs: Mapping[str, str] = field(default_factory=dict)
-    meter: Inverter | None = None
-    sign: int = 1
-    problem: str = ""
 
 
 def within(limit: ConnectionLimit, wanted_w: Mapping[str, int], flow: Flow | None = None) -> dict[str, int]:
@@ -50,3 +42,71 @@ def within(limit: ConnectionLimit, wanted_w: Mapping[str, int], flow: Flow | Non
         if total_w > left_w:
             allowed_w |= {name: sign * (power_w * left_w // total_w) for name, power_w in pushing_w.items()}
     return allowed_w
+
+
+def limited_w(
+    limit: ConnectionLimit, devices: Mapping[str, Controlled], wanted_w: Mapping[str, int], flow: Flow | None = None
+) -> dict[str, int]:
+    """Return the power to set at each of a connection's devices."""
+    allowed_w = within(limit, {name: wanted_w[name] for name in devices}, flow)
+    for name, device in devices.items():
+        control, power_w, last_w = device.control, allowed_w[name], device.power_w
+        if flow and last_w and power_w != wanted_w[name] and last_w * power_w > 0:
+            is_small_rise = 0 < abs(power_w) - abs(last_w) < (control.highest_w - control.lowest_w) // _DEAD_BAND
+            power_w = last_w if is_small_rise else power_w
+        allowed_w[name] = min(max(power_w, control.lowest_w), control.highest_w)
+    return allowed_w
+
+
+class Site:
+    """A connection that the configuration lists. `floors` are its limits until the first ones arrive.
+
+    `devices` follow no schedule, and `outputs` get the value of a limit. Their keys are their names in the log.
+    """
+
+    def __init__(self, resource: str, settings: ConnectionSettings, rules: LimitRules, folder: Path) -> None:
+        """Raises ConfigurationError if a library is missing."""
+        self.floors = ConnectionLimit((resource,), rules.export_floor_w, rules.import_floor_w)
+        self._fields = {f"{resource} {key}": key for key in settings.outputs}
+        self.devices, self.outputs = (
+            {name: Controlled(one, one.connect(folder)) for name, one in controls}
+            for controls in (
+                ((f"{resource}: {key}", one) for key, one in settings.devices.items()),
+                ((name, settings.outputs[key].control) for name, key in self._fields.items()),
+            )
+        )
+        self._meter = settings.meter.sunspec.connect(folder) if settings.meter else None
+        self._sign = -1 if settings.meter and settings.meter.positive == "import" else 1
+        self._problems: dict[str, str] = {}
+
+    @property
+    def full_w(self) -> dict[str, int]:
+        """The power of each of `devices` if nothing limits it."""
+        return {name: one.control.highest_w or one.control.lowest_w for name, one in self.devices.items()}
+
+    def output_w(self, limit: ConnectionLimit) -> dict[str, int]:
+        """Return the value of each output."""
+        return {name: getattr(limit, key) for name, key in self._fields.items()}
+
+    async def flow(self, devices: Mapping[str, Controlled], log: Log) -> Flow | None:
+        """Read the meter and these devices. Return None without a meter that answers.
+
+        A silent device counts as idle. Any power that it has then counts against its own room, which is safe.
+        """
+        if self._meter is None:
+            return None
+        sources = {f"{self.floors.name} meter": self._meter, **{name: one.adapter for name, one in devices.items()}}
+        net_w, *device_w = await asyncio.gather(*(self._power_w(name, one, log) for name, one in sources.items()))
+        own_w = {name: power_w or 0 for name, power_w in zip(devices, device_w, strict=True)}
+        return None if net_w is None else Flow(self._sign * net_w, own_w)
+
+    async def _power_w(self, name: str, source: Adapter, log: Log) -> int | None:
+        try:
+            power_w = await asyncio.to_thread(source.power_w) if isinstance(source, Inverter) else None
+        except Exception as error:
+            if self._problems.get(name) != problem_of(error):
+                log.warning("power not read", resource=name, reason=problem_of(error))
+            self._problems[name] = problem_of(error)
+            return None
+        self._problems.pop(name, None)
+        return power_w

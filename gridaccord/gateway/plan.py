@@ -13,7 +13,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import GRID, Home
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.offering import checked_curve, next_open, own_resource
-from gridaccord.gateway.settings import DeviceSettings, GatewaySettings, MeterConnection
+from gridaccord.gateway.settings import Control, DeviceSettings, GatewaySettings, MeterConnection
 from topology.region_files import read_region
 
 
@@ -22,18 +22,25 @@ def plan(settings: GatewaySettings, folder: Path) -> list[str]:
     home = Home(folder / settings.home)
     ledger = RegionLedger(home, settings.chain)
     resources, interval = ledger.resources(), next_open(ledger.parameters, time.time())
-    lines: list[str] = []
+    rules, lines = ledger.limit_rules, list[str]()
+    feeders = read_region(home.chain_folder(settings.chain) / GRID).network.feeders if rules else ()
+    limited = {bus for feeder in feeders for bus in feeder.bus_ids[1:]}
     for name, device in settings.devices.items():
         found = [_describe_meter(register, connection, interval) for register, connection in device.meters.items()]
         if device.control or device.offer:
             resource = own_resource(name, resources, home.settings.organization)
             found += _describe(name, device, resource, interval, folder)
+            if device.control and rules and resource.bus in limited:
+                found.append(_describe_limit(device.control, rules))
         _check_keys(name, device, ledger, home)
         lines += [f"{name}  {line}" for line in found]
     for name in settings.connections:
         own_resource(name, resources, home.settings.organization, "connections")
-        lines += [f"{name}  {line}" for line in _describe_connection(name, settings, resources, ledger.limit_rules)]
-        _check_feeder(name, resources[name].bus, home.chain_folder(settings.chain))
+        lines += [f"{name}  {line}" for line in _describe_connection(name, settings, resources, rules)]
+        if (bus := resources[name].bus) not in limited:
+            raise ConfigurationError(
+                f"connections.{name}: its bus {bus} is in no feeder, and gets no limits; remove it"
+            )
     meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
     ledger.check_meter_names(meters, home.settings.organization)
     return lines
@@ -68,9 +75,10 @@ def _describe_connection(
     yield f"falls back to {floors} if a schedule is {rules.hold_s} s late"
 
 
-def _check_feeder(name: str, bus: str, folder: Path) -> None:
-    if not any(bus in feeder.bus_ids[1:] for feeder in read_region(folder / GRID).network.feeders):
-        raise ConfigurationError(f"connections.{name}: its bus {bus} is in no feeder, and gets no limits; remove it")
+def _describe_limit(control: Control, rules: LimitRules) -> str:
+    is_safe = -rules.import_floor_w <= control.safe_w <= rules.export_floor_w
+    beyond = "; its safe_w is beyond the floor, and is not safe if the gateway is killed"
+    return f"stays within the limits of its connection{'' if is_safe else beyond}"
 
 
 def _describe_meter(register: str, connection: MeterConnection, interval: Interval) -> str:

@@ -163,6 +163,12 @@ def test_a_connection_that_could_not_keep_its_limits_is_refused(lane, connection
     assert (ran.code != 0, problem in ran.err) == (True, True), ran.err
 
 
+def test_the_check_names_a_safe_state_that_is_beyond_the_floor(lane):
+    control = ROOF.replace("safe_w: 0", "safe_w: 9000")
+    ran = check_connections(lane, f"}}\ndevices: {{unit-roof-far: {{control: {control}}}")
+    assert "stays within the limits of its connection; its safe_w is beyond the floor" in ran.out
+
+
 def test_limits_need_the_rules_of_the_chain_and_these_need_voltages(consortium, tmp_path):
     assert "the chain gives no limits" in check_connections(consortium, "load-town: {}", "valley").err
     ran = gridaccord("init", lane_file(tmp_path, "connection_limits: true"), "-o", tmp_path / "nodes")

@@ -171,6 +171,7 @@ def test_an_inverter_also_covers_what_the_house_uses(tmp_path, monkeypatch, cont
         own = {"devices": {"roof": roof}, "meter": {"sunspec": {"address": meter.address}, "positive": positive}}
         house = House(tmp_path, monkeypatch, connections={"load-1": own})
         house.receive(1, 3000)
+        set_w = []
 
         def settled_w(roof_w, load_w):
             inverter.load({"ID": 103, "W": roof_w, "W_SF": 0}, TEN_KW, controls)
@@ -179,10 +180,13 @@ def test_an_inverter_also_covers_what_the_house_uses(tmp_path, monkeypatch, cont
             else:
                 meter.load({"ID": 203, "W": (roof_w - load_w) * (1 if positive == "export" else -1), "W_SF": 0})
             house.at(HOUR)
-            return round(100 * inverter.points(controls["ID"], "WMaxLimPct")[0])
+            is_set = inverter.points(controls["ID"], "WMaxLimPct")[0] != 100  # Loading has reset the limit.
+            set_w.append(round(100 * inverter.points(controls["ID"], "WMaxLimPct")[0]) if is_set else set_w[-1])
+            return set_w[-1]
 
         assert [settled_w(0, 2000), settled_w(5000, 500), settled_w(3500, None)] == [5000, 3500, 3000]
         assert "power not read" in house.text.getvalue()
+        assert [settled_w(3000, 1000), settled_w(4000, 1100), settled_w(4000, 900)] == [4000, 4000, 3900]
 
 
 def test_a_subscriber_gets_the_limits_by_mqtt(tmp_path, monkeypatch):

@@ -1,0 +1,27 @@
+"""A device whose power the gateway sets."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from threading import Lock
+
+from gridaccord.gateway.adapters.adapter import Adapter
+from gridaccord.gateway.settings import Control
+
+
+@dataclass(slots=True)
+class Controlled:
+    """A device, and the last power that it has confirmed."""
+
+    control: Control
+    adapter: Adapter
+    power_w: int | None = None
+    written_s: float = 0.0
+    problem: str = ""
+    wanted_w: int = 0
+    _writing: Lock = field(default_factory=Lock, compare=False)
+
+    def write(self) -> None:
+        """Send `wanted_w`. A thread outlives its cancelled task, and must not overwrite a later set point."""
+        with self._writing:
+            self.adapter.write(self.wanted_w)
