@@ -48,6 +48,7 @@ LONG_WALKS = [
     ["examples/carriers/README", "examples/five_carriers/README", "examples/rts_gmlc/README"],
     ["guides/consortium", "guides/pay", "guides/operate"],
     ["guides/members"],
+    ["guides/sell-ahead"],
     ["guides/contracts"],
     ["guides/community"],
     ["guides/pay-between-regions"],

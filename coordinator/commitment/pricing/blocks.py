@@ -84,9 +84,9 @@ class Block:
         least, most, first = as_w(store.min_wh), as_w(store.max_wh), as_w(store.initial_wh)
         before, ends_wh = self._variable(first, first, 0, first), energies_wh(store, self.position.power_w, duration_s)
         for number, (power_w, end_wh) in enumerate(zip(self.position.power_w, ends_wh, strict=True)):
-            is_free, inflow_w = number not in self.position.one_way, store.inflow_w[number]
+            is_free, inflow_w = number not in self.position.limited, store.inflow_w[number]
             limit = Band(-store.charge_w[number], store.discharge_w[number])
-            charge = self._variable(0, -limit.low_w if is_free or power_w < 0 else 0, 0, max(-power_w, 0))
+            charge = self._variable(0, -limit.low_w if is_free else max(-power_w, 0), 0, max(-power_w, 0))
             discharge = self._variable(0, limit.high_w if is_free or power_w > 0 else 0, 0, max(power_w, 0))
             last = min(as_w(max(end_wh, store.final_wh)), most)
             energy = self._variable(last if number == len(ends_wh) - 1 else least, most, 0, as_w(end_wh))

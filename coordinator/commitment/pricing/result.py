@@ -139,8 +139,8 @@ class Terms(Record):
 class Position(Record):
     """The power that a resource has sold in each interval, and its awards of reserve.
 
-    `duals` has the shadow prices of its own constraints, by their position in its `Block`. In the intervals `one_way`,
-    it is decided whether a store charges or discharges, just as it is decided when units run.
+    `duals` has the shadow prices of its own constraints, by their position in its `Block`. A store would waste energy
+    in the intervals `limited`. There it keeps the direction of its position, and charges no more than that.
     """
 
     name: str
@@ -149,7 +149,7 @@ class Position(Record):
     up_w: Powers
     down_w: Powers
     duals: tuple[tuple[Uint32, Int64], ...] = ()
-    one_way: tuple[Uint32, ...] = ()
+    limited: tuple[Uint32, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -10,7 +10,7 @@ import numpy as np
 
 from coordinator.commitment.disclosure import FACTOR_ONE
 from coordinator.commitment.model import MILLION, Assets, Plan, Store, Unit
-from coordinator.commitment.pricing.blocks import ONE, Block, Sum, blocks
+from coordinator.commitment.pricing.blocks import ONE, TOLERANCE_W, Block, Sum, blocks
 from coordinator.commitment.pricing.certificate import missed_price, part_of
 from coordinator.commitment.pricing.result import Book, Cleared, Position, Priced, Terms
 from coordinator.commitment.program import Program
@@ -20,6 +20,7 @@ from coordinator.commitment.rounding import store_plan, unit_plan
 from coordinator.market.offers import MarketRules
 
 _NOTHING_MW = 1e-7
+_PASSES_MAX = 1000
 
 
 class Region(NamedTuple):
@@ -70,9 +71,11 @@ class _Market:
         self._required = total_requirements(one.book.reserves for one in regions)
         self.placed = [[*map(self._add_block, blocks(*region))] for region in regions]
         self.shared = [*map(self._add_interval, range(len(terms.intervals)))]
-        self._one_way: dict[int, list[int]] = {}
+        self._limited: dict[int, set[int]] = {}
         self._values = self._program.relaxed().values
-        while self._keep_stores_one_way():
+        for _ in range(_PASSES_MAX):
+            if not self._stop_waste():
+                break
             self._values = self._program.relaxed().values
         self._duals = np.rint(self._program.duals() * MILLION).astype(np.int64).tolist()
 
@@ -126,19 +129,30 @@ class _Market:
             self._program.row(terms[site], fixed_w[site] / MILLION, fixed_w[site] / MILLION)
         return list(feeds.values())
 
-    def _keep_stores_one_way(self) -> bool:
-        """Where a store wastes energy by charging and discharging at once, leave it only the larger of both."""
-        closed = []
+    def _stop_waste(self) -> bool:
+        """Limit the stores that waste energy to charge more. Return whether any does."""
+        most_mw: dict[int, float] = {}
         for region, placed in zip(self._regions, self.placed, strict=True):
             for store, one in zip(region.assets.stores, placed[len(region.assets.units) :], strict=False):
-                for number, choice in enumerate(one.block.choices):
-                    columns = sorted((column for column, _ in one.expression(choice.power)), key=self._values.item)
-                    if self._values[columns[0]] > _NOTHING_MW and min(store.charge_ppm, store.discharge_ppm) < MILLION:
-                        closed.append(columns[0])
-                        self._one_way.setdefault(id(one), []).append(number)
-        if closed:
-            self._program.bound(np.array(closed), np.zeros(len(closed)), np.zeros(len(closed)))
-        return bool(closed)
+                for number, limits in self._waste(store, one, region.assets.duration_s):
+                    most_mw |= limits
+                    self._limited.setdefault(id(one), set()).add(number)
+        if most_mw:
+            self._program.bound(np.array([*most_mw]), np.zeros(len(most_mw)), np.array([*most_mw.values()]))
+        return bool(most_mw)
+
+    def _waste(self, store: Store, placed: _Placed, duration_s: int) -> Iterator[tuple[int, dict[int, float]]]:
+        """Yield new upper bounds where a store charges and discharges at once, or else has spilled for room."""
+        columns = [[column for column, _ in placed.expression(one.power)] for one in placed.block.choices]
+        both = [number for number, own in enumerate(columns) if self._values[own].min() > _NOTHING_MW]
+        if both and min(store.charge_ppm, store.discharge_ppm) < MILLION:
+            yield from ((number, {min(columns[number], key=self._values.item): 0.0}) for number in both)
+            return
+        wanted_mw = [self._values.item(discharge) - self._values.item(charge) for discharge, charge in columns]
+        for number, power_w in enumerate(store_plan(store, wanted_mw, duration_s)):
+            if power_w > wanted_mw[number] * MILLION + TOLERANCE_W // 2:
+                discharge, charge = columns[number]
+                yield number, {charge: -power_w / MILLION} | ({discharge: 0.0} if power_w else {})
 
     def cleared(self, empty: Cleared, shared: _Shared) -> Cleared:
         return replace(
@@ -166,8 +180,8 @@ class _Market:
                 if (dual := self._duals[at]) < 0 or (dual and constraint.low is not None)
             )
             down_w = tuple(max(self._watts(one, own.down), 0) for own in choices)
-            position, one_way = one.block.position, tuple(sorted(self._one_way.get(id(one), ())))
-            found.append(Position(position.name, position.site, power_w, up_w, down_w, tuple(duals), one_way))
+            position, limited = one.block.position, tuple(sorted(self._limited.get(id(one), ())))
+            found.append(Position(position.name, position.site, power_w, up_w, down_w, tuple(duals), limited))
         return tuple(found)
 
     def _watts(self, placed: _Placed, terms: Sum) -> int:
