@@ -3,11 +3,12 @@
 Steps are equal if they have the same price, the same balance, and the same effect on each limit with a shadow price.
 Power can move between them without changing the cost or any price. They all get the same share of their offered power.
 If that would break a further limit, the smallest share is made as large as possible, then the next one, and so on
-(max-min fairness). Only one dispatch fulfils this, so the order of the offers matters for at most a watt.
+(max-min fairness). This gives one dispatch for the totals of the equal steps, whatever their order.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
@@ -17,6 +18,7 @@ import scipy.sparse as sp
 
 from coordinator.market.central import CentralSolution
 from coordinator.market.clearing import Problem
+from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.flowgate_program import DUAL_NOISE_MICRO, POWER_UNIT_W
 from coordinator.market.limits import Limits
@@ -25,6 +27,7 @@ from coordinator.market.sites import site_matrix
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
 
+_LOG = logging.getLogger(__name__)
 NO_PART = -1
 """The balance of a column that the rule leaves alone."""
 _SAME_EFFECT = 1e-8
@@ -76,12 +79,12 @@ class Room(NamedTuple):
 
 
 def shared_fairly(steps: Steps, room: Room) -> FloatArray:
-    """Return the accepted power by the fair rule. Raises SolverError."""
+    """Return the accepted power by the fair rule."""
     chosen, kind = _equal_steps(steps, room)
     if not chosen.size:
         return steps.accepted_w
     own = Steps._make(column[chosen] for column in steps)
-    less_w, more_w = np.maximum([room.above_w, room.below_w], 0) * ~room.is_priced
+    less_w, more_w = np.where(room.is_priced, 0, np.maximum([room.above_w, room.below_w], 0))
     claim_w, move_w = own.width_w * ~own.is_loss, np.zeros_like(steps.accepted_w)
     share = np.bincount(kind, own.accepted_w * ~own.is_loss) / np.bincount(kind, claim_w)
     fair_w, alike = np.where(own.is_loss, own.accepted_w, share[kind] * claim_w), kind
@@ -141,7 +144,7 @@ def _max_min(
 ) -> FloatArray:
     """Return the max-min fair dispatch that changes each row of `factors` by `low_w` to `high_w`.
 
-    Steps that are `alike` have one column, their share. The last column is the least share that can still rise.
+    Steps that are `alike` have one column. The last column is the least share of those that are not stuck yet.
     """
     first, unit_w = np.unique(alike, return_index=True)[1], own.width_w[~own.is_loss].sum() / _SCALE
     width, taken = (np.bincount(alike, power_w) / unit_w for power_w in (own.width_w, own.accepted_w))
@@ -150,22 +153,30 @@ def _max_min(
     factors[np.abs(factors) < _SAME_EFFECT] = 0
     count, is_free = len(first), ~own.is_loss[first]
     rows = sp.vstack([sp.csr_matrix((np.ones(count), (kind[first], np.arange(count)))), sp.csr_matrix(factors)])
-    totals = np.zeros(int(kind.max()) + 1)
-    low, high = (rows @ taken + np.append(totals, limit_w / unit_w) for limit_w in (low_w, high_w))
-    matrix = sp.bmat([[rows, None], [sp.diags(1 / width), sp.csr_matrix(-np.ones((count, 1)))]], format="csc")
-    least, high = np.zeros(count), np.append(high, np.full(count, np.inf))
-    bounds = np.append(low, np.where(is_free, 0, -np.inf)), high, np.zeros(count + 1), np.append(width, 1)
-    program = LinearProgram(np.append(least, -1), matrix, *bounds, presolve=False)
-    while True:
-        solution = program.solve()
-        share, duals = solution.columns[:count] / width, solution.duals[len(low) :]
-        is_stuck = is_free & (duals > _SAME_EFFECT)
-        is_free &= ~is_stuck
-        if not (is_stuck.any() and is_free.any()):
-            return np.asarray(share[alike] * own.width_w)
-        least[is_stuck] = np.clip(share[is_stuck] - _SAME_EFFECT**1.5, 0, 1)
-        program.set_column_bounds(np.arange(count), least * width, width)
-        program.set_row_bounds(np.append(low, np.where(is_free, 0, -np.inf)), high)
+    low, high = (np.append(np.zeros(kind.max() + 1), limit_w / unit_w) for limit_w in (low_w, high_w))
+    matrix = sp.bmat([[rows, None], [sp.identity(count), sp.csr_matrix(-width[:, None])]], format="csc")
+    by_row, by_column, start = np.zeros(matrix.shape[0]), np.zeros(count + 1), taken
+    program = LinearProgram(
+        np.append(np.zeros(count), -_SCALE), matrix, *[by_row] * 2, *[by_column] * 2, presolve=False
+    )
+    while is_free.any():
+        # Each solve moves on from the last one. No move is then always feasible, whatever rounding has left.
+        used, may_move = rows @ (taken - start), is_free | own.is_loss[first]
+        program.set_row_bounds(
+            np.append(np.minimum(low - used, 0), np.where(is_free, -taken, -np.inf)),
+            np.append(np.maximum(high - used, 0), np.full(count, np.inf)),
+        )
+        bounds = np.append(-taken * may_move, 0), np.append((width - taken) * may_move, 1)
+        program.set_column_bounds(np.arange(count + 1), *bounds)
+        try:
+            solution = program.solve()
+        except SolverError as error:
+            _LOG.warning("equal offers keep unequal shares: %s", error)
+            break
+        taken = np.clip(taken + solution.columns[:count], 0, width)
+        is_stuck = is_free & (solution.duals[len(low) :] * width > _SAME_EFFECT * _SCALE)
+        is_free &= ~is_stuck & is_stuck.any()
+    return np.asarray((taken / width)[alike] * own.width_w)
 
 
 def _whole_w(power_w: FloatArray, kind: IntArray, alike: IntArray) -> FloatArray:
