@@ -8,15 +8,15 @@ from dataclasses import dataclass
 import numpy as np
 
 from coordinator.market.errors import RoundingError
-from coordinator.market.fixed_point import FINE_BITS, WideArray, multiply
+from coordinator.market.fixed_point import FINE_BITS, PRICE_BITS, WideArray, multiply
 from coordinator.market.limits import FlowSums, LimitResult, Limits, Operation, limit_results
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MarketRules, StepTable
+from coordinator.market.offers import MICRO, MarketRules, StepTable
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import injection_at_buses
 from coordinator.market.voltages import Voltages
 from topology.arrays import FloatArray, IntArray
-from topology.dc import DcNetwork
+from topology.dc import DcNetwork, PowerTransferFactors
 
 KINDS: list[type[Limits]] = [OutageLimits, FlowSums, Losses, Voltages]
 """Every kind of limit, in the order in which a clearing looks for missing rows."""
@@ -134,6 +134,18 @@ class Clearing:
         """Return the net injection per bus, including links, converters and losses."""
         injection = problem.injection_w(self.accepted_w, self.link_w)
         return injection if self.losses is None else injection - self.losses.bus_w
+
+
+def loss_and_voltage_prices(network: DcNetwork, limits: Iterable[Limits]) -> FloatArray:
+    """Return two parts of each LMP per MWh: in row 0 that of losses, and in row 1 that of voltages.
+
+    Both are 0 at the reference buses, whose LMP is the part of energy. The rest of an LMP is congestion.
+    """
+    found = np.zeros((2, network.bus_count))
+    for one in limits:
+        if isinstance(one, Losses | Voltages) and one.shadow_price.any():
+            found[int(isinstance(one, Voltages))] = one.price_component(network, PowerTransferFactors(network))
+    return found / (MICRO << PRICE_BITS)
 
 
 def limits_of(network: DcNetwork, clearing: Clearing) -> tuple[LimitResult, ...]:

@@ -27,7 +27,7 @@ from topology.ac.feeder_proof import Fault, Proof, Witness, witness_of
 from topology.ac.feeder_rows import ROUNDING_W, SLOPE_BITS, BusPower, Row, Tracker, largest_scale, next_rows
 from topology.ac.newton import NoSolutionError
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import CURRENT, UNLIMITED_W, DcNetwork, Feeder
+from topology.dc import CURRENT, UNLIMITED_W, DcNetwork, Feeder, PowerTransferFactors
 from topology.units import RATIO_BITS
 
 
@@ -43,6 +43,12 @@ class FeederRows(NamedTuple):
     rows: tuple[Row, ...] = ()
     passes: int = 0
     witness: Witness | None = None
+
+    @property
+    def voltage_pu(self) -> FloatArray:
+        """The size of the stated voltage at each bus of the feeder."""
+        assert self.witness is not None, "`stated` gives the voltages"
+        return np.abs(as_complex(self.witness.voltage_pu)) / ONE_PU
 
     def net_w(self, flow_w: FloatArray | IntArray) -> FloatArray:
         """Return what flows out of each bus."""
@@ -151,6 +157,16 @@ class Voltages(Limits):
 
         return Voltages(self._solving(step), self.shadow_price[is_kept], self.violation_w[is_kept], self.power)
 
+    def with_found_slopes(self) -> Voltages:
+        """Return the stated voltages with a new witness for the slopes of their rows. Raises SolverError."""
+
+        def step(tracker: Tracker, one: FeederRows) -> FeederRows:
+            assert one.witness is not None, "the voltages are stated"
+            found = witness_of(tracker, self._power_of(one), one.rows)
+            return one._replace(witness=found._replace(voltage_pu=one.witness.voltage_pu))
+
+        return replace(self, feeders=self._solving(step))
+
     def with_rows_of(self, parts: Iterable[Voltages]) -> Voltages:
         """Return the feeders that these parts of the network have, with the parts' rows, outcomes and witnesses."""
         parts, placed = list(parts), {one.feeder.name: one for one in self.feeders}
@@ -200,16 +216,16 @@ class Voltages(Limits):
                 )
         return found
 
-    def without_currents(self) -> Voltages:
-        """Return the rows with the prices of voltages only. The price of a current counts as congestion."""
-        return replace(self, shadow_price=self.shadow_price * ~self._is_current)
+    def price_component(self, network: DcNetwork, transfer: PowerTransferFactors) -> FloatArray:
+        """Return the part of each LMP that the limits of voltages cause. The price of a current is congestion."""
+        of_voltages = self.solved(self.shadow_price * ~self._is_current, self.violation_w)
+        return Limits.price_component(of_voltages, network, transfer)
 
     def voltage_pu(self, bus_count: int) -> FloatArray:
         """Return the size of each bus's stated voltage, or NaN for a head and for a bus in no feeder."""
         found = np.full(bus_count, np.nan)
         for one in self.feeders:
-            assert one.witness is not None, "`stated` gives the voltages"
-            found[one.bus] = np.abs(as_complex(one.witness.voltage_pu))[1:] / ONE_PU
+            found[one.bus] = one.voltage_pu[1:]
         return found
 
     def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:

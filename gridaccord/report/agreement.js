@@ -15,6 +15,7 @@ const CHECK_MEANINGS = {
   limits: "no line exceeds its limit",
   outages: "after any one outage, no line exceeds its emergency rating",
   losses: "each area produces the losses of its lines",
+  voltages: "the stated voltages fit each bus's AC balance and keep their limits, and the priced rows are true there",
   shadow_prices: "only lines at their limit have a shadow price",
   prices: "prices follow from the energy price and the shadow prices",
   acceptance: "no resource could earn more with a different schedule at its price",

@@ -121,7 +121,7 @@ def verdict(verification: Verification) -> dict[str, object]:
 _QUESTIONS = {
     "complete": ("complete",),
     "optimal": ("coupled", "optimum", "schedule_cost", "shadow_prices", "prices", "acceptance"),
-    "feasible": ("balance", "limits", "outages", "losses"),
+    "feasible": ("balance", "limits", "outages", "losses", "voltages"),
     "paid": (
         "bills",
         "bills_paid",
@@ -145,6 +145,9 @@ _ANSWERS = {
     "committed": "every planned unit keeps its limits, and every side payment follows the rule",
     "proven": "a quorum signed every block, and no copy of a ledger has a different one",
 }
+_OPTIMAL_FOR_ROWS = (
+    "this is the optimum for the agreed rows, which are true at this dispatch; it need not be the global AC optimum"
+)
 
 
 def show(verification: Verification, file: Path) -> None:
@@ -163,6 +166,9 @@ def show(verification: Verification, file: Path) -> None:
             ("optimal", "feasible", "paid", "committed"), "unknown: only a part of the run could be checked"
         )
     more = {"outages": ", also after an outage", "losses": "; the losses are produced"}
+    if any(check.name == "voltages" for check in verification.checks):
+        more["voltages"] = "; the voltages and currents of feeders fit an AC power flow, and keep their limits"
+        answers["optimal"] = answers["optimal"].replace(_ANSWERS["optimal"], _OPTIMAL_FOR_ROWS)
     answers["feasible"] += "".join(more.get(check.name, "") for check in verification.checks if not check.failures)
     if used := _last_resorts(file.parent):
         answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
@@ -205,5 +211,5 @@ def _last_resorts(run: Path) -> list[str]:
         after = pq.read_table(file, columns=["flow_mw", "limit_mw"])
         found["overloads after an outage"] = abs(after["flow_mw"].to_numpy()) - after["limit_mw"].to_numpy()
     if (file := run / FOLDER / "limits.parquet").is_file():
-        found["exceeded limits on sums of flows"] = pq.read_table(file)["overload_mw"].to_numpy()
+        found["exceeded limits on voltages, currents or sums of flows"] = pq.read_table(file)["overload_mw"].to_numpy()
     return [name for name, power_mw in found.items() if (power_mw > RULES.tolerance_w / W_PER_MW).any()]

@@ -27,7 +27,7 @@ from gridaccord.results.economy_rows import certificate_rows, contract_rows, res
 from gridaccord.results.errors import RunError
 from gridaccord.results.events import PHASES, Event, case_times, fault_rows, phase_seconds, read_events
 from gridaccord.results.hub_history import EndedInterval, HubHistory, read_hub_history
-from gridaccord.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome
+from gridaccord.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, stated_voltages
 from gridaccord.results.ledger_blocks import read_blocks, validator_names
 from gridaccord.results.production import Costs, commitment_rows, offers_at_cost, production_rows, sites_of, true_costs
 from gridaccord.results.region_history import Bill, RegionHistory, read_region_history
@@ -39,6 +39,7 @@ from gridaccord.results.tables import DAY_AHEAD_TABLES, FOLDER, PRODUCTION, TABL
 from gridaccord.results.whole_grid import join
 from gridaccord.runner.run_folder import FORMAT
 from gridaccord_base.stamps import FormatError
+from topology.ac.feeder_flow import ONE_PU
 from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import tie_name
@@ -129,6 +130,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "rounds": list(_round_rows(record.hub)),
         "offers": [row for region in record.regions for row in _offer_rows(region)],
         "connection_limits": [row for region in record.regions for row in _connection_rows(region)],
+        "voltages": [*_voltage_rows(record)],
         "bills": [row for region in record.regions for row in _bill_rows(region)],
         "contracts": [row for region in record.regions for row in contract_rows(region)],
         "responses": [row for region in record.regions for row in response_rows(region)],
@@ -254,6 +256,18 @@ def _connection_rows(region: RegionHistory) -> Iterator[Row]:
                 yield (_start_ms(interval), region.name, row.name, first.bus, first.owner, *powers, row.is_below_floor)
 
 
+def _voltage_rows(record: RunRecord) -> Iterator[Row]:
+    for region, grid in zip(record.regions, record.folder.grids, strict=True):
+        for interval, found in sorted(region.schedules.items()) if grid.network.feeders else ():
+            voltages = stated_voltages(grid.network, [found.schedule])
+            for own in voltages.feeders if voltages else ():
+                buses, limits_pu = own.feeder.bus_ids, (own.feeder.limit_pu[::-1].T / ONE_PU).round(12).tolist()
+                for bus, size_pu, limits in zip(
+                    buses, own.voltage_pu.tolist(), [[None] * 2, *limits_pu[1:]], strict=True
+                ):
+                    yield (_start_ms(interval), region.name, buses[1], bus, size_pu, *limits)
+
+
 def _region_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
     for region, grid in zip(record.regions, record.study.grid.regions, strict=True):
         of_site = electric_shares(grid.network)
@@ -279,8 +293,8 @@ def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
             continue
         region = record.regions[int(record.study.grid.region_of_bus[place])].name
         price, energy = float(outcome.price[place]), float(outcome.energy[place])
-        loss = 0.0 if outcome.loss_price is None else float(outcome.loss_price[place])
-        yield (start, region, bus, network.carriers[place], price, energy, price - energy - loss, loss)
+        parts = [0.0 if one is None else float(one[place]) for one in (outcome.loss_price, outcome.voltage_price)]
+        yield (start, region, bus, network.carriers[place], price, energy, price - energy - sum(parts), *parts)
 
 
 def _limit_mw(record: RunRecord, branch: int, flow_w: float) -> float | None:

@@ -8,7 +8,7 @@ If a region cleared its own market, this module repeats that clearing to get the
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -17,24 +17,28 @@ from actors.fleet.production import per_mwh
 from coordinator.interval.party.changed_public import changed_public, is_same_model
 from coordinator.interval.party.dispatch import offered
 from coordinator.interval.statements.grids import AS_AT_GENESIS, GridSummary
-from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.statements.schedules import Curve, Schedule
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.statements.voltages import FeederVoltages
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.rows.own_losses import first_losses, joined_losses
 from coordinator.market.coupling.session import other_limits, outage_limits
 from coordinator.market.coupling.wire import integers
 from coordinator.market.direct.alone import ClearedAlone, clear_alone
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.limits import FlowSums
+from coordinator.market.limits import FlowSums, Limits
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import injection_at_buses
+from coordinator.market.voltages import FeederRows, Voltages
 from gridaccord.results.errors import RunError
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory, ScheduleSet
 from gridaccord.results.run_grid import RunLedgers
 from gridaccord.results.whole_grid import TIE, WholeGrid, as_published, join_changed
+from topology.ac.feeder_proof import Witness
+from topology.ac.feeder_rows import Row
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
 from topology.kron import KronReduction
@@ -75,6 +79,8 @@ class IntervalOutcome:
     """The part of each price that pays for marginal losses."""
     sum_price: Mapping[int | None, FloatArray] = field(default_factory=dict)
     """The signed shadow prices of the public sums of flows: of each region alone, and under None of the coupling."""
+    voltage_price: FloatArray | None = None
+    """The part of each price that the limits of voltages cause."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +101,31 @@ def _as_stated(first: Losses, found: ScheduleSet, region: str) -> Losses:
         )
     names = ("around_w", "near_w", "limit_w", "passes", "loss_w", "shadow_price")
     return replace(first, **{name: integers(getattr(stated, name)) for name in names})  # type: ignore[arg-type]
+
+
+def stated_voltages(network: DcNetwork, schedules: Iterable[Schedule]) -> Voltages | None:
+    """Return the feeders of a network that these schedules state, if any. Raises RunError.
+
+    Schedules have no witness for their slopes. It is zero here, until `Voltages.with_found_slopes` computes it.
+    """
+    stated = {one.bus: one for schedule in schedules if schedule.voltages for one in schedule.voltages.feeders}
+    feeders = [one for one in network.feeders if one.bus_ids[1] in stated]
+    if not feeders:
+        return None
+    placed = Voltages.none_yet(feeders, network.bus_ids, network.branch_ids).feeders
+    rows = [row for one in feeders for row in stated[one.bus_ids[1]].rows]
+    outcome = integers(row.shadow_price for row in rows), integers(row.violation_w for row in rows)
+    return Voltages(tuple(_with_stated(one, stated[one.feeder.bus_ids[1]]) for one in placed), *outcome)
+
+
+def _with_stated(own: FeederRows, stated: FeederVoltages) -> FeederRows:
+    rows = tuple(Row(one.bound, one.scale, integers(one.slopes), one.limit_w) for one in stated.rows)
+    voltage_pu = np.array([stated.real_pu, stated.imaginary_pu], dtype=np.int64)
+    slopes = np.zeros((2, len(rows), len(stated.real_pu)), dtype=np.int64)
+    found = own._replace(rows=rows, passes=stated.passes, witness=Witness(voltage_pu, slopes, slopes[:, :, 0]))
+    if not found.is_well_formed():
+        raise RunError(f"{own.feeder.name}: the voltages in a schedule do not fit it; restore its region's grid file")
+    return found
 
 
 class GridStudy:
@@ -141,12 +172,17 @@ class GridStudy:
         link_w = np.zeros(len(network.link_ids), dtype=np.int64) if public is None else public.link_w
         injection = self._injection_w(regions, known, link_w)
         flow_w, curves = self._flow_w(injection - loss_w, switched), ended.agreement.curves if ended.agreement else ()
+        coupled = (found.schedule for found in known if not found.is_alone)
+        voltages, voltage_price = stated_voltages(switched.network, coupled), np.zeros(network.bus_count)
         if public is not None:
             shadow, outages = self._agreed_shadow_prices(public), outage_limits(network, public)
             added = outages.line_price(len(shadow)) + (0 if losses is None else losses.line_price(len(shadow)))
             added += sum(one.line_price(len(shadow)) for one in other_limits(network, public))
+            if voltages is not None:
+                added[switched.closed] += voltages.line_price(len(switched.closed))
+                voltage_price = voltages.price_component(switched.network, switched.transfer) / _FIXED
             sum_price[None] = public.sum_price / _FIXED
-            at_boundary = self._with_own_tie_prices(public.boundary_price, curves, losses)
+            at_boundary = self._with_own_tie_prices(public.boundary_price, {k: known[k] for k in curves}, losses)
             price = self._agreed_prices(at_boundary, shadow + added / _FIXED, switched)
             for number in curves:
                 self._put_feeder(number, regions[number], known[number], flow_w, (price, shadow))
@@ -161,6 +197,9 @@ class GridStudy:
         for number, delivered in alone.items():
             cleared = self.cleared_alone(number, regions[number], interval, delivered)
             self._put_alone(number, cleared, (price, energy, shadow))
+            own, part = self.grid.regions[number], cleared.clearing.voltages
+            in_own = 0 if part is None else part.price_component(own.network, PowerTransferFactors(own.network))
+            voltage_price[own.buses] = in_own / _FIXED
             for sums in (one for one in cleared.clearing.others if isinstance(one, FlowSums)):
                 sum_price[number] = sums.shadow_price / _FIXED
             outages += cleared.clearing.outages.renumbered(self.grid.regions[number].branches)
@@ -180,6 +219,7 @@ class GridStudy:
             losses_alone=losses_alone,
             loss_price=loss_price,
             sum_price=sum_price,
+            voltage_price=voltage_price,
         )
 
     def _stated_losses(
@@ -230,12 +270,19 @@ class GridStudy:
         level[network.components[boundary]] = agreed - congestion[boundary]
         return np.asarray(congestion + level[network.components])
 
-    def _with_own_tie_prices(self, agreed: IntArray, curves: Sequence[int], losses: Losses | None) -> IntArray:
+    def _with_own_tie_prices(
+        self, agreed: IntArray, curves: Mapping[int, ScheduleSet], losses: Losses | None
+    ) -> IntArray:
         """Return the LMPs at the boundary buses. That of a curve lacks its own rows' prices on tie-lines."""
         grid, ties, price = self.grid, self.grid.interconnection, agreed.copy()
-        for number in curves if losses is not None else ():
-            is_own = np.isin(np.arange(len(losses)), losses.zone[grid.regions[number].buses])
-            own = losses.solved(losses.shadow_price * is_own, losses.violation_w).line_price(grid.network.branch_count)
+        for number, found in curves.items():
+            rows: list[Limits | None] = [stated_voltages(grid.network, [found.schedule])]
+            if losses is not None:
+                is_own = np.isin(np.arange(len(losses)), losses.zone[grid.regions[number].buses])
+                rows.append(losses.solved(losses.shadow_price * is_own, losses.violation_w))
+            if not any(rows):
+                continue
+            own = np.sum([one.line_price(grid.network.branch_count) for one in rows if one], axis=0)
             bus = ties.offsets[number]
             sign = 1.0 * (ties.tie_from == bus) - (ties.tie_to == bus)
             price[bus] += round(
@@ -380,7 +427,9 @@ class ChangedStudy:
         found = self.real.outcome(ended, self.regions)
         assert found is not None, "both grids have the same schedules"
         for own, seen in zip(real.regions, self.coupled.grid.regions, strict=True):
-            for name in () if own.index in found.alone else ("price", "derived_price", "energy", "loss_price"):
+            for name in (
+                () if own.index in found.alone else ("price", "derived_price", "energy", "loss_price", "voltage_price")
+            ):
                 getattr(found, name)[own.buses] = getattr(agreed, name)[seen.buses[: len(own.buses)]]
         return found
 

@@ -85,11 +85,12 @@ PRICES = Table(
             "congestion_eur_per_mwh",
             _REAL,
             "EUR/MWh",
-            "part of the LMP caused by full lines, also after outages: the LMP less the other two parts",
+            "part of the LMP caused by full lines, also after outages: the LMP less the other three parts",
         ),
         Column(
             "loss_eur_per_mwh", _REAL, "EUR/MWh", "part of the LMP that pays for marginal losses; 0 without `losses`"
         ),
+        Column("voltage_eur_per_mwh", _REAL, "EUR/MWh", "part of the LMP caused by voltages; 0 without `voltage`"),
     ),
 )
 REGIONS = Table(
@@ -206,6 +207,19 @@ CONNECTION_LIMITS = Table(
         Column("import_limit_mw", _REAL, "MW", "most that they may withdraw together"),
         Column("beyond_mw", _REAL, "MW", "part of the schedule that the limits do not allow"),
         Column("below_floor", _FLAG, "", "whether a limit is below its floor, because the floor is not safe"),
+    ),
+)
+VOLTAGES = Table(
+    "voltages",
+    "interval and bus of a feeder, with the key `voltage`; the head of each feeder comes first",
+    (
+        _INTERVAL,
+        _REGION,
+        Column("feeder", _TEXT, "", "the feeder's first bus after its head"),
+        _BUS,
+        Column("voltage_pu", _REAL, "pu", "the voltage that the schedule states"),
+        Column("min_voltage_pu", _REAL, "pu", "lower limit; null for the head"),
+        Column("max_voltage_pu", _REAL, "pu", "upper limit; null for the head"),
     ),
 )
 FLOWS = Table(
@@ -557,6 +571,7 @@ TABLES = (
     OFFERS,
     DISPATCH,
     CONNECTION_LIMITS,
+    VOLTAGES,
     FLOWS,
     TIE_LINES,
     SETTLEMENTS,
@@ -594,10 +609,10 @@ OUTAGES = Table(
 )
 LIMITS = Table(
     "limits",
-    "interval and limit on a sum of flows that binds",
+    "interval and limit on a sum of flows, a voltage or a current that binds",
     (
         _INTERVAL,
-        Column("kind", _TEXT, "", "kind of the limit, such as `interface`"),
+        Column("kind", _TEXT, "", "kind of the limit, such as `interface`, `voltage` or `current`"),
         Column("name", _TEXT, "", "id of the limit"),
         Column("flow_mw", _REAL, "MW", "the weighted sum of flows"),
         Column("limit_mw", _REAL, "MW", "the limit that binds, with its sign"),
@@ -721,7 +736,9 @@ def read_tables(folder: Path) -> dict[str, pa.Table]:
     ac = AC_TABLES if all((folder / f"{table.name}.parquet").is_file() for table in AC_TABLES) else ()
     planned = DAY_AHEAD_TABLES if (folder / "commitment.parquet").is_file() else ()
     # Earlier releases did not write these tables.
-    lacking = (one for one in (CONNECTION_LIMITS, OUTAGES, LIMITS) if not (folder / f"{one.name}.parquet").is_file())
+    lacking = (
+        one for one in (CONNECTION_LIMITS, VOLTAGES, OUTAGES, LIMITS) if not (folder / f"{one.name}.parquet").is_file()
+    )
     empty = {one.name: one.schema.empty_table() for one in lacking}
     stored = (one.name for one in (*TABLES, *PROOFS, *ac, *planned) if one.name not in empty)
     return {name: pq.read_table(folder / f"{name}.parquet") for name in stored} | empty

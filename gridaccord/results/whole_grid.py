@@ -83,6 +83,7 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
         else _numbers(branches, regions, "resistance", ties, public.tie_resistance),
         sums=public.sums,
         joint_outages=(*public.joint_outages, *(one for region in regions for one in region.network.joint_outages)),
+        feeders=tuple(one for region in regions for one in region.network.feeders),
     )
     return WholeGrid(network, region_of_bus, region_of_branch, tuple(regions), public, ties)
 
@@ -131,6 +132,7 @@ def as_published(region: RegionGrid, public: PublicNetwork) -> RegionGrid:
         flow_max_w=unlimited,
         security=None if own.security is None else Security(none != 0, -unlimited, unlimited),
         resistance=None if own.resistance is None else none,
+        feeders=(),
     )
     buses = np.pad(region.buses, (0, added), constant_values=NEW)
     return replace(region, network=network, boundary=boundary, buses=buses, branches=none + NEW)

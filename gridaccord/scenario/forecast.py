@@ -34,7 +34,7 @@ def local_prices(
             direct = network, DirectClearing(network, rules), [*map(network.bus_ids.index, buses)]
         steps = tabulate(book, rules).steps
         width_w, fixed_w = steps.width_w.astype(np.float64), -steps.withdrawal_w.astype(np.float64)
-        cleared = direct[1].clear(steps.bus, width_w, steps.price_micro_per_mwh / MICRO, fixed_w)
+        cleared = direct[1].clear(steps.bus, width_w, steps.price_micro_per_mwh / MICRO, fixed_w, steps.loads)
         if cleared is not None and cleared.is_unique:
             price = np.rint(cleared.lmp * MICRO).astype(np.int64)
         else:

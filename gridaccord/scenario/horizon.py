@@ -5,7 +5,7 @@ Devices need intervals of one length. Chains fix converters and the set of tie-l
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import groupby, pairwise
@@ -122,17 +122,26 @@ def announced_outages(
 
 
 def check_feeders_stay(
-    network: DcNetwork, intervals: Sequence[MarketInterval], faults: Sequence[Fault], source: str
+    network: DcNetwork,
+    between: Container[Key],
+    intervals: Sequence[MarketInterval],
+    faults: Sequence[Fault],
+    source: str,
 ) -> None:
-    """Raise ConfigurationError if a series or a fault would change the AC model of a feeder, which chains keep."""
+    """Raise ConfigurationError if a series or a fault would change the AC model of a feeder, which chains keep.
+
+    The switches `between` regions may change.
+    """
     inside = {branch for feeder in network.feeders for branch in feeder.branch_ids}
     reason = "chains keep the model of a feeder while `voltage` is set"
     for quantity, name in of_network(intervals[0].changes) if inside else ():
-        if quantity == FEEDER_MVAR or (QUANTITIES[quantity].owner == "branch" and name in inside):
+        is_inside = QUANTITIES[quantity].owner == "branch" and name in inside and (quantity, name) not in between
+        if quantity == FEEDER_MVAR or is_inside:
             key = (REACTIVE_DEMAND if quantity == FEEDER_MVAR else quantity), name
             raise _refusal(source, key, reason, "use `couple` or `sweep`")
-    for fault in (one for one in faults if one.kind is FaultKind.LINE_OUTAGE and one.line in inside):
-        raise ConfigurationError(f"faults: line {fault.line} cannot fail, because {reason}; choose another line")
+    for line in (one.line for one in faults if one.kind is FaultKind.LINE_OUTAGE):
+        if line in inside and ("branch_in_service", line) not in between:
+            raise ConfigurationError(f"faults: line {line} cannot fail, because {reason}; choose another line")
 
 
 def _why_constant(

@@ -43,6 +43,7 @@ from gridaccord.scenario.horizon import (
     check_gapless,
     check_store_series,
     of_one_length,
+    switches_between_regions,
     without_series,
 )
 from gridaccord.scenario.households import battery_sites, homes_of
@@ -57,7 +58,7 @@ from gridaccord.scenario.scenario import (
 )
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
-from topology.ac.feeders import check_has_feeders, feeder_warnings, market_network
+from topology.ac.feeders import check_has_feeders, feeder_warnings, market_network, with_reactive_of
 from topology.arrays import FloatArray
 from topology.case_files import choose_regions
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
@@ -140,8 +141,10 @@ class ScenarioMarket:
 
     def network_of(self, grid: Grid) -> DcNetwork:
         """Return the network that the market sees, given the grid of an interval. Raises GridError."""
-        if grid is not self.case.grid:
-            return self._built(grid)
+        usual = self.case.grid
+        if grid is not usual:
+            is_same = usual.voltage and not self.reshapes and replace(grid, voltage=usual.voltage) == usual
+            return with_reactive_of(self.network_of(usual), grid) if is_same else self._built(grid)
         if not self._usual:
             self._usual.append(self._built(grid))
         return self._usual[0]
@@ -334,7 +337,13 @@ def _market(
     if inside := {bus for feeder in network.feeders for bus in feeder.bus_ids[1:]}:
         intervals = [replace(one, changes=with_feeder_values(one.changes, one.demand_mw, inside)) for one in intervals]
     if on_chains:
-        check_feeders_stay(network, intervals, scenario.faults, scenario.shown_case)
+        check_feeders_stay(
+            network,
+            switches_between_regions(case.grid, region_of_site),
+            intervals,
+            scenario.faults,
+            scenario.shown_case,
+        )
     outages = announced_outages(case.grid, region_of_site, intervals, scenario.shown_case) if on_chains else ()
     parameters = replace(
         fleet_parameters(scenario, of_devices, intervals, network),
@@ -378,8 +387,6 @@ def _check_keys(scenario: Scenario, on_chains: bool) -> None:
     """Raise ConfigurationError for a key that chains or the day-ahead stage cannot follow."""
     if (on_chains or scenario.commitment) and (scenario.segments or 0) > STEPS_MAX:
         raise ConfigurationError(f"segments: chains and plans take offers of up to {STEPS_MAX} steps; give no more")
-    if scenario.voltage and scenario.groups:
-        raise ConfigurationError("voltage: groups of regions know no voltages; leave out `groups`")
     if scenario.voltage and (scenario.commitment or scenario.day_ahead):
         raise ConfigurationError(
             "voltage: the day-ahead stage knows no voltages; leave out `commitment` and `day_ahead`"

@@ -17,11 +17,11 @@ from coordinator.market.clearing import limits_of
 from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.direct import clearing as direct
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
-from coordinator.market.limits import LimitResult
-from coordinator.market.offers import MICRO, MarketRules, tabulate
+from coordinator.market.limits import LimitResult, Limits
+from coordinator.market.offers import MICRO, MarketRules, StepLoads, tabulate
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.market import RegionalMarket
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.units import W_PER_MW
 
@@ -31,6 +31,7 @@ class Dispatch:
     """The power of each resource, the LMP per MWh of each bus, and the flow on each branch and link.
 
     `limits` are those that bind or are exceeded. `coupling` is None if the interval was cleared directly.
+    `rows` has at least the solved rows for losses and voltages, on the lines of `network`.
     """
 
     power_w: FloatArray
@@ -39,6 +40,8 @@ class Dispatch:
     link_w: FloatArray
     limits: Sequence[LimitResult] = ()
     coupling: Outcome | None = None
+    network: DcNetwork | None = None
+    rows: Sequence[Limits] = ()
 
     def objective_per_h(self, book: Book, rules: MarketRules) -> float:
         """Return the cost of the accepted offers, with the penalties for shed and curtailed power and for overloads."""
@@ -52,19 +55,24 @@ class Dispatch:
 class DirectClearing:
     """Clears the intervals of one network with a single program."""
 
-    def __init__(self, network: DcNetwork, site: IntArray, rules: MarketRules) -> None:
-        """`site` has the site of each resource."""
+    def __init__(self, network: DcNetwork, site: IntArray, rules: MarketRules, is_load: BoolArray) -> None:
+        """`site` and `is_load` have an entry for each resource."""
         self._direct, self._site, self._rules = direct.DirectClearing(network, rules), site, rules
-        self._sites = len(network.site_ids)
+        self._network, self._sites, self._is_load = network, len(network.site_ids), is_load
 
     def clear(self, book: Book, *, any_prices: bool = False) -> Dispatch | None:
         """Return the optimum, or None if only the coupling can decide it. With `any_prices`, ties need no rule."""
         columns = Columns.of(book, self._rules)
         fixed_w = np.asarray(np.bincount(self._site, columns.lowest_w, self._sites), dtype=np.float64)
-        found = self._direct.clear(self._site[columns.owner], columns.width_w, columns.price_per_mwh, fixed_w)
+        loads = None
+        if self._network.feeders:
+            taken_w = np.bincount(self._site, -columns.lowest_w * self._is_load, self._sites).astype(np.int64)
+            loads = StepLoads((columns.width_w * self._is_load[columns.owner]).astype(np.int64), taken_w)
+        found = self._direct.clear(self._site[columns.owner], columns.width_w, columns.price_per_mwh, fixed_w, loads)
         if found is None or not (found.is_unique or any_prices):
             return None
-        return Dispatch(np.rint(columns.power_w(found.accepted_w)), found.lmp, found.flow_w, found.link_w, found.limits)
+        power_w = np.rint(columns.power_w(found.accepted_w))
+        return Dispatch(power_w, found.lmp, found.flow_w, found.link_w, found.limits, None, self._network, found.rows)
 
 
 class CoupledClearing:
@@ -94,4 +102,4 @@ class CoupledClearing:
         whole = combined_clearing(cut, outcome, steps)[1]
         flow_w, link_w = (one.astype(np.float64) for one in (whole.flow_w(cut.network), whole.link_w))
         lmp = from_fixed(whole.price, PRICE_BITS) / MICRO
-        return Dispatch(power_w, lmp, flow_w, link_w, limits_of(cut.network, whole), outcome)
+        return Dispatch(power_w, lmp, flow_w, link_w, limits_of(cut.network, whole), outcome, cut.network, whole.limits)

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property, partial
 
 import numpy as np
 import pandas as pd
 from rich.console import Console
 from rich.progress import track
 
+from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
+from coordinator.market.voltages import Voltages
+from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.simulation.two_stages import Sold
 from gridaccord.simulation.zones import ZonalResult
-from topology.arrays import FloatArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.grid import INSIDE
 from topology.units import W_PER_MW
 
@@ -93,6 +97,44 @@ class StudyResult:
     """The forecast of each series of demand and available power in MW, in columns such as `available:wind`."""
     actuals: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The same series in real time."""
+    voltages: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The voltage in pu at each bus of a feeder, except its head. This needs the key `voltage`."""
+    _parts: Callable[[], pd.DataFrame] = field(repr=False, default=pd.DataFrame)
+
+    @cached_property
+    def price_parts(self) -> pd.DataFrame:
+        """The parts `energy`, `loss`, `congestion` and `voltage` of each LMP, such as `price_parts["voltage"]`."""
+        return self._parts()
+
+
+class _Causes:
+    """What explains the LMPs of the intervals so far. It keeps only what an interval has, to save memory."""
+
+    def __init__(self) -> None:
+        self._references: list[IntArray] = []
+        self._components: IntArray | None = None
+        self._added: dict[int, FloatArray] = {}
+        self.voltage_pu: dict[int, FloatArray] = {}
+
+    def add(self, cleared: Dispatch) -> None:
+        network, number = cleared.network, len(self._references)
+        assert network is not None, "a simulation's dispatch has its network"
+        if self._components is not network.components:
+            self._components = network.components
+            self._reference = np.unique(self._components, return_index=True)[1][self._components]
+        self._references.append(self._reference)
+        if cleared.rows and (added := loss_and_voltage_prices(network, cleared.rows)).any():
+            self._added[number] = added
+        for one in (one for one in cleared.rows if isinstance(one, Voltages)):
+            self.voltage_pu[number] = one.voltage_pu(network.bus_count)
+
+    def parts(self, lmp: FloatArray, is_shown: BoolArray, index: pd.Index, buses: Sequence[str]) -> pd.DataFrame:
+        energy, added = np.take_along_axis(lmp, np.array(self._references), axis=1), np.zeros((2, *lmp.shape))
+        for number, own in self._added.items():
+            added[:, number] = own
+        parts = {"energy": energy, "loss": added[0], "congestion": lmp - energy - added.sum(0), "voltage": added[1]}
+        columns = pd.MultiIndex.from_product([list(parts), buses], names=("part", "bus"))
+        return pd.DataFrame(np.hstack([one[:, is_shown] for one in parts.values()]), index, columns)
 
 
 def finished(simulation: Simulation) -> StudyResult:
@@ -102,12 +144,14 @@ def finished(simulation: Simulation) -> StudyResult:
     limits: list[tuple[int, LimitResult]] = []
     zonal: list[ZonalResult] = []
     sold: list[Sold] = []
+    causes = _Causes()
     is_quiet = len(intervals) < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
     for number in track(range(len(intervals)), "simulating", console=Console(stderr=True), disable=is_quiet):
         outcome = simulation.step()
         limits += ((number, one) for one in outcome.cleared.limits)
         zonal += [outcome.zonal] if outcome.zonal else []
         sold += [outcome.sold] if outcome.sold else []
+        causes.add(outcome.cleared)
         for key in _KEPT:
             values = getattr(outcome, key)
             if not number:
@@ -133,6 +177,12 @@ def finished(simulation: Simulation) -> StudyResult:
     def frame(values: FloatArray, names: Sequence[str] | np.ndarray, kind: str = "resource") -> pd.DataFrame:
         return pd.DataFrame(values, index, pd.Index(list(names), name=kind), copy=False)
 
+    voltages = pd.DataFrame()
+    if stated := causes.voltage_pu:
+        voltages = pd.DataFrame(
+            np.array([*stated.values()])[:, is_shown], index[[*stated]], pd.Index(buses, name="bus")
+        )
+        voltages = voltages.reindex(index).dropna(axis="columns", how="all")
     of_stages = {}
     if sold:
         of_stages = {
@@ -161,6 +211,8 @@ def finished(simulation: Simulation) -> StudyResult:
         emissions=frame(found["co2_t"][:, setting.is_unit], resources[setting.is_unit]),
         **(_zonal_frames(zonal, index, lines[: len(branches)]) if len(zonal) == len(index) else {}),
         **of_stages,
+        voltages=voltages,
+        _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
 
 

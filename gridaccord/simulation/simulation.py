@@ -98,7 +98,7 @@ class _Network:
     """One state of the grid, and the ways to clear it."""
 
     def __init__(self, setting: Setting, values: Values) -> None:
-        market, self.values = setting.market, values
+        market, self.values, self._is_load = setting.market, values, setting.is_load
         grid = varied_grid(market.case.grid, values)
         network = market.network_of(grid)
         regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
@@ -117,7 +117,7 @@ class _Network:
 
     @cached_property
     def direct(self) -> DirectClearing:
-        return DirectClearing(self.venue.network, self.venue.site, self.venue.rules)
+        return DirectClearing(self.venue.network, self.venue.site, self.venue.rules, self._is_load)
 
 
 class Simulation:

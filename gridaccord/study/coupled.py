@@ -37,7 +37,7 @@ class BusPrice:
     """The price at a bus per MWh, and its parts.
 
     `energy` is the price at the reference (first) bus of the component. `loss` pays for the marginal losses on
-    the way from there, and `congestion` is the rest.
+    the way from there, `voltage` for the limits of voltages, and `congestion` is the rest.
     """
 
     bus: str
@@ -47,6 +47,7 @@ class BusPrice:
     energy: float
     congestion: float
     loss: float = 0.0
+    voltage: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -276,7 +276,7 @@ def show_clear(report: ClearReport, case: str) -> None:
     for label, powers in (("shed", result.shed), ("curtailed", result.curtailed), ("violated", result.violations)):
         _line(console, f"{label}: {_powers(powers)}")
     if report.with_prices:
-        _show_prices(console, result, asset)
+        _show_prices(console, result, asset, with_voltage=report.settings.voltage)
     for name in report.tables:
         _show_records(console, records(result, name))
     _show_warnings(console, report.warnings)
@@ -340,15 +340,18 @@ def _show_congested(console: Console, result: IntervalResult, asset: str) -> Non
         table.add_row(branch.name, f"{branch.flow_mw:.1f}", limit, f"{branch.shadow_price:.4f}")
     others: tuple[OutageFlow | LimitFlow, ...] = (*result.outages, *result.limits)
     for one in others:
-        table.add_row(one.name, f"{one.flow_mw:.1f}", f"{one.limit_mw:.1f}", f"{one.shadow_price:.4f}")
+        # The row of a voltage is a weighted sum that means nothing to a reader. Its name has the limit.
+        is_power = not (isinstance(one, LimitFlow) and one.kind == "voltage")
+        powers = (f"{power_mw:.1f}" * is_power for power_mw in (one.flow_mw, one.limit_mw))
+        table.add_row(one.name, *powers, f"{one.shadow_price:.4f}")
     console.print()
     console.print(table)
 
 
-def _show_prices(console: Console, result: IntervalResult, asset: str) -> None:
-    table = _table("bus", f"LMP {asset}/MWh", "energy", "congestion", "loss")
+def _show_prices(console: Console, result: IntervalResult, asset: str, *, with_voltage: bool) -> None:
+    table = _table("bus", f"LMP {asset}/MWh", "energy", "congestion", "loss", *["voltage"] * with_voltage)
     for price in result.prices:
-        parts = (price.lmp, price.energy, price.congestion, price.loss)
+        parts = (price.lmp, price.energy, price.congestion, price.loss, *[price.voltage] * with_voltage)
         table.add_row(price.bus, *(_money(part, 4) for part in parts))
     console.print()
     console.print(table)

@@ -23,7 +23,7 @@ _COLUMNS: Mapping[str, str] = {
     "intervals": "time duration_s objective production_cost gap rounds bytes seconds disclosed_share flowgates"
     " lmp_min lmp_weighted lmp_max shed_mw curtailed_mw violated_mw lmp_mean weight_h loss_mw loss_surplus"
     " co2_t_per_h",
-    "prices": "time bus region carrier lmp energy congestion loss",
+    "prices": "time bus region carrier lmp energy congestion loss voltage",
     "dispatch": "time unit bus dispatched_mw offered_mw curtailed_mw",
     "flows": "time kind id from_bus to_bus flow_mw limit_mw shadow_price",
     "events": "time event name mw",
@@ -108,7 +108,7 @@ def records(result: IntervalResult, table: str) -> list[dict[str, _Cell]]:
 def _rows(result: IntervalResult) -> Mapping[str, Iterator[Sequence[_Cell]]]:
     return {
         "intervals": iter([_interval_row(result)]),
-        "prices": ((p.bus, p.region, p.carrier, p.lmp, p.energy, p.congestion, p.loss) for p in result.prices),
+        "prices": map(astuple, result.prices),
         "dispatch": ((unit.unit, unit.bus, unit.mw, unit.offered_mw, unit.curtailed_mw) for unit in result.dispatch),
         "flows": _flow_rows(result),
         "events": _event_rows(result),

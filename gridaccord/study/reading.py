@@ -10,11 +10,10 @@ import numpy as np
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from actors.fleet.production import production_cost
 from coordinator.interval.statements.schedules import Curve
-from coordinator.market.clearing import Clearing
+from coordinator.market.clearing import Clearing, loss_and_voltage_prices
 from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, scaled
-from coordinator.market.limits import LimitResult
-from coordinator.market.losses import Losses
+from coordinator.market.limits import LimitResult, Limits
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
 from coordinator.market.outages import OutageLimits
 from coordinator.market.sites import injection_at_buses
@@ -32,7 +31,7 @@ from gridaccord.study.coupled import (
     UnitDispatch,
 )
 from topology.arrays import FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
+from topology.dc import UNLIMITED_W, DcNetwork
 from topology.grid import INSIDE
 from topology.regions import RegionCut
 from topology.units import W_PER_MW, watts
@@ -81,7 +80,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         disclosed_share=outcome.disclosed_share,
         flowgates=outcome.active_flowgates,
         regions=_regions(coupled, price, steps.injection_w(clearing.accepted_w), clearing.loss_w, dispatch),
-        prices=_prices(coupled, price, clearing.losses),
+        prices=_prices(coupled, price, clearing.limits),
         flows=flows,
         links=(*_link_flows(cut, outcome.public.link_w), *_conversions(cut, steps.injection_w(clearing.accepted_w))),
         dispatch=dispatch,
@@ -98,7 +97,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
     )
 
 
-def _prices(coupled: CoupledInterval, price: FloatArray, losses: Losses | None) -> tuple[BusPrice, ...]:
+def _prices(coupled: CoupledInterval, price: FloatArray, limits: Sequence[Limits]) -> tuple[BusPrice, ...]:
     cut = coupled.cut
     network, names = cut.network, cut.interconnection.region_names
     region_of = np.zeros(network.bus_count, dtype=np.int64)
@@ -106,12 +105,11 @@ def _prices(coupled: CoupledInterval, price: FloatArray, losses: Losses | None) 
         region_of[region.buses] = region.index
     _, references = np.unique(network.components, return_index=True)
     energy = price[references][network.components]
-    loss = np.zeros_like(price) if losses is None else losses.price_component(network, PowerTransferFactors(network))
-    loss /= MICRO << PRICE_BITS
-    columns = (network.bus_ids, region_of.tolist(), network.carriers, price.tolist(), energy.tolist(), loss.tolist())
+    parts = loss_and_voltage_prices(network, limits).T.tolist()
+    columns = (network.bus_ids, region_of.tolist(), network.carriers, price.tolist(), energy.tolist(), parts)
     return tuple(
-        BusPrice(bus, names[region], carrier, lmp, base, lmp - base - lost, lost)
-        for bus, region, carrier, lmp, base, lost in zip(*columns, strict=True)
+        BusPrice(bus, names[region], carrier, lmp, base, lmp - base - sum(own), *own)
+        for bus, region, carrier, lmp, base, own in zip(*columns, strict=True)
         if carrier != INSIDE
     )
 

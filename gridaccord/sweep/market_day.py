@@ -140,7 +140,8 @@ def _next_interval(
     coupling = outcome.cleared.coupling
     assert coupling is not None
     steps = tabulate(outcome.book.at_sites(tables.names, tables.site, len(network.site_ids)), rules).steps
-    central = solve_central(Problem(network, steps, rules, None if is_alone else simulation.markets.latest.losses))
+    agreed = (None, ()) if is_alone else (simulation.markets.latest.losses, simulation.markets.latest.given)
+    central = solve_central(Problem(network, steps, rules, *agreed))
     power_w, costs = [*map(watts, outcome.power_mw.tolist())], outcome.honest.curves()
     for place in np.flatnonzero(setting.fuel_per_mwh):
         costs[place] = Curve(0, (Step(power_w[place], round(setting.fuel_per_mwh[place] * MICRO)),))

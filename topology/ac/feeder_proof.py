@@ -40,9 +40,11 @@ from topology.units import RATIO_BITS
 
 _Exact = NDArray[Any]
 """Python's integers, which cannot overflow."""
+VOLTAGE_UNITS = 4
+"""The voltages of two machines may differ by this many last digits, and still both pass."""
 _LEAST_MISS = 1 << (PU_BITS - 4)
 """Each equation may miss by 1/16 VA, and by what the last digits of a voltage or a slope cause at its bus."""
-_VOLTAGE_DIGITS, _SLOPE_DIGITS = 1 << 3, 1 << 8
+_VOLTAGE_DIGITS, _SLOPE_DIGITS = 4 * VOLTAGE_UNITS, 256 * VOLTAGE_UNITS
 _TURN_BITS = 12
 
 

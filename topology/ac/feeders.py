@@ -12,7 +12,7 @@ import numpy as np
 
 from topology.ac.circuit import Circuit
 from topology.ac.power_flow import controls, demand_mvar
-from topology.arrays import ComplexArray, IntArray
+from topology.arrays import ComplexArray, FloatArray, IntArray
 from topology.dc import (
     FEEDER_LIMIT,
     PU_BITS,
@@ -46,6 +46,18 @@ def market_network(grid: Grid, convention: Convention | None = None) -> DcNetwor
             unrated = replace(one, ratings=Ratings())
             limits_w[:, place] = flow_limits_w(unrated, susceptance_w, int(network.shift_flow_w[place]))
     return replace(network, flow_min_w=limits_w[0], flow_max_w=limits_w[1], feeders=feeders)
+
+
+def with_reactive_of(network: DcNetwork, grid: Grid) -> DcNetwork:
+    """Return the `market_network` of a grid that differs from the network's own only in its reactive demand."""
+    assert grid.voltage is not None, "the market keeps voltages"
+    data, joined, feeders = grid.voltage, controls(grid, grid.voltage), []
+    for one in network.feeders:
+        fixed_var, var_per_w = _reactive(
+            grid, data, joined, [grid.buses[grid.bus_position[bus]] for bus in one.bus_ids]
+        )
+        feeders.append(replace(one, fixed_var=fixed_var, var_per_w=var_per_w))
+    return replace(network, feeders=tuple(feeders))
 
 
 def check_has_feeders(grid: Grid, network: DcNetwork) -> None:
@@ -100,21 +112,11 @@ def _feeder(
 ) -> Feeder:
     circuit, held_pu = Circuit.of(buses, branches, data, grid.base_mva), joined[buses[0].id].voltage_pu
 
-    def whole(values: object, scale: float) -> IntArray:
-        found = np.rint(np.array(values) * scale)
-        if not (np.abs(found) < FEEDER_LIMIT).all():
-            problem = "an admittance, a ratio or a reactive power is out of range"
-            raise GridError(grid.name, f"feeder of bus {buses[1].id}", problem, "check its data, such as tiny lines")
-        return np.asarray(found, dtype=np.int64)
-
     def parts(values: ComplexArray, scale: float = W_PER_MW) -> IntArray:
-        return whole([values.real, values.imag], scale)
+        return _whole(grid, buses, np.array([values.real, values.imag]) * scale)
 
-    idle_mvar, busy_mvar = (np.array([demand_mvar(bus, data, mw) for bus in buses]) for mw in (0.0, 1.0))
-    units_mvar = [0.0, *(joined[bus.id].min_mvar if bus.id in joined else 0.0 for bus in buses[1:])]
-    # The schedule of a load includes the conductance of its bus, which takes no reactive power.
-    per_mw, shunt_mw = busy_mvar - idle_mvar, np.array([bus.shunt_mw for bus in buses])
-    limits = [data.bus(bus.id) for bus in buses]
+    fixed_var, var_per_w = _reactive(grid, data, joined, buses)
+    limits_pu = np.array([(data.bus(bus.id).max_voltage_pu, data.bus(bus.id).min_voltage_pu) for bus in buses]).T
     return Feeder(
         bus_ids=circuit.bus_ids,
         branch_ids=circuit.branch_ids,
@@ -125,10 +127,29 @@ def _feeder(
         turns=parts(1 / circuit.ratio, 1 << PU_BITS),
         rating_va=np.array([*map(_rating_va, branches)], dtype=np.int64),
         shunt_fine=parts(circuit.shunt_mva, W_PER_MW << SHUNT_BITS),
-        limit_pu=whole([[one.max_voltage_pu for one in limits], [one.min_voltage_pu for one in limits]], 1 << PU_BITS),
-        fixed_var=whole(np.array(units_mvar) - idle_mvar + per_mw * shunt_mw, W_PER_MW),
-        var_per_w=whole(per_mw, 1 << RATIO_BITS),
+        limit_pu=_whole(grid, buses, limits_pu * (1 << PU_BITS)),
+        fixed_var=fixed_var,
+        var_per_w=var_per_w,
     )
+
+
+def _reactive(
+    grid: Grid, data: ReactiveData, joined: Mapping[str, UnitData], buses: Sequence[Bus]
+) -> tuple[IntArray, IntArray]:
+    """Return a feeder's `fixed_var` and `var_per_w`."""
+    idle_mvar, busy_mvar = (np.array([demand_mvar(bus, data, mw) for bus in buses]) for mw in (0.0, 1.0))
+    units_mvar = np.array([0.0, *(joined[bus.id].min_mvar if bus.id in joined else 0.0 for bus in buses[1:])])
+    # The schedule of a load includes the conductance of its bus, which takes no reactive power.
+    per_mw, shunt_mw = busy_mvar - idle_mvar, np.array([bus.shunt_mw for bus in buses])
+    fixed_mvar = units_mvar - idle_mvar + per_mw * shunt_mw
+    return _whole(grid, buses, fixed_mvar * W_PER_MW), _whole(grid, buses, per_mw * (1 << RATIO_BITS))
+
+
+def _whole(grid: Grid, buses: Sequence[Bus], values: FloatArray) -> IntArray:
+    if not (np.abs(values) < FEEDER_LIMIT).all():
+        problem = "an admittance, a ratio or a reactive power is out of range"
+        raise GridError(grid.name, f"feeder of bus {buses[1].id}", problem, "check its data, such as tiny lines")
+    return np.asarray(np.rint(values), dtype=np.int64)
 
 
 def _rating_va(branch: Branch) -> int:

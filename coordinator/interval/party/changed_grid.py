@@ -116,6 +116,11 @@ class _Draft:
                 ties[branch.id] = self._tie_limits(source, branch)
                 continue
             lines[branch.id] = _changed_line(source, branch, lines)
+            for feeder in self._first.network.feeders:
+                models = (lines[branch.id].model, self.lines.get(branch.id, lines[branch.id]).model)
+                if any({one.from_bus, one.to_bus} & {*feeder.bus_ids[1:]} for one in models):
+                    problem = f"it belongs to the {feeder.name}, whose AC model a change cannot describe"
+                    raise GridError(source, f"branch {branch.id}", problem, "with `voltage`, feeders stay as they are")
             if branch.model is not None:
                 self._connect(source, f"branch {branch.id}", branch.model, carriers, scales)
         for name, limits in change.links:

@@ -10,6 +10,7 @@ import numpy as np
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Curve, Scheduled, ScheduledLosses
+from coordinator.interval.statements.voltages import FeederVoltages, PricedRow, ScheduledVoltages
 from coordinator.market.clearing import Clearing
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even, from_fixed
 from coordinator.market.offers import MarketRules, StepKind, TabulatedBook, build_book, sheddable_w, tabulate
@@ -108,6 +109,21 @@ def scheduled_losses(clearing: Clearing, duration_s: int) -> ScheduledLosses | N
     surplus = divide_half_even(losses.surplus_exact() * duration_s, WATT_SECONDS_PER_MWH << PRICE_BITS)
     lists = (losses.around_w, losses.near_w, losses.limit_w, losses.passes, losses.loss_w, losses.shadow_price)
     return ScheduledLosses(surplus, *(tuple(values.tolist()) for values in lists))
+
+
+def scheduled_voltages(clearing: Clearing) -> ScheduledVoltages | None:
+    """Return the voltages of a region's clearing as its schedule states them, or None if it has no feeders."""
+    if (voltages := clearing.voltages) is None:
+        return None
+    feeders, outcomes = [], zip(voltages.shadow_price.tolist(), voltages.violation_w.tolist(), strict=True)
+    for one in voltages.feeders:
+        assert one.witness is not None, "a clearing states its voltages"
+        rows = (
+            PricedRow(row.bound, row.scale, (*row.slopes.tolist(),), row.limit_w, *next(outcomes)) for row in one.rows
+        )
+        real_pu, imaginary_pu = map(tuple, one.witness.voltage_pu.tolist())
+        feeders.append(FeederVoltages(one.feeder.bus_ids[1], one.passes, real_pu, imaginary_pu, tuple(rows)))
+    return ScheduledVoltages(tuple(feeders))
 
 
 def _recourse_w(offers: Offered, accepted_w: IntArray) -> tuple[IntArray, IntArray]:

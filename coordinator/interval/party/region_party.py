@@ -14,7 +14,14 @@ from dataclasses import dataclass, replace
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.limits import Award, connection_limits
-from coordinator.interval.party.dispatch import known_prices, offered, priced, scheduled, scheduled_losses
+from coordinator.interval.party.dispatch import (
+    known_prices,
+    offered,
+    priced,
+    scheduled,
+    scheduled_losses,
+    scheduled_voltages,
+)
 from coordinator.interval.party.fallback import fixed_injection_w
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.decisions import (
@@ -178,9 +185,8 @@ class RegionParty:
         own = offered(offers, resources, known.grid.network, known.rules)
         cleared = clear_alone(known.grid, own.table.steps, known.rules, injection_w)
         others = priced({name: resources[name] for name in unoffered}, own.network, cleared.clearing)
-        return Schedule(
-            0, scheduled(own, cleared.clearing), others, scheduled_losses(cleared.clearing, duration_s)
-        ).encode()
+        losses, voltages = scheduled_losses(cleared.clearing, duration_s), scheduled_voltages(cleared.clearing)
+        return Schedule(0, scheduled(own, cleared.clearing), others, losses, voltages=voltages).encode()
 
     def with_limits(
         self,
@@ -235,7 +241,12 @@ class RegionParty:
         has_price = rows or any(abs(row.price) >> PRICE_BITS for row in others)
         losses = scheduled_losses(clearing, decision.interval.duration_s)
         schedule = Schedule(
-            transfer.amount, rows, others if has_price else (), losses, for_positions=transfer.for_positions
+            transfer.amount,
+            rows,
+            others if has_price else (),
+            losses,
+            for_positions=transfer.for_positions,
+            voltages=scheduled_voltages(clearing),
         )
         self._messages[_at(decision, Step.SCHEDULE)] = schedule.encode()
 

@@ -20,6 +20,7 @@ from coordinator.market.coupling.wire import HUB, only, parse
 from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import PRICE_BITS
 from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.ac.feeder_proof import VOLTAGE_UNITS
 
 UNITS, _BITS = 2, 36
 """Two numbers match if they differ by at most `UNITS + largest / 2**_BITS`.
@@ -112,13 +113,14 @@ def _vote(message: bytes) -> Split:
     computed += [
         (_FACTOR_UNITS, [one for limit in interval.outage_limits for one in (limit.factor, *limit.more_factor)])
     ]
-    computed += [(UNITS, [*row.row_fine]) for row in interval.loss_rows]
+    own_rows: list[pb.LossRow | pb.StatedRow] = [*interval.loss_rows, *interval.stated_rows]
+    computed += [(UNITS, [*row.row_fine]) for row in own_rows]
     computed += [(_SUSCEPTANCE_UNITS, [gate.outage_susceptance_fine for gate in interval.flowgates])]
     for gate in interval.flowgates:
         gate.outage_susceptance_fine = int(gate.outage_susceptance_fine != 0)
     for limit in interval.outage_limits:
         limit.factor, limit.more_factor[:] = 0, [0] * len(limit.more_factor)
-    for row in interval.loss_rows:
+    for row in own_rows:
         row.ClearField("row_fine")
     return encoded(parsed), [*zip((UNITS, GAP_UNITS), certificate, strict=True), (UNITS, prices), *computed]
 
@@ -155,6 +157,14 @@ def _schedule(message: bytes) -> Split:
         numbers += [
             (UNITS + (max(pair) >> _LIMIT_BITS), pair) for pair in ([r.export_w, r.import_w] for r in limits.rows)
         ]
+    for feeder in schedule.voltages.feeders if schedule.voltages else ():
+        priced = [replace(row, limit_w=0, shadow_price=0, violation_w=0) for row in feeder.rows]
+        exact.append((feeder.bus, feeder.passes, priced))
+        numbers += [(UNITS, [power_w]) for row in feeder.rows for power_w in (row.limit_w, row.violation_w)]
+        numbers.append((UNITS, [row.shadow_price for row in feeder.rows]))
+        # Voltages get no relative tolerance: those of another validator must pass the same proof as one's own.
+        voltage_pu = [*feeder.real_pu, *feeder.imaginary_pu]
+        numbers.append((VOLTAGE_UNITS - (max(map(abs, voltage_pu)) >> _BITS), voltage_pu))
     return exact, numbers
 
 

@@ -5,6 +5,7 @@ topics     the subject of a statement: interval, protocol step, attempt and roun
 signed     a message with the signatures of a quorum
 connection_limits  the export and import limits that come with a schedule
 positions  what regions have sold each other a day ahead
+voltages   the voltages that a schedule causes in a region's feeders
 schedules  statements of a region on its own chain: offers, schedules and metered energy
 sealed     offers that stay secret until the gate is closed
 decisions  statements of the hub's validators

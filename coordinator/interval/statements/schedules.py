@@ -16,6 +16,7 @@ from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECON
 from coordinator.interval.statements.connection_limits import ScheduledLimits
 from coordinator.interval.statements.positions import ForPositions
 from coordinator.interval.statements.topics import Interval
+from coordinator.interval.statements.voltages import ScheduledVoltages
 from coordinator.ledger.formats.codec import (
     Form,
     Hash,
@@ -181,6 +182,7 @@ class Schedule(Record):
     losses: Annotated[ScheduledLosses | None, _if_marked(ScheduledLosses)] = None
     limits: Annotated[ScheduledLimits | None, _if_marked(ScheduledLimits)] = None
     for_positions: Annotated[ForPositions | None, _if_marked(ForPositions)] = None
+    voltages: Annotated[ScheduledVoltages | None, _if_marked(ScheduledVoltages)] = None
 
     def check(self) -> None:
         """Raise DecodeError unless resources are in ascending order."""

@@ -4,7 +4,7 @@ verdict         the results of checks
 audits          audits of all ledgers, in several processes
 ledgers         are the ledgers valid, and do the copies agree?
 completeness    do the ledgers hold every interval, offer and bill of the run?
-lines           does the dispatch survive outages, and produce its losses?
+lines           does the dispatch survive outages, produce its losses, and keep its voltages?
 market          are the outcomes feasible, optimal and priced correctly?
 meter_rules     recomputes a meter's energy from its readings and its log, by the documented rules
 bill_rules      recomputes a resource's metered energy and bill, by the documented rules

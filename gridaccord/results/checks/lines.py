@@ -1,4 +1,4 @@
-"""Checks that a dispatch survives its outages and produces its losses, and finds what each outage costs.
+"""Checks that a dispatch survives its outages, produces its losses and keeps its voltages. Finds what outages cost.
 
 The checks work on the whole grid and its power flow. They do not rely on what the regions screened or published.
 """
@@ -13,14 +13,16 @@ import numpy as np
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
+from coordinator.market.errors import CertificateError, SolverError
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import OutageFactors, OutageLimits
+from coordinator.market.voltages import Voltages
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.interval_outcome import RULES
 from gridaccord.results.tables import Row
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray
 from topology.dc import RESISTANCE_BITS, DcNetwork
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
@@ -44,17 +46,18 @@ def _excess_w(network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> F
 
 
 class LineChecks:
-    """The checks of outages and losses in one run. `outage_rows` are the rows of the table `outages`."""
+    """The checks of outages, losses and voltages in one run. `outage_rows` are the rows of the table `outages`."""
 
     def __init__(self) -> None:
         self._outages = Check("outages", float(RULES.tolerance_w), "W")
         self._losses = Check("losses", _LOSS_SHARE, "relative to the losses")
+        self._voltages = Check("voltages", 0.0, "")
         self.outage_rows: list[Row] = []
 
     @property
     def checks(self) -> tuple[Check, ...]:
         """The checks that had something to check."""
-        return tuple(check for check in (self._outages, self._losses) if check.checked)
+        return tuple(check for check in (self._outages, self._losses, self._voltages) if check.checked)
 
     def check_outages(self, interval: Interval, network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> None:
         """Check every line after every outage, and that only true limits that bind have a shadow price."""
@@ -79,6 +82,21 @@ class LineChecks:
         for zone in zones:
             miss_w = max(0.0, abs(losses.loss_w[zone] - true_w[zone]) - RULES.tolerance_w)
             self._losses.add_deviation(float(miss_w / max(true_w[zone], 1.0)), interval, "", f"{part}, zone {zone}")
+
+    def check_voltages(self, interval: Interval, network: DcNetwork, stated: Voltages | None, flow_w: IntArray) -> None:
+        """Check the stated voltages and rows of each feeder in integers. `stated` knows the dispatch."""
+        names = {one.feeder.name for one in stated.feeders} if stated else set()
+        for feeder in network.feeders:
+            self._voltages.add_condition(
+                feeder.name in names, interval, "", feeder.name, "no schedule has its voltages"
+            )
+        if stated is None:
+            return
+        self._voltages.checked += sum(len(one.feeder.bus_ids) + len(one.rows) for one in stated.feeders)
+        try:
+            stated.with_found_slopes().certified_gap(flow_w, RULES)
+        except (CertificateError, SolverError) as error:
+            self._voltages.add_condition(False, interval, "", "", str(error))
 
     def check_surplus(self, interval: Interval, region: str, due_exact: int, stated_micro: int) -> None:
         """Check the surplus of loss prices that a schedule states. `due_exact` is in W * fixed-point price."""

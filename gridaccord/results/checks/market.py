@@ -11,6 +11,7 @@ If the hub excludes a region, the coupling ignores that region's line limits and
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
@@ -23,18 +24,21 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.fixed_point import dot
+from coordinator.market.limits import Operation
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MICRO, OfferBook, build_book, sheddable_w, tabulate
+from coordinator.market.offers import MICRO, OfferBook, StepTable, build_book, sheddable_w, tabulate
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import values_at_sites
+from coordinator.market.voltages import Voltages
 from gridaccord.results.checks.lines import LineChecks, unkept_w
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.events import silenced
 from gridaccord.results.hub_history import EndedInterval
-from gridaccord.results.interval_outcome import RULES, IntervalOutcome
+from gridaccord.results.interval_outcome import RULES, IntervalOutcome, stated_voltages
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import Row
+from topology.ac.feeder_rows import ROUNDING_W
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors, Security
 from topology.units import W_PER_MW, WEIGHT_BITS
@@ -130,14 +134,19 @@ class MarketChecks:
             self.coupled.add_condition(is_coupled or name in silent, ended.interval, name, "", problem)
 
     def _part(self, part: Part, outcome: IntervalOutcome) -> None:
-        problem = _problem(part, outcome)
+        voltages = stated_voltages(part.network, (one.schedules[outcome.interval].schedule for one in part.regions))
+        problem = _problem(part, outcome, voltages)
         optimum = solve_central(problem).objective_micro_per_h / MICRO
         least = max(abs(optimum), _LEAST_COST_EUR_PER_H)
         cost = self._cost_eur_per_h(part, outcome)
-        agreed = part.agreed_micro_per_h
+        agreed, allowed = part.agreed_micro_per_h, _RELATIVE
+        if voltages is not None:
+            cost += float(voltages.violation_w.sum()) / W_PER_MW * _VIOLATION_EUR_PER_MWH
+            # Slopes are fractions, so no dispatch in whole watts meets a row exactly.
+            allowed += ROUNDING_W / W_PER_MW * sum(map(per_mwh, np.abs(voltages.shadow_price).tolist())) / least
         if agreed is not None:
-            self.optimum.add_deviation(abs(agreed / MICRO - optimum) / least, outcome.interval, "", part.name)
-        self.cost.add_deviation(abs(cost - optimum) / least, outcome.interval, "", part.name)
+            self.optimum.add_deviation(abs(agreed / MICRO - optimum) / least, outcome.interval, "", part.name, allowed)
+        self.cost.add_deviation(abs(cost - optimum) / least, outcome.interval, "", part.name, allowed)
         self._balance(part, outcome)
         self._limits(part, outcome)
         self._sums(part, outcome.interval)
@@ -148,6 +157,24 @@ class MarketChecks:
             self.lines.add_costs(outcome.interval, problem, part.outages, _flow_w(part), optimum * MICRO)
         if part.losses is not None:
             self._losses(part, part.losses, outcome.interval)
+        if part.network.feeders:
+            self._voltages(part, outcome, problem.steps, voltages)
+
+    def _voltages(self, part: Part, outcome: IntervalOutcome, steps: StepTable, stated: Voltages | None) -> None:
+        """Check the feeders, and that only rows that bind have a shadow price. Add a row for each of these."""
+        interval, flow_w = outcome.interval, np.rint(_flow_w(part)).astype(np.int64)
+        if stated is not None:
+            injection_w = part.injection_w - part.exchange_w + (0 if part.losses is None else part.losses.bus_w)
+            stated = stated.at(Operation(steps, _accepted_w(part, outcome, steps), injection_w))
+            slack_w = stated.bounds_w()[1] - stated.values(flow_w) + stated.violation_w
+            slack_w = slack_w[(stated.shadow_price | stated.violation_w) != 0]
+            for one, own_w in zip(stated.results(part.network, flow_w), slack_w.tolist(), strict=True):
+                self.binding.add_deviation(abs(own_w), interval, "", one.name)
+                numbers = (one.flow_w / W_PER_MW, one.limit_w / W_PER_MW, one.shadow_price_per_mwh)
+                self.limit_rows.append(
+                    (interval.start_s * 1000, one.kind, one.name, *numbers, one.overload_w / W_PER_MW)
+                )
+        self.lines.check_voltages(interval, part.network, stated, flow_w)
 
     def _losses(self, part: Part, losses: Losses, interval: Interval) -> None:
         region_of_bus, zones = self._record.study.grid.region_of_bus[part.buses], []
@@ -273,6 +300,18 @@ def _segments(curve: Curve) -> list[tuple[int, int]]:
     return [*found, (shed_w, _LOST_MICRO)] if shed_w else found
 
 
+def _accepted_w(part: Part, outcome: IntervalOutcome, steps: StepTable) -> IntArray:
+    """Return the power that the schedules take from each step of the part's offers."""
+    taken_w = Counter[tuple[str, int]]()
+    for region, curve, row in _rows(part, outcome):
+        left = row.power_w - curve.lowest_w
+        for width, price in _segments(curve):
+            taken_w[region.resources[row.resource].bus, price] += min(width, left)
+            left -= min(width, left)
+    sites, columns = part.network.site_ids, (steps.bus.tolist(), steps.price_micro_per_mwh.tolist())
+    return np.array([taken_w[sites[site], price] for site, price in zip(*columns, strict=True)], dtype=np.int64)
+
+
 def cost_exact(curve: Curve, power_w: int) -> int:
     """Return the cost of an injection according to an offer, in W * micro-units per MWh.
 
@@ -343,6 +382,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
         shift_flow_w=np.where(foreign, 0, network.shift_flow_w),
         link_min_w=np.where(blocked, 0, network.link_min_w),
         link_max_w=np.where(blocked, 0, network.link_max_w),
+        feeders=tuple(one for number in together for one in grid.regions[number].network.feeders),
     )
     if (security := network.security) is not None:
         low_w, high_w = (
@@ -396,20 +436,20 @@ def _flow_w(part: Part) -> FloatArray:
     return np.asarray(network.susceptance_w_per_rad * drop + network.shift_flow_w)
 
 
-def _problem(part: Part, outcome: IntervalOutcome) -> Problem:
-    """Return the central problem. It has the agreed loss factors, and finds its own limits after outages."""
+def _problem(part: Part, outcome: IntervalOutcome, voltages: Voltages | None) -> Problem:
+    """Return the central problem. It has the agreed rows, but finds its own limits after outages."""
     position = {bus: place for place, bus in enumerate(part.network.site_ids)}
     steps = tabulate(_book(part, outcome, position), RULES).steps
     withdrawal_w = steps.withdrawal_w.copy()
     withdrawal_w[: part.network.bus_count] -= part.exchange_w
     steps = replace(steps, withdrawal_w=withdrawal_w)
-    return Problem(part.network, steps, RULES, part.losses)
+    return Problem(part.network, steps, RULES, part.losses, () if voltages is None else (voltages,))
 
 
 def _book(part: Part, outcome: IntervalOutcome, position: Mapping[str, int]) -> OfferBook:
     """Return all offers on the chains of the regions."""
     offers = [
-        curve.offer(f"{region.name}/{name}", region.resources[name].bus)
+        curve.offer(f"{name}/{region.name}", region.resources[name].bus)
         for region in part.regions
         for name, curve in region.sorted_offers(outcome.interval).items()
     ]

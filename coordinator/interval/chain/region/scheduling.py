@@ -49,6 +49,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
+    if schedule.voltages is not None and not books.is_of_version_3(interval):
+        raise DecodeError("a schedule with voltages needs protocol version 3")
     if schedule.limits is not None:
         _check_limits(books, interval, schedule.limits)
     _add_unoffered(books, interval, schedule.unoffered)
