@@ -79,7 +79,8 @@ class Solution:
 
     def _slopes(self, gradients: FloatArray) -> ComplexArray:
         """Return the slopes of functions that have these gradients by the unknowns."""
-        by_mw, by_mvar = np.split(self._factors.solve(gradients.T, "T")[:-1], 2)
+        solved = self._factors.solve(gradients.T, "T")  # type: ignore[call-overload]  # The stubs lack `trans`.
+        by_mw, by_mvar = np.split(solved[:-1], 2)
         return np.asarray(by_mw.T + 1j * by_mvar.T * ~self.is_held, dtype=complex)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 import numpy as np
 
+from topology.arrays import FloatArray
 from topology.grid import BusData, ReactiveData, UnitData
 from topology.pypsa.elements import Element, Elements
 from topology.pypsa.snapshots import Snapshots
@@ -32,13 +33,13 @@ def reactive_of(
             data.buses[name] = BusData(None, 0.0, float(low), float(high if high < math.inf else usual.max_voltage_pu))
     loads = elements.of("loads")
     if any(one.result("q_set").any() for one in loads):
-        demand_mvar = {name: np.zeros(1) for name in elements.buses}
+        demand_mvar: dict[str, FloatArray] = {name: np.zeros(1) for name in elements.buses}
         for load in loads:
-            bus = load.text("bus")
-            demand_mvar[bus] = demand_mvar[bus] - load["sign"] * load.result("q_set") * load.active
-            snapshots.add(REACTIVE_DEMAND, bus, demand_mvar[bus])
-        for bus, values in demand_mvar.items():
-            data.add(bus, float(values.mean()))
+            name = load.text("bus")
+            demand_mvar[name] = demand_mvar[name] - load["sign"] * load.result("q_set")
+            snapshots.add(REACTIVE_DEMAND, name, demand_mvar[name])
+        for name, values in demand_mvar.items():
+            data.add(name, float(values.mean()))
     for shunt in elements.of("shunt_impedances"):
         data.add(shunt.text("bus"), shunt_mvar=_mean(shunt, "b_pu"))
     for name, unit in units.items():
