@@ -8,7 +8,7 @@ import pyarrow as pa
 
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.extension.text import inline, sentence, table
-from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, PROOFS, TABLES, Column, Table
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES, Column, Table
 from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, LMP_MEAN, PROFIT, SEED
 
 
@@ -28,8 +28,8 @@ def ac_tables() -> str:
 
 
 def day_ahead_tables() -> str:
-    """Return the tables of the day-ahead stage with their columns."""
-    return _sections(DAY_AHEAD_TABLES)
+    """Return the tables of the day-ahead stage and of emissions with their columns."""
+    return _sections((*DAY_AHEAD_TABLES, *OPTIONAL_TABLES))
 
 
 def sweep_columns() -> str:

@@ -71,6 +71,7 @@ class Comparison:
         keys = dict.fromkeys(key for run in self.runs for key in run.values if key.startswith("lmp_weighted_"))
         return [
             *_FIGURES,
+            *([Figure("co2_t", "CO2", "t", 1)] if any("co2_t" in run.values for run in self.runs) else []),
             *(Figure(key, f"price in {key.removeprefix('lmp_weighted_')}", "EUR/MWh", 2) for key in keys),
         ]
 

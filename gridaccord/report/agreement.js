@@ -5,6 +5,7 @@ const REASONS = {
   loop_flow: ["loop flow", "#e69f00", "payment for power that other areas send through this area's lines"],
   interface_share: ["tie-line rent", "#009e73", "half of the congestion rent of the area's tie-lines"],
   links: ["links", "#cc79a7", "paid for controllable links at the area's buses"],
+  positions: ["day ahead", "#8a6bbf", "what changes because energy and reserve were sold at day-ahead prices"],
   exchange: ["metered exchange", "#d55e00", "difference between metered and scheduled exchange"],
 };
 const CHECK_MEANINGS = {
@@ -29,6 +30,8 @@ const CHECK_MEANINGS = {
   zero_sum: "transfers and settlements sum to zero",
   neutral_accounts: "each area's balance equals what it received minus what it paid",
   commitments: "plans rest on the owners' models, and keep minimum times and the energy limits of stores",
+  positions: "day-ahead positions, awards and prices are the optimum of the registered offers",
+  position_payments: "every payment for a position or a reserve follows from the prices",
   unit_limits: "schedules keep each unit's minimum, maximum and ramps, and leave the reserve free",
   side_payments: "side payments follow from costs, schedules and meters, and sum to zero",
   audits: "every chain is valid from its genesis, block by block",

@@ -14,7 +14,7 @@ import pyarrow.parquet as pq
 import typer
 
 from gridaccord.report.ac import ac_summary, read_ac_summary
-from gridaccord.report.day_ahead import day_ahead_figures
+from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
 from gridaccord.report.figures import figures
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
@@ -86,6 +86,7 @@ def write_report(run: Path, unchecked: Sequence[str] = ()) -> Path:
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
     network = network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
     found = figures(tables) | {"network": network, "ac": ac_summary(tables), "day_ahead": day_ahead_figures(tables)}
+    found["two_stages"] = two_stage_figures(tables)
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
@@ -125,6 +126,7 @@ _QUESTIONS = {
     "paid": (
         "bills",
         "bills_paid",
+        "position_payments",
         "contracts",
         "certificates",
         "metered_energy",
@@ -133,7 +135,7 @@ _QUESTIONS = {
         "zero_sum",
         "neutral_accounts",
     ),
-    "committed": ("commitments", "unit_limits", "side_payments"),
+    "committed": ("commitments", "unit_limits", "positions", "side_payments"),
     "proven": ("audits", "tips"),
 }
 """The checks that answer each question about a run."""
@@ -153,7 +155,9 @@ _OPTIMAL_FOR_ROWS = (
 def show(verification: Verification, file: Path) -> None:
     """Print the totals of a run, the results of its verification, and the paths of its page and tables."""
     for name, total in production_totals(file.parent).items():
-        label, _, unit = name.replace("_", " ").replace("eur", "EUR").replace("mwh", "MWh").rpartition(" ")
+        label, _, unit = (
+            name.replace("_", " ").replace("eur", "EUR").replace("mwh", "MWh").replace("co2", "CO2").rpartition(" ")
+        )
         typer.echo(f"{label:<16} {'unknown' if total is None else f'{total:,.2f} {unit}'}")
     heading = "verified" if verification.passed else "NOT verified"
     typer.echo(f"{heading:<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:")

@@ -21,14 +21,14 @@ import pyarrow.compute as pc
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from coordinator.node.setup.members import validator_of
 from gridaccord.report.lines import loss_figures, outage_figures
-from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, PROOFS, TABLES
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from topology.grid import ELECTRICITY
 
 Json = dict[str, object]
 Tables = Mapping[str, pa.Table]
 Place = Mapping[datetime, int]
 
-BETWEEN_REGIONS = ("energy", "loop_flow", "interface_share", "links", "exchange")
+BETWEEN_REGIONS = ("energy", "loop_flow", "interface_share", "links", "positions", "exchange")
 """Reasons for which regions receive or pay money. Settlements then move this money."""
 
 
@@ -51,6 +51,7 @@ def figures(tables: Tables) -> Json:
         "intervals": [_interval(row) for row in intervals.to_pylist()],
         "areas": _areas(tables["regions"], regions, place),
         "lmp_weighted": _average_lmp(tables["regions"], tables["intervals"]),
+        "co2_t": pc.sum(tables["emissions"]["co2_t"]).as_py() if "emissions" in tables else None,
         "buses": _buses(prices, regions, place),
         "mix": _mix(balances if tables["balances"].num_rows else tables["dispatch"], regions, place),
         "ties": _ties(electric_ties, place),
@@ -425,7 +426,11 @@ def _refused(table: pa.Table) -> list[Json]:
 def _columns(tables: Tables) -> list[Json]:
     """Return the columns of every table with their units and meanings, from the metadata of its file."""
     found = []
-    for table in (*TABLES, *PROOFS, *(one for one in (*AC_TABLES, *DAY_AHEAD_TABLES) if one.name in tables)):
+    for table in (
+        *TABLES,
+        *PROOFS,
+        *(one for one in (*AC_TABLES, *DAY_AHEAD_TABLES, *OPTIONAL_TABLES) if one.name in tables),
+    ):
         schema = tables[table.name].schema
         columns = [
             {

@@ -48,8 +48,9 @@ function showTiles() {
   const demand = labels.map((_, at) => sum(areas.map((one) => one.demand_mw[at])));
   const tight = DATA.intervals.filter((_, at) => DATA.binding[at]);
   const lacking = column("objective_eur_per_h").filter((value) => !known(value)).length;
+  const emitted = known(DATA.co2_t) ? ["; it emits ", el("data", { "data-figure": "co2_t", "data-value": DATA.co2_t }, number(DATA.co2_t)), " t CO₂"] : [];
   put("tiles",
-    has("production_cost_eur_per_h") ? money("Production cost", "production_eur", energy(column("production_cost_eur_per_h")), "fuel and other costs of production") : [],
+    has("production_cost_eur_per_h") ? money("Production cost", "production_eur", energy(column("production_cost_eur_per_h")), ["fuel and other costs of production", ...emitted]) : [],
     money("Cost of accepted bids", "cost_eur", energy(column("objective_eur_per_h")), lacking ? `without ${plural(lacking, "uncoupled interval")}` : "what the market minimizes"),
     tile(`Average price${electric}`, ["lmp_weighted", DATA.lmp_weighted], number(DATA.lmp_weighted, 2), "EUR/MWh", "demand-weighted average LMP"),
     tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", "EUR/MWh", "lowest and highest LMP of all buses"),

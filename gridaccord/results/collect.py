@@ -23,19 +23,27 @@ from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import electric_shares
 from gridaccord.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
-from gridaccord.results.economy_rows import certificate_rows, contract_rows, response_rows, side_payment_rows
+from gridaccord.results.economy_rows import (
+    certificate_rows,
+    commitment_rows,
+    contract_rows,
+    position_rows,
+    reserve_rows,
+    response_rows,
+    side_payment_rows,
+)
 from gridaccord.results.errors import RunError
 from gridaccord.results.events import PHASES, Event, case_times, fault_rows, phase_seconds, read_events
 from gridaccord.results.hub_history import EndedInterval, HubHistory, read_hub_history
 from gridaccord.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, stated_voltages
 from gridaccord.results.ledger_blocks import read_blocks, validator_names
-from gridaccord.results.production import Costs, commitment_rows, offers_at_cost, production_rows, sites_of, true_costs
+from gridaccord.results.production import Costs, RunCase, offers_at_cost, production_rows, sites_of, true_costs
 from gridaccord.results.region_history import Bill, RegionHistory, read_region_history
 from gridaccord.results.run_grid import RunLedgers, open_run
 from gridaccord.results.run_ledgers import ChainFile
 from gridaccord.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.results.suspects import misfit_rows, read_registers, suspect_rows
-from gridaccord.results.tables import DAY_AHEAD_TABLES, FOLDER, PRODUCTION, TABLES, Row, write_tables
+from gridaccord.results.tables import DAY_AHEAD_TABLES, FOLDER, OPTIONAL_TABLES, PRODUCTION, TABLES, Row, write_tables
 from gridaccord.results.whole_grid import join
 from gridaccord.runner.run_folder import FORMAT
 from gridaccord_base.stamps import FormatError
@@ -101,7 +109,10 @@ def write_record(record: RunRecord) -> dict[str, int]:
     """Write the tables of a run that has already been read. Return the number of rows of each table."""
     run = record.folder.path
     planned = DAY_AHEAD_TABLES if any(region.day_ahead.days for region in record.regions) else ()
-    counts = write_tables(run / FOLDER, (*TABLES, *planned), table_rows(record))
+    rows = table_rows(record)
+    counts = write_tables(
+        run / FOLDER, (*TABLES, *planned, *(one for one in OPTIONAL_TABLES if rows.get(one.name))), rows
+    )
     complete_manifest(run, counts)
     return counts
 
@@ -124,7 +135,7 @@ def _manifest(run: Path) -> dict[str, Any]:
 
 def table_rows(record: RunRecord) -> dict[str, list[Row]]:
     """Return the rows of every table by its name."""
-    costs = true_costs(record.folder.path)
+    costs, case = true_costs(record.folder.path), RunCase(record.folder.path)
     rows: dict[str, list[Row]] = {
         "blocks": [row for chain in record.folder.chains for row in _block_rows(chain)],
         "rounds": list(_round_rows(record.hub)),
@@ -141,6 +152,10 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
         "commitment": [row for region in record.regions for row in commitment_rows(region)],
         "side_payments": [row for region in record.regions for row in side_payment_rows(region)],
+        "positions": [row for region in record.regions for row in position_rows(region, case.true_days)],
+        "forecasts": list(case.forecast_rows(record.regions)),
+        "emissions": list(case.emission_rows(record.regions)),
+        "reserves": [row for region in record.regions for row in reserve_rows(region)],
         "faults": list(fault_rows(record.events)),
         "intervals": list(_interval_rows(record, costs or {})),
     }

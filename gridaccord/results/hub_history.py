@@ -13,6 +13,7 @@ from enum import StrEnum
 
 import numpy as np
 
+from coordinator.day_ahead.results import RESULT, Result
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import HUB, Decided, Kind, Leg, Opened, Outcome, SettlementId
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
@@ -168,6 +169,8 @@ class HubHistory:
     shipments: Shipments = field(default_factory=Shipments)
     transfers: dict[Interval, dict[str, int]] = field(default_factory=dict)
     """The amount that each of the hub's members receives by an agreement, in micro-units."""
+    results: list[Result] = field(default_factory=list)
+    """The results of the day-ahead market that regions have signed."""
     parts: dict[str, HubHistory] = field(default_factory=dict)
     """In a tree, the history of each hub's own chain, by name. Only these have nettings and payments."""
 
@@ -315,6 +318,7 @@ class _HubReader:
                 self.record.shipments.sent += [(sender, one) for one in Batch.decode(statement.message).shipments]
             elif statement.topic.step is not Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
                 self._add_region_statement(entry, statement, receipt)
+        self.record.results += (Result.decode(one.content) for one, _ in entry.done() if one.kind == RESULT)
         self.record.unbilled += unbilled_in(entry.receipts)
         for receipt in entry.receipts:
             for event in receipt.events:

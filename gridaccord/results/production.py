@@ -1,7 +1,8 @@
 """Computes the production cost of each interval from the schedules and offers on the regions' chains.
 
 Some inputs are not on the chains, and come from the run's folder. The limits of stores in `stores.json` and the
-forecast in `market.json` value stored energy. `scenario.yaml` names the case that has the true costs of the units.
+forecast in `market.json` value stored energy. `scenario.yaml` names the case that has the true costs of the units,
+their emissions, and the forecasts.
 """
 
 from __future__ import annotations
@@ -15,21 +16,23 @@ import pyarrow.parquet as pq
 from actors.fleet.plan import STORES
 from actors.fleet.production import honest_offers, operation, stored_price
 from actors.fleet.storage import UNITS_PER_WH, stored_after
-from coordinator.commitment.bands import bands
-from coordinator.commitment.costs import switches, switching_costs_micro
-from coordinator.day_ahead.history import PlannedDay
+from coordinator.commitment.disclosure import RegionDay
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
+from gridaccord.results.economy_rows import switching
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import FOLDER, PRODUCTION, Row
-from gridaccord.runner.day_ahead import stored_plans
+from gridaccord.runner.day_ahead import as_planned
 from gridaccord.runner.run_folder import RunFolder
-from gridaccord.runner.run_market import stored_choices, stored_market
+from gridaccord.runner.run_market import stored_case, stored_choices, stored_market
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.forecast import expected_prices
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.scenario.scenario import Scenario, read_scenario
 from topology.dc import DcNetwork
+from topology.emissions import Emissions
+from topology.grid import load_name
 from topology.units import W_PER_MW
 
 Costs = Mapping[tuple[Interval, str], Curve]
@@ -37,7 +40,7 @@ Costs = Mapping[tuple[Interval, str], Curve]
 
 
 def true_costs(run: Path) -> Costs | None:
-    """Return the true costs of the units that follow a bidding strategy. All other units offer at cost.
+    """Return the true costs of the units with a bidding strategy or a position. All other units offer at cost.
 
     Return None if the files of the scenario or of its case are missing, or have changed since the run.
     """
@@ -45,18 +48,73 @@ def true_costs(run: Path) -> Costs | None:
     if not path.is_file():
         return None
     scenario = read_scenario(path)
-    if not scenario.strategies and not scenario.chp_plants:
+    if not (scenario.strategies or scenario.chp_plants or scenario.day_ahead):
         return {}
+    if (trusted := _trusted(run, scenario)) is None:
+        return None
+    market = stored_market(RunFolder(run), trusted)
+    market = as_planned(RunFolder(run), market) if scenario.commitment else market
+    return honest_offers(market.plans.values())
+
+
+def _trusted(run: Path, scenario: Scenario) -> Scenario | None:
+    """Return the scenario of a run, or None if its files have changed.
+
+    It lacks the user-defined stores, which have no costs, and would run code from a folder that may be untrusted.
+    """
     if scenario.config_hash != RunFolder(run).manifest().get("config_hash"):
         return None
-    # Leave out user-defined stores, because they would run code from a folder that may be untrusted.
-    # These stores have no costs anyway.
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
-    scenario = scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})
-    market = stored_market(RunFolder(run), scenario)
-    market = market.with_plans(stored_plans(RunFolder(run), market)) if scenario.commitment else market
-    return honest_offers(market.plans.values())
+    return scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})
+
+
+class RunCase:
+    """The forecasts and emissions of a run, which only its case has. They are unknown without its unchanged files."""
+
+    def __init__(self, run: Path) -> None:
+        self._market: ScenarioMarket | None = None
+        folder, path = RunFolder(run), run / "scenario.yaml"
+        scenario = _trusted(run, read_scenario(path)) if path.is_file() else None
+        self._has_strategies = bool(scenario and scenario.strategies)
+        if scenario and (choices := stored_choices(folder)):
+            case = stored_case(folder, scenario)
+            if scenario.day_ahead or Emissions(case).usual_t_per_mwh:
+                self._market = market_of(scenario, case, choices=choices, with_plans=False)
+
+    def true_days(self, day: Interval) -> Mapping[str, RegionDay]:
+        """Return what each region would have offered for a day without strategies, or nothing if it has none."""
+        if not (self._has_strategies and self._market and (ahead := self._market.ahead)):
+            return {}
+        numbers = [at for at, one in enumerate(ahead.intervals) if day.start_s <= one.start_s < day.end_s]
+        return ahead.region_days(numbers[0], len(numbers))
+
+    def forecast_rows(self, regions: Sequence[RegionHistory]) -> Iterator[Row]:
+        """Yield a row for each interval and series of demand or available power."""
+        if (market := self._market) is None or market.ahead is None:
+            return
+        forecasts, actuals = market.forecast_and_actual()
+        for key, forecast_mw in forecasts.items():
+            quantity, _, owner = key.partition(":")
+            name = load_name(owner) if quantity == "demand" else market.case.grid.resource_names[owner]
+            for region in (one for one in regions if name in one.resources):
+                for timed, *powers_mw in zip(
+                    market.intervals, forecast_mw.tolist(), actuals[key].tolist(), strict=True
+                ):
+                    yield (timed.start_s * 1000, region.name, name, region.resources[name].kind, *powers_mw)
+
+    def emission_rows(self, regions: Sequence[RegionHistory]) -> Iterator[Row]:
+        """Yield a row for each schedule of a unit that emits."""
+        if (market := self._market) is None:
+            return
+        emissions, names = Emissions(market.case), market.case.grid.resource_names
+        for timed in market.intervals:
+            rates = {names[unit]: rate for unit, rate in emissions.t_per_mwh(timed.changes).items()}
+            for region in regions:
+                found = region.schedules.get(Interval(timed.start_s, timed.duration_s))
+                for row in (row for row in found.schedule.rows if row.resource in rates) if found else ():
+                    co2_t = rates[row.resource] * row.power_w / W_PER_MW * timed.hours
+                    yield (timed.start_s * 1000, region.name, row.resource, co2_t)
 
 
 def production_rows(
@@ -94,12 +152,12 @@ def production_rows(
 
 
 def _switching_micro(regions: Sequence[RegionHistory]) -> Counter[Interval]:
-    """Return the cost of the planned starts and stops in each interval."""
+    """Return the cost of the starts and stops of planned units in each interval."""
     found = Counter[Interval]()
-    for day in (day for region in regions for day in region.day_ahead.days.values()):
-        for unit, own in zip(day.planned.assets.units, day.planned.plan.units, strict=True):
-            costs = zip(day.planned.intervals, switching_costs_micro(unit, own.on), strict=True)
-            found.update({interval: cost for interval, cost in costs if day.binds(unit.name, interval)})
+    for region in regions:
+        for day in region.day_ahead.days.values():
+            for name, interval, _, cost in switching(region, day):
+                found[interval] += cost * day.binds(name, interval)
     return found
 
 
@@ -122,7 +180,7 @@ def _dispatched(regions: Sequence[RegionHistory], interval: Interval, costs: Cos
 
 
 def production_totals(run: Path) -> dict[str, float | None]:
-    """Return the run's total for each column in `PRODUCTION`, in EUR or MWh.
+    """Return the run's total for each column in `PRODUCTION`, in EUR or MWh, and its CO2 in t if units emit.
 
     A sum is None if an interval lacks the value, or if the verification has found the run incomplete.
     """
@@ -136,29 +194,6 @@ def production_totals(run: Path) -> dict[str, float | None]:
         values = table[name].to_pylist()
         total = name.removesuffix("_per_h") if name.endswith("_per_h") else f"{name}h"
         totals[total] = None if is_partial or None in values else sum(v * h for v, h in zip(values, hours, strict=True))
+    if (emitted := run / FOLDER / "emissions.parquet").is_file():
+        totals["co2_t"] = None if is_partial else sum(pq.read_table(emitted)["co2_t"].to_pylist())
     return totals
-
-
-def commitment_rows(region: RegionHistory) -> Iterator[Row]:
-    """Yield a row for each planned interval and unit or store."""
-    for day in region.day_ahead.days.values():
-        intervals = day.planned.intervals
-        schedules = [region.schedules.get(interval) for interval in intervals]
-        scheduled = [{row.resource: row.power_w for row in one.schedule.rows} if one else {} for one in schedules]
-        for name, number, switched, powers_w, cost_micro in _planned(day):
-            interval, power_w = intervals[number], scheduled[number].get(name)
-            who = (interval.start_s * 1000, region.name, name, region.resources[name].kind)
-            powers_mw = (None if one is None else one / W_PER_MW for one in (*powers_w, power_w))
-            yield (*who, *switched, *powers_mw, cost_micro / MICRO, not day.binds(name, interval))
-
-
-def _planned(day: PlannedDay) -> Iterator[tuple[str, int, tuple[bool | None, bool], tuple[int, ...], int]]:
-    assets, plan = day.planned.assets, day.planned.plan
-    for unit, own in zip(assets.units, plan.units, strict=True):
-        switched, costs = dict(switches(unit, own.on)), switching_costs_micro(unit, own.on)
-        for number, (is_on, band) in enumerate(zip(own.on, bands(unit, own), strict=True)):
-            powers_w = (own.power_w[number], own.reserve_w[number], *band)
-            yield unit.name, number, (is_on, is_on and number in switched), powers_w, costs[number]
-    for store, planned_w in zip(assets.stores, plan.stores, strict=True):
-        for number, power_w in enumerate(planned_w):
-            yield store.name, number, (None, False), (power_w, 0, power_w, power_w), 0

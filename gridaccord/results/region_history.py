@@ -164,6 +164,10 @@ class RegionHistory:
         """Return all versions of an interval's bill."""
         return [bill for bill in self.bills if bill.interval == interval]
 
+    def for_positions_micro(self, interval: Interval) -> int:
+        """Return what the neutral account has paid for the positions and reserves of an interval."""
+        return sum(line.total for line in self.day_ahead.settled.get(interval, ()))
+
     def add_block(self, found: LedgerBlock) -> None:
         """Add the next block."""
         for transaction, receipt in found.done():

@@ -38,6 +38,9 @@ def settlement_rows(public: PublicNetwork, hub: HubHistory, regions: Sequence[Re
         found = settled(public, ended)
         if found is not None:
             yield from _transfer_rows(ended.interval, found)
+        for one in ended.agreement.agreed.regions if ended.agreement else ():
+            if one.for_positions:
+                yield _row(ended.interval, "positions", (one.name, one.name, INTERCONNECTION), one.for_positions.amount)
         for exchange in hub.exchanges:
             if exchange.interval == ended.interval:
                 for name, amount in zip(hub.parameters.regions, exchange.amounts, strict=True):
@@ -77,13 +80,15 @@ def _leg_rows(netting: Netting, hub: str) -> Iterator[Row]:
 
 
 def _owner_rows(interval: Interval, region: RegionHistory) -> Iterator[Row]:
-    """Yield a row with each owner's total credit. Only the latest version of each bill counts."""
-    sums: dict[str, int] = {}
-    for name, amount in credits(region, interval).items():
-        owner = region.resources[name].owner
-        sums[owner] = sums.get(owner, 0) + amount
-    for owner, amount in sorted(sums.items()):
-        yield _row(interval, "bills", (owner, region.name, NEUTRAL), amount)
+    """Yield a row with each owner's total credit, by the latest version of each bill, and one for its positions."""
+    day_ahead = {line.resource: line.total for line in region.day_ahead.settled.get(interval, ())}
+    for reason, amounts in (("bills", credits(region, interval)), ("day_ahead", day_ahead)):
+        sums: dict[str, int] = {}
+        for name, amount in amounts.items():
+            owner = region.resources[name].owner
+            sums[owner] = sums.get(owner, 0) + amount
+        for owner, amount in sorted(sums.items()):
+            yield _row(interval, reason, (owner, region.name, NEUTRAL), amount)
 
 
 def credits(region: RegionHistory, interval: Interval) -> dict[str, int]:

@@ -271,8 +271,8 @@ SETTLEMENTS = Table(
             "reason",
             _TEXT,
             "",
-            "why the amount is due: energy, loop_flow, interface_share, links, rounding, exchange or bills. If the"
-            " reason ends in _leg, the row is one payment of a netting between regions",
+            "why the amount is due: energy, loop_flow, interface_share, links, positions, rounding, exchange, bills or"
+            " day_ahead. If the reason ends in _leg, the row is one payment of a netting between regions",
         ),
         Column("party", _TEXT, "", "region or owner that receives the amount"),
         Column("region", _TEXT, "", "region or group on whose chain the money moves; hub for the hub's own accounts"),
@@ -685,11 +685,11 @@ DAY_AHEAD_TABLES = (
             _RESOURCE,
             _KIND,
             Column("on", _FLAG, "", "whether the plan has the unit running; null for a store"),
-            Column("starts", _FLAG, "", "whether the unit was off in the interval before, and is on now"),
+            Column("starts", _FLAG, "", "whether the unit starts. With day-ahead prices, the schedules decide this"),
             Column("planned_mw", _REAL, "MW", "injection that the plan expects"),
             Column("reserve_mw", _REAL, "MW", "power that the unit holds back as reserve"),
-            Column("lowest_mw", _REAL, "MW", "bottom of the band in which it may offer"),
-            Column("highest_mw", _REAL, "MW", "top of the band in which it may offer"),
+            Column("lowest_mw", _REAL, "MW", "bottom of the band in which it may offer; null with day-ahead prices"),
+            Column("highest_mw", _REAL, "MW", "top of that band"),
             Column("scheduled_mw", _REAL, "MW", "injection that the market scheduled; null without a schedule"),
             Column("switching_cost_eur", _REAL, "EUR", "cost of a start or stop in this interval"),
             Column("released", _FLAG, "", "whether it had been released from the plan"),
@@ -704,7 +704,7 @@ DAY_AHEAD_TABLES = (
             _OWNER,
             Column("resource", _TEXT, "", "the unit; null for a consumer, whose row covers all its resources"),
             Column("cost_eur", _REAL, "EUR", "registered cost of the unit's starts, stops and schedules"),
-            Column("revenue_eur", _REAL, "EUR", "value of the unit's schedules at the prices of its bus"),
+            Column("revenue_eur", _REAL, "EUR", "value of the unit's schedules, and of its positions and reserves"),
             Column("withdrawn_mwh", _REAL, "MWh", "energy that the consumer withdrew, as first billed"),
             Column("amount_micro", _WHOLE, _MICRO, "what the owner receives; negative for a consumer"),
             Column("amount_eur", _REAL, "EUR", "the same amount in EUR"),
@@ -712,6 +712,62 @@ DAY_AHEAD_TABLES = (
     ),
 )
 """The tables that a run has only with a day-ahead plan."""
+OPTIONAL_TABLES = (
+    Table(
+        "positions",
+        "interval and resource in the day-ahead market",
+        (
+            _INTERVAL,
+            _REGION,
+            _RESOURCE,
+            _BUS,
+            _KIND,
+            Column("position_mw", _REAL, "MW", "injection that it has sold a day ahead; negative if it has bought"),
+            Column("up_mw", _REAL, "MW", "its award of upward reserve"),
+            Column("down_mw", _REAL, "MW", "its award of downward reserve"),
+            Column("price_eur_per_mwh", _REAL, "EUR/MWh", "day-ahead price at its bus"),
+            Column("cost_eur_per_h", _REAL, "EUR/h", "cost of its planned production, starts and flexed demand"),
+            Column(
+                "day_ahead_eur", _REAL, "EUR", "what it receives for the position; null until paid, or if it lapsed"
+            ),
+            Column("bought_back_eur", _REAL, "EUR", "the position at the real-time price, which offsets its bill"),
+            Column("reserve_eur", _REAL, "EUR", "what it receives for its awards"),
+            Column("reserve_charge_eur", _REAL, "EUR", "its share of the cost of reserves; never positive"),
+            Column("amount_micro", _WHOLE, _MICRO, "the sum of these four amounts, which it receives besides its bill"),
+        ),
+    ),
+    Table(
+        "reserves",
+        "interval, region and product of reserve",
+        (
+            _INTERVAL,
+            _REGION,
+            Column("product", _TEXT, "", "name of the requirement"),
+            Column("is_down", _FLAG, "", "whether it is downward reserve"),
+            Column("required_mw", _REAL, "MW", "the region's part of the requirement"),
+            Column("held_mw", _REAL, "MW", "the awards in the region that count for it"),
+            Column("price_eur_per_mwh", _REAL, "EUR/MWh", "what a MW earns in an hour"),
+        ),
+    ),
+    Table(
+        "forecasts",
+        "interval and load or unit with a series, if the run has day-ahead prices",
+        (
+            _INTERVAL,
+            _REGION,
+            _RESOURCE,
+            _KIND,
+            Column("forecast_mw", _REAL, "MW", "demand or available power that the day-ahead market expected"),
+            Column("actual_mw", _REAL, "MW", "demand or available power in real time"),
+        ),
+    ),
+    Table(
+        "emissions",
+        "interval and unit that emits",
+        (_INTERVAL, _REGION, _RESOURCE, Column("co2_t", _REAL, "t", "CO2 that its schedule emits")),
+    ),
+)
+"""A run has each of these tables only if it has rows for it."""
 
 
 def write_tables(folder: Path, tables: Sequence[Table], rows: Mapping[str, Sequence[Row]]) -> dict[str, int]:
@@ -740,5 +796,6 @@ def read_tables(folder: Path) -> dict[str, pa.Table]:
         one for one in (CONNECTION_LIMITS, VOLTAGES, OUTAGES, LIMITS) if not (folder / f"{one.name}.parquet").is_file()
     )
     empty = {one.name: one.schema.empty_table() for one in lacking}
-    stored = (one.name for one in (*TABLES, *PROOFS, *ac, *planned) if one.name not in empty)
+    optional = (one for one in OPTIONAL_TABLES if (folder / f"{one.name}.parquet").is_file())
+    stored = (one.name for one in (*TABLES, *PROOFS, *ac, *planned, *optional) if one.name not in empty)
     return {name: pq.read_table(folder / f"{name}.parquet") for name in stored} | empty

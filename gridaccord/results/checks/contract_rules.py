@@ -262,7 +262,8 @@ def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: I
     """Return the payments of transmission rights. Together they get at most the region's congestion rent."""
     plan, wanted = region.schedules[interval].schedule, sum(amount for amount in rights.values() if amount > 0)
     charged = sum(-row.power_w * interval.duration_s * row.price for row in plan.rows)
-    rent = min(wanted, max(0, plan.transfer + charged // (3600 * 10**6 * PRICES_PER_MICRO)))
+    received = plan.transfer - region.for_positions_micro(interval)
+    rent = min(wanted, max(0, received + charged // (3600 * 10**6 * PRICES_PER_MICRO)))
     return {number: amount * rent // wanted if amount > 0 else amount for number, amount in rights.items()}
 
 

@@ -10,6 +10,7 @@ from collections import Counter
 from fractions import Fraction
 from math import floor
 
+from coordinator.day_ahead.results import Result
 from coordinator.escrow.protocol.types import NEUTRAL, Leg, Outcome
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.region import RegionIntervals
@@ -21,9 +22,16 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.view import View
 from gridaccord.results.checks.bill_rules import credit_micro
 from gridaccord.results.checks.contract_rules import settled_intervals
+from gridaccord.results.checks.day_ahead.market_rules import transfers_in_two_stages
 from gridaccord.results.checks.economy import check_certificates, check_contracts, check_deliveries, check_shipped_money
 from gridaccord.results.checks.energy import check_energy
-from gridaccord.results.checks.transfer_rules import exchange_micro, rounding_micro, tie_schedules, transfers_micro
+from gridaccord.results.checks.transfer_rules import (
+    borders,
+    exchange_micro,
+    rounding_micro,
+    tie_schedules,
+    transfers_micro,
+)
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.hub_history import EndedInterval, HubHistory, Netting, Purpose
@@ -40,6 +48,9 @@ class MoneyChecks:
 
     def __init__(self, record: RunRecord) -> None:
         self._record = record
+        self._signed: dict[bytes, list[Result]] = {}
+        for result in record.hub.results:
+            self._signed.setdefault(result.terms.digest, []).append(result)
         self.bills = Check("bills", 0.0, _MICRO)
         self.paid = Check("bills_paid", 0.0, _MICRO)
         self.metered = Check("metered_energy", 0.0, _WH)
@@ -84,8 +95,14 @@ class MoneyChecks:
             return
         public = ended.public(self._record.folder.public)
         regions, owners = transfers_micro(public, agreement.outcome, ended.ties_out, interval.duration_s)
+        due = dict(regions)
+        for digest in {item.for_positions.digest for item in agreement.agreed.regions if item.for_positions}:
+            if result := self._result(digest, interval):
+                number = (interval.start_s - result.day.start_s) // result.terms.duration_s
+                at_borders = borders(public, agreement.outcome, ended.ties_out)
+                due |= transfers_in_two_stages(result.terms, number, interval.duration_s, at_borders, regions)
         for item in agreement.agreed.regions:
-            self.transfers.add_deviation(abs(regions[item.name] - item.amount), interval, item.name, "transfer")
+            self.transfers.add_deviation(abs(due[item.name] - item.amount), interval, item.name, "transfer")
         of_links = [item for item in agreement.agreed.owners if item.name != ROUNDED_FLOWS]
         items = (*agreement.agreed.regions, *of_links)
         left = sum(item.amount for item in items)
@@ -96,6 +113,14 @@ class MoneyChecks:
         agreed = Counter({item.name: item.amount for item in of_links})
         for owner in owners.keys() | agreed.keys():
             self.transfers.add_deviation(abs(owners[owner] - agreed[owner]), interval, "", f"links of {owner}")
+
+    def _result(self, digest: bytes, interval: Interval) -> Result | None:
+        """Return the day-ahead result for which an interval has paid. All its regions must have signed it."""
+        signed = [one for one in self._signed.get(digest, ()) if one.day.start_s <= interval.start_s < one.day.end_s]
+        is_binding = bool(signed) and {one.region for one in signed} == {*signed[0].terms.regions}
+        problem = "regions were paid for a result that not all of them have signed"
+        self.transfers.add_condition(is_binding, interval, "", "day-ahead result", problem)
+        return signed[0] if is_binding else None
 
     def _legs(self, hub: HubHistory, netting: Netting) -> None:
         total = sum(leg.amount for leg in netting.legs)
@@ -206,6 +231,7 @@ class MoneyChecks:
         received = sum(_amount(legs, region.name) for sid, legs in committed.items() if sid in region.applied)
         books = RegionIntervals.of(view)
         paid = sum(bill.paid_micro for bill in region.bills) - books.total_owed() - region.recovered_micro
+        paid += sum(map(region.for_positions_micro, region.day_ahead.settled))
         held = balance(view, owner, asset) + _in_escrow(view, owner, asset)
         self.neutral.add_deviation(abs(held - (received - paid)), None, region.name, "neutral account")
 

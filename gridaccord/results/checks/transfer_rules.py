@@ -83,6 +83,23 @@ def transfers_micro(
     return regions, owners
 
 
+def borders(public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str]) -> dict[str, tuple[int, int]]:
+    """Return each region's net export in W, and the mean price at its ends of tie-lines and links."""
+    grid, price = public.interconnection, outcome.boundary_price.tolist()
+    ends = [
+        (int(grid.boundary_region[bus]), flow_w, price[bus])
+        for tie in ties_in_service(public, outcome, ties_out)
+        for bus, flow_w in ((tie.near, tie.flow_w), (tie.far, -tie.flow_w))
+    ]
+    for end, lmp in zip(public.link_ends, outcome.link_end_price.tolist(), strict=True):
+        ends.append((end.region, -end.sign * int(outcome.link_w[end.link]), lmp))
+    found = {}
+    for number, name in enumerate(grid.region_names):
+        own = [end for end in ends if end[0] == number]
+        found[name] = sum(end[1] for end in own), round(Fraction(sum(end[2] for end in own), len(own) or 1))
+    return found
+
+
 def rounding_micro(public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str], duration_s: int) -> int:
     """Return what one watt on every tie-line is worth. Rounded flows leave a smaller remainder in the transfers."""
     price, after_outages = outcome.boundary_price.tolist(), _further_prices(public, outcome)

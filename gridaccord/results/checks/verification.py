@@ -10,6 +10,7 @@ from pathlib import Path
 
 from gridaccord.results.checks.audits import Auditors, audits
 from gridaccord.results.checks.completeness import Completeness
+from gridaccord.results.checks.day_ahead.market import PositionChecks
 from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.results.checks.ledgers import LedgerChecks
 from gridaccord.results.checks.market import MarketChecks
@@ -33,8 +34,10 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
             part.run()
     planned = DayAheadChecks(record, is_finished=whole.check.checked > 0)
     planned.run()
-    checks = (*market.checks, *money.checks, *planned.checks, *ledgers.checks, whole.check)
-    unchecked = (*whole.unchecked, *planned.unchecked, *ledgers.unchecked)
+    sold = PositionChecks(record)
+    sold.run()
+    checks = (*market.checks, *money.checks, *planned.checks, *sold.checks, *ledgers.checks, whole.check)
+    unchecked = (*whole.unchecked, *planned.unchecked, *sold.unchecked, *ledgers.unchecked)
     return Verification(
         checks, tuple(ledgers.proofs), unchecked, tuple(market.lines.outage_rows), tuple(market.limit_rows)
     )

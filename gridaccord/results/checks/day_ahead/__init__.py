@@ -1,5 +1,7 @@
 """The verification of the day-ahead stage.
 
-unit_rules  recomputes a unit's limits, cost and revenue, by the documented rules
-plans       checks all plans, schedules and side payments of a run
+unit_rules    recomputes a unit's limits, cost and revenue, by the documented rules
+plans         checks all plans, schedules and side payments of a run
+market_rules  recomputes the payments for positions and reserves, by the documented rules
+market        checks the positions, awards and prices of a run, and their payments
 """

@@ -55,10 +55,12 @@ class DayAheadChecks:
             ends: dict[tuple[int, str], State | Fraction] = {}
             for day in region.day_ahead.days.values():
                 self._day(region, day, ends)
-                for number, interval in enumerate(day.planned.intervals):
+                # The certificate of a priced plan covers its reserves, which may be short at their highest price.
+                for number, interval in enumerate(() if day.planned.priced else day.planned.intervals):
                     held_w = sum(own.reserve_w[number] for own in day.planned.plan.units)
                     missing_w[interval] += day.planned.reserve_w[number] - held_w
-            planned = {interval for day in region.day_ahead.days.values() for interval in day.planned.intervals}
+            length_s = region.parameters.duration_s
+            planned = {one for day in region.day_ahead.days.values() for one in day.planned.intervals_of(length_s)}
             for interval in region.schedules:
                 self._expect(interval in planned, interval, region.name, "an interval without a day-ahead plan")
         for interval, power_w in missing_w.items():
@@ -71,10 +73,15 @@ class DayAheadChecks:
             self._gaps[gap] += 1
 
     def _day(self, region: RegionHistory, day: PlannedDay, ends: dict[tuple[int, str], State | Fraction]) -> None:
-        """Check a day. `ends` has the states in which earlier days have left units and stores, by time and name."""
+        """Check a day. `ends` has the states in which earlier days have left units and stores, by time and name.
+
+        A priced plan does not bind real time, so its own powers must keep the limits, instead of the schedules.
+        """
         planned, intervals = day.planned, day.planned.intervals
         schedules = [region.schedules.get(interval) for interval in intervals]
         rows = [{row.resource: row.power_w for row in one.schedule.rows} if one else {} for one in schedules]
+        if planned.priced:
+            rows = [{one.name: one.power_w[at] for one in planned.priced.positions} for at in range(len(intervals))]
         self._gaps.update("a unit or store that was released from its plan" for _ in day.released)
 
         def powers(name: str) -> Powers:
@@ -84,7 +91,7 @@ class DayAheadChecks:
         for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
             before, power_w = ends.get((planned.day.start_s, unit.name)), powers(unit.name)
             self._registered(region.name, day, unit, before)
-            real = begun(unit, before) if isinstance(before, State) else unit
+            real = begun(unit, before) if isinstance(before, State) and not planned.priced else unit
             lasted = self._switches(region.name, intervals, real, own)
             for number, limit, excess_w in excesses_w(real, own, power_w):
                 self.limits.add_deviation(max(0, excess_w), intervals[number], region.name, f"{unit.name}, {limit}")
@@ -98,14 +105,18 @@ class DayAheadChecks:
                 ends[planned.day.end_s, store.name] = left_wh
         if day.lines is not None:
             self._side_payments(region, day, day.lines)
-        if day.lines is not None or all(region.bills_of(interval) for interval in intervals):
+        if day.lines is not None or all(map(region.bills_of, planned.intervals_of(region.parameters.duration_s))):
             self._expect(day.lines is not None, intervals[0], region.name, "a day without its side payments")
         else:
             self._gaps["the side payments of a day that is not billed yet"] += 1
 
     def _registered(self, region: str, day: PlannedDay, model: Unit | Store, before: State | Fraction | None) -> None:
-        """Check that a plan rests on the owner's model, and begins where the day before has ended."""
+        """Check that a plan rests on the owner's model, and begins where the day before has ended.
+
+        A priced plan may also begin in the state that the owner has registered.
+        """
         wanted = day.registered.get(model.name)
+        before = None if day.planned.priced and wanted == model else before
         if isinstance(wanted, Unit) and isinstance(model, Unit) and isinstance(before, State):
             wanted = begun(wanted, replace(before, power_w=model.before.power_w))
         if isinstance(wanted, Store) and isinstance(model, Store) and isinstance(before, Fraction):
@@ -149,6 +160,7 @@ class DayAheadChecks:
 
     def _side_payments(self, region: RegionHistory, day: PlannedDay, lines: Sequence[SidePayment]) -> None:
         planned, first = day.planned, day.planned.intervals[0]
+        intervals = planned.intervals_of(region.parameters.duration_s)
         metered_wh = {
             (bill.interval, row.resource): row.energy_wh
             for bill in region.bills
@@ -160,9 +172,11 @@ class DayAheadChecks:
             withdrawn_wh[region.owner_in(interval, name)] += max(0, -energy_wh)
         due: dict[tuple[str, str], tuple[int, ...]] = {}
         for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
-            billed = [interval for interval in planned.intervals if (interval, unit.name) in metered_wh]
+            billed = [interval for interval in intervals if (interval, unit.name) in metered_wh]
             if billed:
-                cost, revenue, has_delivered = day_of_unit(region, planned.intervals, unit, own.on, metered_wh)
+                cost, revenue, has_delivered = day_of_unit(
+                    region, intervals, unit, own.on, metered_wh, is_priced=bool(planned.priced)
+                )
                 is_due = has_delivered and withdrawn_wh.total() and unit.name not in day.released
                 amount = max(0, cost - revenue) if is_due else 0
                 due[region.owner_in(billed[-1], unit.name), unit.name] = (amount, cost, revenue)

@@ -6,6 +6,7 @@ To keep the verification independent, this module reuses none of the validators'
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from fractions import Fraction
 from itertools import accumulate, groupby, pairwise
 
@@ -57,26 +58,39 @@ def day_of_unit(
     unit: Unit,
     on: Sequence[bool],
     metered_wh: Mapping[tuple[Interval, str], int],
+    *,
+    is_priced: bool = False,
 ) -> tuple[int, int, bool]:
-    """Return a unit's cost and revenue in micro-units, and whether it has delivered enough."""
-    hours, switching, per_h, revenue = Fraction(intervals[0].duration_s, _HOUR_S), 0, 0, Fraction(0)
-    for was_on, _, lasted in spells(unit, on)[:-1]:
-        costs = [cost for least, cost in unit.start_costs if least <= max(lasted, unit.start_costs[0][0])]
-        switching += unit.stop_cost_micro if was_on else max(costs, default=0)
+    """Return a unit's cost and revenue in micro-units, and whether it has delivered enough.
+
+    If the plan `is_priced`, its intervals may be longer, the schedules say when the unit ran, and positions count.
+    """
+    hours, parts = Fraction(intervals[0].duration_s, _HOUR_S), len(intervals) // len(on)
+    ran, per_h, revenue, earned = [is_on for is_on in on for _ in range(parts)], 0, Fraction(0), 0
     scheduled_wh = delivered_wh = Fraction(0)
     for number, interval in enumerate(intervals):
         if (interval, unit.name) in metered_wh:
             row = next(row for row in region.schedules[interval].schedule.rows if row.resource == unit.name)
-            output = unit.output(number)
-            per_h += _cost_per_h(output, row.power_w) if on[number] and output else 0
+            output = unit.output(number // parts)
+            if is_priced:
+                ran[number] = row.power_w != 0 or (ran[number] and not (output and output.min_w))
+            per_h += _cost_per_h(output, row.power_w, is_endless=is_priced) if ran[number] and output else 0
             revenue += row.power_w * hours / _MILLION * row.price / PRICES_PER_MICRO
+            for line in (line for line in region.day_ahead.settled.get(interval, ()) if line.resource == unit.name):
+                earned += line.day_ahead + line.bought_back + line.reserve - line.reserve_cost
             scheduled_wh += row.power_w * hours
             delivered_wh += min(Fraction(metered_wh[interval, unit.name]), row.power_w * hours)
-    return switching + round(per_h * hours), round(revenue), delivered_wh >= _DELIVERED * scheduled_wh
+    cost, before = round(per_h * hours), replace(unit.before, intervals=unit.before.intervals * parts)
+    for was_on, _, lasted in spells(replace(unit, before=before), ran)[:-1]:
+        costs = [micro for least, micro in unit.start_costs if least <= max(lasted // parts, unit.start_costs[0][0])]
+        cost += unit.stop_cost_micro if was_on else max(costs, default=0)
+    return cost, round(revenue) + earned, delivered_wh >= _DELIVERED * scheduled_wh
 
 
-def _cost_per_h(output: Output, power_w: int) -> int:
-    edges_w = pairwise(accumulate((width_w for width_w, _ in output.steps), initial=output.min_w))
-    used_w = (max(0, min(power_w, high_w) - low_w) for low_w, high_w in edges_w)
+def _cost_per_h(output: Output, power_w: int, *, is_endless: bool) -> int:
+    """If the output `is_endless`, the price of its last step also applies beyond it."""
+    edges_w = [*accumulate((width_w for width_w, _ in output.steps), initial=output.min_w)]
+    edges_w[-1] = max(edges_w[-1], power_w * is_endless)
+    used_w = (max(0, min(power_w, high_w) - low_w) for low_w, high_w in pairwise(edges_w))
     exact = sum(width_w * price for width_w, (_, price) in zip(used_w, output.steps, strict=True))
     return output.min_cost_micro_per_h + round(Fraction(exact, _MILLION))
