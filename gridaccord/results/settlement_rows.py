@@ -38,9 +38,9 @@ def settlement_rows(public: PublicNetwork, hub: HubHistory, regions: Sequence[Re
         found = settled(public, ended)
         if found is not None:
             yield from _transfer_rows(ended.interval, found)
-        for one in ended.agreement.agreed.regions if ended.agreement else ():
-            if one.for_positions:
-                yield _row(ended.interval, "positions", (one.name, one.name, INTERCONNECTION), one.for_positions.amount)
+        for item in ended.agreement.agreed.regions if ended.agreement else ():
+            if more := item.for_positions:
+                yield _row(ended.interval, "positions", (item.name, item.name, INTERCONNECTION), more.amount)
         for exchange in hub.exchanges:
             if exchange.interval == ended.interval:
                 for name, amount in zip(hub.parameters.regions, exchange.amounts, strict=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import astuple
 
 from coordinator.commitment.model import CommitmentError
@@ -75,7 +76,8 @@ class PositionChecks:
             expect(is_there, one.name, f"it is not connected at {one.site}")
 
     def _payments(self, region: RegionHistory, interval: Interval, number: int, priced: Priced) -> None:
-        schedule, due = region.schedules[interval].schedule, {}
+        schedule = region.schedules[interval].schedule
+        due: Mapping[str, tuple[int, ...]] = {}
         if len(priced.terms.regions) == 1 or (
             schedule.for_positions and schedule.for_positions.digest == priced.terms.digest
         ):

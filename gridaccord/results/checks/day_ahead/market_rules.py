@@ -31,7 +31,7 @@ def _owed_for_reserve(terms: Terms, region: str, number: int) -> int:
 
 def lines_micro(
     priced: Priced, number: int, duration_s: int, scheduled: Mapping[str, Scheduled]
-) -> dict[str, tuple[int, ...]]:
+) -> Mapping[str, tuple[int, ...]]:
     """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`."""
     terms, price_at, found = priced.terms, dict(priced.prices), {}
     products = dict(zip(terms.products, terms.intervals[number].reserve_prices, strict=True))
