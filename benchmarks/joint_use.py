@@ -18,6 +18,8 @@ from topology.grid import Grid, ReactiveData
 from topology.units import W_PER_MW
 
 _VOLTS = 1e3
+_COUPLER_PU = 1e-5
+"""The reactance of a closed switch. The library refuses a branch without impedance."""
 
 
 class Ranges(NamedTuple):
@@ -55,7 +57,7 @@ class Peer:
             **{f"{end}_node": [place[getattr(one, f"{end}_bus")] for one in branches] for end in ("from", "to")},
             **{"from_status": 1, "to_status": 1, "g1": shunt_s.real, "b1": shunt_s.imag},
             "r1": [one.resistance_pu * ohms for one in branches],
-            "x1": [one.reactance_pu * ohms for one in branches],
+            "x1": [(one.reactance_pu or _COUPLER_PU * (not one.resistance_pu)) * ohms for one in branches],
             "k": [one.tap for one in branches],
             "theta": [math.radians(one.shift_deg) for one in branches],
         }

@@ -83,6 +83,7 @@ def _interval_settings(
         convention=scenario.convention,
         security=scenario.security,
         losses=scenario.losses,
+        connection_limits=scenario.connection_limits,
         voltage=scenario.voltage,
         regions=scenario.regions,
         asset=market.asset,

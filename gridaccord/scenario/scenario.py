@@ -33,7 +33,7 @@ from actors.cluster.settings import Cluster
 from coordinator.node.setup.contract_file import ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Name, Pace, Strict, read_settings
-from coordinator.node.setup.interval_genesis import OutageList, Seconds, SuspectSettings
+from coordinator.node.setup.interval_genesis import OptionalLimits, OutageList, Seconds, SuspectSettings
 from coordinator.node.setup.roles import Blocks, Micro
 from gridaccord.scenario.parties import Community, Event, HouseholdGroup
 from gridaccord.scenario.stores import (
@@ -271,6 +271,7 @@ MARKET_KEYS = (
     *("case", "allow_unread", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals"),
     "convention",
     "saved",
+    "connection_limits",
     *("look_ahead_h", "day_ahead", "forecast_errors", "real_time_minutes"),
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
     *("min_margin", "co2_price", "voltage"),
@@ -396,6 +397,8 @@ class Scenario(Strict):
     """With `pricing: flow-based`, the share of each line's rating that trade between zones may always use."""
     co2_price: Annotated[float, Field(ge=0, le=100_000)] = 0.0
     """What units pay for each tonne of CO2 that they emit. It is a part of their costs and offers."""
+    connection_limits: OptionalLimits = None
+    """Gives each connection in a feeder an export and an import limit with its schedule. It needs `voltage`."""
     _held: _HeldCase | None = PrivateAttr(None)
 
     @model_validator(mode="after")

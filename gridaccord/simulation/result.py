@@ -97,6 +97,10 @@ class StudyResult:
     """The forecast of each series of demand and available power in MW, in columns such as `available:wind`."""
     actuals: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The same series in real time."""
+    export_limits: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The most MW that each connection in a feeder may inject. Its name joins those of its resources with `+`."""
+    import_limits: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The most MW that each of these connections may withdraw."""
     voltages: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The voltage in pu at each bus of a feeder, except its head. This needs the key `voltage`."""
     _parts: Callable[[], pd.DataFrame] = field(repr=False, default=pd.DataFrame)
@@ -142,12 +146,14 @@ def finished(simulation: Simulation) -> StudyResult:
     setting, intervals = simulation.setting, simulation.setting.market.intervals
     found: dict[str, FloatArray] = {}
     limits: list[tuple[int, LimitResult]] = []
+    connections: list[dict[str, tuple[int, int]]] = []
     zonal: list[ZonalResult] = []
     sold: list[Sold] = []
     causes = _Causes()
     is_quiet = len(intervals) < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
     for number in track(range(len(intervals)), "simulating", console=Console(stderr=True), disable=is_quiet):
         outcome = simulation.step()
+        connections.append({one.name: (one.export_w, one.import_w) for one in outcome.connection_limits})
         limits += ((number, one) for one in outcome.cleared.limits)
         zonal += [outcome.zonal] if outcome.zonal else []
         sold += [outcome.sold] if outcome.sold else []
@@ -194,6 +200,9 @@ def finished(simulation: Simulation) -> StudyResult:
         }
         for name, series in zip(("forecasts", "actuals"), setting.market.forecast_and_actual(), strict=True):
             of_stages[name] = pd.DataFrame(series, index).rename_axis(columns="series")
+    limited = list(dict.fromkeys(name for own in connections for name in own))
+    limit_w = np.array([[own.get(name, (np.nan, np.nan)) for name in limited] for own in connections])
+    export_mw, import_mw = np.moveaxis(limit_w.reshape(len(intervals), -1, 2), 2, 0) / W_PER_MW
     return StudyResult(
         totals=pd.Series(simulation.totals, dtype=np.float64),
         prices=frame(found["prices"][:, is_shown], buses, "bus"),
@@ -208,6 +217,8 @@ def finished(simulation: Simulation) -> StudyResult:
         strategies=simulation.strategies,
         shadow_prices=frame(shadow_prices, list(column), "limit"),
         overloads=frame(overloads, list(column), "limit"),
+        export_limits=frame(export_mw, limited, "connection"),
+        import_limits=frame(import_mw, limited, "connection"),
         emissions=frame(found["co2_t"][:, setting.is_unit], resources[setting.is_unit]),
         **(_zonal_frames(zonal, index, lines[: len(branches)]) if len(zonal) == len(index) else {}),
         **of_stages,

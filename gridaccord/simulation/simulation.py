@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from copy import copy, deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -17,6 +17,7 @@ from actors.fleet.plan import PlannedStrategy
 from actors.fleet.production import stored_price
 from actors.fleet.strategies import LiveStrategy
 from coordinator.commitment.stage import Say, quiet
+from coordinator.interval.statements.connection_limits import ConnectionLimit
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.direct.refinement import refined
 from coordinator.market.fixed_point import PRICE_BITS
@@ -27,6 +28,7 @@ from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
 from gridaccord.simulation.commitment import DayAccounts
+from gridaccord.simulation.connections import Connections
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
@@ -89,6 +91,7 @@ class ClearedOutcome(Outcome):
     book: Book
     honest: Book
     cleared: Dispatch
+    connection_limits: Sequence[ConnectionLimit]
     co2_t: FloatArray
     zonal: ZonalResult | None
     sold: Sold | None
@@ -148,6 +151,7 @@ class Simulation:
         self._money = np.zeros((3, len(setting.resources)))
         self._sums = defaultdict[str, float](float)
         self._overload_w: Counter[str] = Counter()
+        self._connections = Connections(setting)
         self._network: _Network | None = None
         self._zonal: tuple[Values, DcNetwork] | None = None
 
@@ -261,6 +265,7 @@ class Simulation:
             cleared=cleared,
             book=book,
             honest=honest,
+            connection_limits=self._connections.limits(network.venue.network, book, power_w, hours),
             co2_t=setting.co2_t_per_mwh(timed) * power_mw * hours,
             zonal=settlement.zonal,
             sold=sold,
@@ -363,7 +368,7 @@ class Simulation:
             "co2_t": sums["co2_t"],
         }
         totals |= self.stages.totals(cost.sum() + sums["flexed_cost"]) if self.stages else {}
-        return {name: float(total) + 0.0 for name, total in totals.items()}
+        return {name: float(total) + 0.0 for name, total in (totals | self._connections.totals).items()}
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -371,7 +376,8 @@ class Simulation:
         worst = self._overload_w.most_common()
         problem = f"limits that are overloaded, by up to {max(self._overload_w.values(), default=0) / W_PER_MW:,.6g} MW"
         planned = (text for day in (self.stages.planned if self.stages else ()) for text in day.warnings)
-        return (*self.setting.warnings, *planned, *([counted(problem, [name for name, _ in worst])] if worst else ()))
+        own = (*planned, *self._connections.warnings)
+        return (*self.setting.warnings, *own, *([counted(problem, [name for name, _ in worst])] if worst else ()))
 
 
 def _own_object(unit: str, given: object) -> object:

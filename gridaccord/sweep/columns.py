@@ -86,6 +86,7 @@ FIGURES = (
     Column("reserve_payments", _REAL, _MONEY, "what all resources received for reserves"),
     Column("reserve_cost", _REAL, _MONEY, "what they asked for these reserves"),
     Column("quick_starts", _REAL, "", "number of starts in real time that no plan had"),
+    Column("beyond_limits_mwh", _REAL, _ENERGY, "with `connection_limits`: scheduled energy that they do not allow"),
     Column("warnings", _TEXT, "", "what the market left out, approximated or overloaded, a line for each; or null"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")

@@ -48,6 +48,7 @@ CHANGES = {
     "security": ("n-1", {}),
     "losses": (True, {}),
     "voltage": (True, {"case": "feeder"}),
+    "connection_limits": (True, {"case": "feeder", "voltage": True}),
     "commitment": (True, {}),
     "look_ahead_h": (0, {"case": "slow", "commitment": True, "load_profile": TWO_DAYS}),
     "day_ahead": (True, {}),
@@ -145,7 +146,7 @@ def nested(keys):
 def simulated(given, key, _):
     # A direct clearing has neither regions nor rounds, and no ties between prices.
     result = given.simulate(coupled=key in ("regions", "seed") or key.startswith("market."))
-    frames = result.dispatch, result.payments, result.redispatch
+    frames = result.dispatch, result.payments, result.redispatch, result.export_limits
     return [frame.round(4).to_dict() for frame in frames]
 
 

@@ -1,0 +1,69 @@
+"""The export and import limits of connections in a simulation, computed as the validators of a run compute them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+import numpy as np
+
+from actors.fleet.plan import BATTERY, LOAD
+from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.connections.limits import Award, check_limitable, connection_limits
+from coordinator.interval.statements.connection_limits import ConnectionLimit
+from coordinator.interval.statements.schedules import RESOURCE_MAX_W
+from coordinator.node.setup.interval_genesis import unit_ratings_w
+from gridaccord.simulation.book import Book
+from gridaccord.simulation.setting import Setting
+from topology.arrays import FloatArray
+from topology.dc import DcNetwork
+from topology.errors import counted
+from topology.units import W_PER_MW
+
+
+class Connections:
+    """Does nothing without the key `connection_limits`. `totals` has the scheduled energy that the limits cut off."""
+
+    def __init__(self, setting: Setting) -> None:
+        """Raises GridError."""
+        given, market = setting.scenario.connection_limits, setting.market
+        self._rules = given.rules if given else None
+        if given:
+            check_limitable(market.network_of(market.case.grid))
+        self._resources = _resources(setting) if given else {}
+        self._shown = dict(zip(setting.tables.names, setting.resources, strict=True))
+        self._below_floor: Counter[str] = Counter()
+        self.totals = {"beyond_limits_mwh": 0.0} if given else {}
+
+    def limits(self, network: DcNetwork, book: Book, power_w: FloatArray, hours: float) -> list[ConnectionLimit]:
+        """Return the limits for the dispatch of an interval, with the names that users know."""
+        if self._rules is None:
+            return []
+        powers_w = np.rint([power_w, np.maximum(book.fixed_w + book.offered_w, 0)]).astype(np.int64).tolist()
+        awards = dict(zip(self._shown, map(Award, *powers_w), strict=True))
+        found, shown = connection_limits(network.feeders, self._rules, self._resources, awards), []
+        for row in found.rows if found else ():
+            beyond_w = row.beyond_w(sum(awards[name].power_w for name in row.resources))
+            self.totals["beyond_limits_mwh"] += beyond_w * hours / W_PER_MW
+            shown.append(replace(row, resources=tuple(self._shown[name] for name in row.resources)))
+        self._below_floor.update(row.name for row in shown if row.is_below_floor)
+        return shown
+
+    @property
+    def warnings(self) -> list[str]:
+        """One warning if a floor has not been safe."""
+        names = [name for name, _ in self._below_floor.most_common()]
+        return [counted("connections with a limit below its floor, which is not safe", names)] if names else []
+
+
+def _resources(setting: Setting) -> dict[str, Resource]:
+    """Return the resources as a run registers them. Only households have owners of their own."""
+    case, tables, found = setting.market.case, setting.tables, {}
+    homes = (name for group in setting.scenario.households for name in group.places)
+    owners = {prefix + name: name for name in homes for prefix in (LOAD, BATTERY)}
+    kinds, ratings_w = {case.grid.resource_names[one.id]: one.kind for one in case.grid.resources}, unit_ratings_w(case)
+    for name, site in zip(tables.names, tables.sites, strict=True):
+        kind = kinds.get(name, "load" if name.startswith(LOAD) and name not in owners else "")
+        size_w = ratings_w.get(name, RESOURCE_MAX_W)
+        found[name] = Resource(site, owners.get(name, ""), kind, -size_w, size_w)
+    return found
