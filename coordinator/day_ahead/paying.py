@@ -66,7 +66,9 @@ def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
     positions = RegionIntervals(context).positions(interval)
     earned = {name: one.revenue - one.reserve_cost for name, one in settle(context, planned, interval).items()}
     found = ((positions.get(unit.name), earned.get(unit.name, 0)) for unit in planned.assets.units)
-    units = tuple(one and Delivery(one.owner, one.power_w, one.price, one.metered_wh, more) for one, more in found)
+    units = tuple(
+        Delivery(one.owner, one.power_w, one.price, one.metered_wh, more) if one else None for one, more in found
+    )
     context.records.put(BILLED_KEY + interval.encode(), Deliveries(units).encode())
     for owner, energy_wh in withdrawals_wh(positions.values()).items():
         key = WITHDRAWN_KEY + planned.day.encode() + owner.encode()

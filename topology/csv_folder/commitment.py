@@ -17,6 +17,7 @@ from topology.errors import GridError
 from topology.grid import MINIMUM, RESERVE, Case, Commitment, ReserveRow, Resource, UnitRules
 from topology.series import Key
 from topology.tables.text import Notation
+from topology.validation import counted
 
 FOLDER = "commitment"
 UNITS, STARTS = "units.csv", "starts.csv"
@@ -58,6 +59,8 @@ def with_commitment(case: Case, path: Path, notation: Notation | None = None) ->
     commitment = Commitment(
         tuple((earlier | found).values()), series | _series(folder, case, reserves), reserves, offers
     )
+    if idle := [one.id for one in reserves if not one.required_mw and (RESERVE[0], one.id) not in commitment.series]:
+        folder.warnings.append(counted("reserves without required_mw and without a series", idle))
     folder.warnings.sort()
     return folder.entered(replace(case, commitment=commitment))
 

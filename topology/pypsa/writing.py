@@ -243,6 +243,8 @@ def _warnings(case: Case, models: _Models) -> Iterator[str]:
         yield counted("stores whose min_mwh is left out", reserves)
     if ruled := [one.id for one in case.commitment.units]:
         yield counted("units whose rules of commitment are left out", ruled)
+    if required := [one.id for one in case.commitment.reserves]:
+        yield counted("reserves that are left out", required)
     if case.reactive.buses or case.reactive.units:
         yield "reactive power and voltages are left out"
     if grid.interfaces:

@@ -138,7 +138,8 @@ def _negated(terms: Sum) -> Sum:
 def blocks(assets: Assets, plan: Plan, book: Book, positions: Sequence[Position]) -> Iterator[Block]:
     """Yield the block of each unit, store and bid of a region."""
     sides = book.reserves.sides()
-    for place, (model, position) in enumerate(zip((*assets.units, *assets.stores, *book.bids), positions, strict=True)):
+    models: tuple[Unit | Store | Bid, ...] = (*assets.units, *assets.stores, *book.bids)
+    for place, (model, position) in enumerate(zip(models, positions, strict=True)):
         block = Block(position, sides.get(position.name, NO_SIDES))
         if isinstance(model, Unit):
             block.add_unit(model, plan.units[place])

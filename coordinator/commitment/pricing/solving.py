@@ -51,12 +51,15 @@ class _Shared(NamedTuple):
     reserves: list[int]
 
 
-def solve(regions: Sequence[Region], empty: Terms, rules: MarketRules) -> tuple[Terms, list[tuple[Position, ...]]]:
+def solve(
+    regions: Sequence[Region], empty: Terms, rules: MarketRules, easing_w: int
+) -> tuple[Terms, list[tuple[Position, ...]]]:
     """Return the shared result and the positions of each region. Of the intervals in `empty`, only the network counts.
 
-    Raises InfeasibleError, SolverError.
+    The prices are those at which each shared row may be off by `easing_w`. Of several optimal prices, this chooses
+    the one nearest to zero. Raises InfeasibleError, SolverError.
     """
-    market = _Market(regions, empty, rules)
+    market = _Market(regions, empty, rules, easing_w)
     positions = [market.positions(region, placed) for region, placed in zip(regions, market.placed, strict=True)]
     terms = replace(empty, intervals=tuple(map(market.cleared, empty.intervals, market.shared)))
     parts = (part_of(Priced(region.book, terms, own, ())) for region, own in zip(regions, positions, strict=True))
@@ -66,9 +69,10 @@ def solve(regions: Sequence[Region], empty: Terms, rules: MarketRules) -> tuple[
 class _Market:
     """The solved program, in MW and in whole units of money for each MWh."""
 
-    def __init__(self, regions: Sequence[Region], terms: Terms, rules: MarketRules) -> None:
+    def __init__(self, regions: Sequence[Region], terms: Terms, rules: MarketRules, easing_w: int) -> None:
         self._program, self._regions, self._terms, self._rules = Program(), regions, terms, rules
         self._required = total_requirements(one.book.reserves for one in regions)
+        self._easing: list[int] = []
         self.placed = [[*map(self._add_block, blocks(*region))] for region in regions]
         self.shared = [*map(self._add_interval, range(len(terms.intervals)))]
         self._limited: dict[int, set[int]] = {}
@@ -77,6 +81,9 @@ class _Market:
             if not self._stop_waste():
                 break
             self._values = self._program.relaxed().values
+        most_mw = np.full(len(self._easing), easing_w / MILLION)
+        self._program.bound(np.array(self._easing), -most_mw, most_mw)
+        self._program.relaxed()
         self._duals = np.rint(self._program.duals() * MILLION).astype(np.int64).tolist()
 
     def _add_block(self, block: Block) -> _Placed:
@@ -95,8 +102,10 @@ class _Market:
         held: dict[str, Expression] = {one.name: [] for one in self._required}
         for region, placed in zip(self._regions, self.placed, strict=True):
             feeds = [*self._add_sites(region.book.sites, placed, number), *links]
-            for row, factors in zip(rows, region.book.factors[place], strict=True):
-                row += [(feed, factor / FACTOR_ONE) for feed, factor in zip(feeds, factors, strict=True) if factor]
+            for terms, factors in zip(rows, region.book.factors[place], strict=True):
+                terms.extend(
+                    [(feed, factor / FACTOR_ONE) for feed, factor in zip(feeds, factors, strict=True) if factor]
+                )
             for one in placed:
                 choice = one.block.choices[number]
                 for side, award in zip(one.block.sides, (choice.up, choice.down), strict=True):
@@ -108,13 +117,17 @@ class _Market:
             cost = missed_price(row >= network.balances, self._rules) / MILLION
             missed = [(program.column(0, np.inf, cost), sign) for sign in (1.0, -1.0)]
             sides = (bounds.min_w - fixed_w) / MILLION, (bounds.max_w - fixed_w) / MILLION
-            found.rows.append(program.row([*terms, *missed], *sides))
+            found.rows.append(self._add_eased([*terms, *missed], *sides))
         for required in self._required:
             short = program.column(0, np.inf, shortage_price(self._rules) / MILLION)
             found.reserves.append(
-                program.row([*held[required.name], (short, 1)], required.required_w[number] / MILLION)
+                self._add_eased([*held[required.name], (short, 1)], required.required_w[number] / MILLION, np.inf)
             )
         return found
+
+    def _add_eased(self, terms: Expression, low: float, high: float) -> int:
+        self._easing.append(self._program.column(0, 0))
+        return self._program.row([*terms, (self._easing[-1], 1)], low, high)
 
     def _add_sites(self, sites: Sequence[str], placed: Sequence[_Placed], number: int) -> list[int]:
         """Return a column for the power of each site. The bids of a disclosure begin at 0."""

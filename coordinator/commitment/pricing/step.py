@@ -44,6 +44,8 @@ from coordinator.ledger.formats.codec import Record
 from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray
 
+_EASING_W = 4
+
 
 @dataclass(frozen=True, slots=True)
 class Solution(Record):
@@ -56,8 +58,17 @@ class Solution(Record):
 
 def solution(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> bytes:
     """Return the message of the first region. Raises InfeasibleError, SolverError."""
-    terms, positions = solve([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules)
-    return Solution(terms, tuple(positions)).encode()
+
+    def solved(easing_w: int) -> bytes:
+        terms, positions = solve([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules, easing_w)
+        return Solution(terms, tuple(positions)).encode()
+
+    try:
+        checked(message := solved(_EASING_W), disclosures, plans, rules)
+    except CommitmentError:
+        # On a limit with tiny factors, a few watts can move a resource past the end of a step.
+        return solved(0)
+    return message
 
 
 def checked(message: bytes, disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> Solution:

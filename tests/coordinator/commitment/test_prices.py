@@ -13,8 +13,12 @@ from coordinator.commitment.model import CommitmentError
 from coordinator.commitment.pricing.certificate import check_region, check_terms, part_of, site_prices
 from coordinator.commitment.pricing.result import with_positions
 from coordinator.commitment.pricing.settlement import payments, worth_of_part
+from coordinator.commitment.pricing.step import Solution
+from coordinator.commitment.reserves import Holder, Requirement, Reserves
+from coordinator.commitment.turn import MessageError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
+from tests.coordinator.commitment import test_stage
 from tests.coordinator.commitment.markets import (
     RESERVE,
     WINDY,
@@ -176,6 +180,13 @@ def test_a_unit_starts_for_reserve_and_missing_reserve_has_its_price(tmp_path):
     assert paid(day, "reserve").total() == -paid(day, "reserve_charge").total() == 110 * 2500
 
 
+def test_of_several_optimal_prices_that_of_the_last_mw_counts(tmp_path):
+    files = {"series.csv": series(demand_south=[200, 20, 160]), "commitment/series.csv": series(reserve_all=[0, 0, 40])}
+    day = priced_day(written(tmp_path, ONE_PRICE | files))
+    assert (prices(day)["south"], prices(day)["all"]) == ([50, 0, 50], [0, 0, 0])
+    assert table(day)["unit-gas"] == [100, 10, 60]
+
+
 def random_case(random):
     """Return the files of three areas with a link, ramps, stores, negative prices and all kinds of reserve."""
     hours, buses = range(6), "abc"
@@ -204,7 +215,8 @@ def random_case(random):
     }
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 19, 28))])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, 1, 2, 19, 28])
 def test_random_days_have_a_certificate_and_their_money_adds_up(tmp_path, seed):
     day = priced_day(written(tmp_path, random_case(Random(seed))), 0.05, losses=seed == 2)
     terms = results(day)[0].terms
@@ -215,6 +227,29 @@ def test_random_days_have_a_certificate_and_their_money_adds_up(tmp_path, seed):
             worth = worth_of_part(terms, terms.parts[terms.regions.index(region)], number)
             assert own / M == pytest.approx(worth / M**2, abs=0.2), "a region gets what it pays its resources"
     assert paid(day, "reserve").total() + paid(day, "reserve_charge").total() == pytest.approx(0, abs=0.01)
+
+
+def test_the_round_names_nobody_and_its_sender_is_blamed_for_a_wrong_price(monkeypatch):
+    holder, required = Holder(test_stage.GAS.name, ("all",)), Requirement("all", False, (5 * M,) * 3)
+    west, east = (replace(one, reserve_w=[0] * 3) for one in test_stage.days())
+    given = [replace(west, reserves=Reserves()), replace(east, reserves=Reserves((required,), (holder,)))]
+    monkeypatch.setattr(test_stage, "days", lambda: given)
+    coupling = test_stage.sessions()
+    monkeypatch.setattr(test_stage, "sessions", lambda: coupling)
+    monkeypatch.setattr(test_stage, "NAMES", ("east", "west"))
+    heard = test_stage.messages()
+    assert any(one.startswith(Solution.MAGIC) for one in heard)
+    assert not any(b"secret" in one for one in heard)
+
+    def dearer(data):
+        if not data.startswith(Solution.MAGIC):
+            return data
+        found = Solution.decode(data)
+        intervals = (replace(one, row_prices=more(one.row_prices, 0, M)) for one in found.terms.intervals)
+        return replace(found, terms=replace(found.terms, intervals=tuple(intervals))).encode()
+
+    with pytest.raises(MessageError, match=r"region east is not valid: .* at these prices"):
+        test_stage.messages(dearer)
 
 
 def more(values, number, by):
