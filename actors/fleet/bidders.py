@@ -140,8 +140,9 @@ class Committed(Bidder):
         if ramps_w is None or self.last_w is None:
             return curve
         reach_w = (self.last_w - ramps_w[1], self.last_w + ramps_w[0])
-        band = Band(*(min(max(power_w, curve.fixed_w), curve.highest_w) for power_w in reach_w))
-        return Curve.of(within(Output.of(curve.offer("", "")), band).offer("", ""))
+        limits = Band(curve.fixed_w, curve.highest_w)
+        band = Band(*(min(max(power_w, limits.low_w), limits.high_w) for power_w in reach_w))
+        return curve if band == limits else as_curve(within(as_output(curve), band))
 
     def offer(self, number: int) -> Curve:
         """Return the cost, at the prices to which the position holds the unit."""
@@ -159,6 +160,14 @@ class Committed(Bidder):
     def resume(self, state: Sequence[int]) -> None:
         """Restore the last output."""
         self.last_w = state[0] if state else None
+
+
+def as_curve(output: Output) -> Curve:
+    return Curve.of(output.offer("", ""))
+
+
+def as_output(curve: Curve) -> Output:
+    return Output.of(curve.offer("", ""))
 
 
 def held(curve: Curve, position: Position) -> Curve:

@@ -7,6 +7,7 @@ import shutil
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from math import gcd, isclose
 from os import PathLike
@@ -33,8 +34,10 @@ from gridaccord.simulation.result import StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation, named_strategies
 from topology.csv_folder import write_csv_folder
+from topology.csv_folder.layout import ACTUAL
 from topology.errors import suggestion
 from topology.grid import Case
+from topology.series import Actual
 
 if TYPE_CHECKING:
     from gridaccord.simulation.environment import MarketEnv
@@ -160,7 +163,8 @@ class Study:
             document["cluster"]["address"] = _reachable(address)
         scenario = _validated(document)
         folder = new_results_folder(scenario.name) if output is None else Path(output)
-        with _stored_beside(self.case, folder) if self.scenario.held_case else nullcontext(scenario.case) as case:
+        held = _with_actual_file(self.case) if scenario.day_ahead else self.case
+        with _stored_beside(held, folder) if self.scenario.held_case else nullcontext(scenario.case) as case:
             return run(scenario.model_copy(update={"case": case}), folder, in_process=in_process, listener=listener)
 
     def _rule(self, pricing: str | PricingRule | None) -> PricingRule:
@@ -216,6 +220,12 @@ def _for_hours(document: Mapping[str, object], case: Case, hours: float | None) 
         remedy = f"give a multiple of {length_s / SECONDS_PER_HOUR:g}, up to {most * length_s / SECONDS_PER_HOUR:g}"
         raise ConfigurationError(f"hours: {scenario.name} does not have {hours:g} hours; {remedy}")
     return scenario.model_copy(update={"intervals": round(count)})
+
+
+def _with_actual_file(case: Case) -> Case:
+    """Return a case whose actual values are written with it, from whatever files they have come."""
+    actual = case.actual
+    return case if actual is None else replace(case, actual=Actual(ACTUAL, lambda: actual.content))
 
 
 @contextmanager

@@ -23,6 +23,7 @@ from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, fo
 from gridaccord.scenario.cases import Row
 from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.book import Book
 from topology.arrays import FloatArray, IntArray
 from topology.grid import LINK_LOSSES, CostRow, Resource, load_name
@@ -88,7 +89,9 @@ class OfferTables:
             names[unit]: self._curves_of(row) for unit, row in found.items() if row and unit in strategic
         }
         others = [name for name in at_first if name not in rows and name not in self.curves]
-        resources = tuple(one for one in case.grid.resources if not found.get(one.id))
+        # Planned units need no offers of their own, but they count when quadratic costs share their steps.
+        skipped = () if has_quadratic_costs(case) else planned
+        resources = tuple(one for one in case.grid.resources if not (found.get(one.id) or names[one.id] in skipped))
         self._of_others = replace(case, grid=replace(case.grid, resources=resources)) if others else None
         self._others: dict[int, dict[str, Offer]] = {}
         self._known: dict[object, Offer] = {}

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
-from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed
+from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, as_curve
 from actors.fleet.plan import Course
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import start_cost_micro
@@ -73,7 +73,7 @@ class RunningUnit:
     def switch(self, is_on: bool) -> None:
         """Let the unit run in the next interval, or not."""
         self.is_on = is_on
-        self._curves[self._first + len(self._on)] = self._running() if is_on else _OFF
+        self._curves[self._first + len(self._on)] = as_curve(self._output()) if is_on else _OFF
 
     @property
     def has_choice(self) -> bool:
@@ -82,9 +82,10 @@ class RunningUnit:
         is_free = self._is_quick and not self._wanted[place] and self.model.output(place) is not None
         return is_free and self._may_switch()
 
-    def margin_per_h(self, price_per_mwh: float) -> float:
-        """Return what running earns per hour at a price, less the `burden_per_h`."""
-        return _best_margin_micro_per_h(self._output(), price_per_mwh * MILLION) / MILLION - self.burden_per_h
+    def gains_by_running(self, price_per_mwh: float) -> bool:
+        """Return whether running at a price earns more than the `burden_per_h`."""
+        margin_per_h = _best_margin_micro_per_h(self._output(), price_per_mwh * MILLION) / MILLION
+        return margin_per_h > 0 and margin_per_h > self.burden_per_h
 
     @property
     def cost_per_mwh(self) -> float:
@@ -129,9 +130,6 @@ class RunningUnit:
         is_low = state.power_w is None or state.power_w[1] <= model.stop_w
         return state.intervals >= model.min_up and is_low and (planned is None or planned - place >= model.min_down)
 
-    def _running(self) -> Curve:
-        return Curve.of(self._output().offer("", ""))
-
     def _output(self) -> Output:
         """Return the power from which the unit can still make its planned stop."""
         model, state, place = self.model, self.state, len(self._on)
@@ -144,18 +142,24 @@ class RunningUnit:
         return output if high_w == output.max_w else within(output, Band(output.min_w, max(high_w, output.min_w)))
 
 
+def loses_by_running(unit: Unit) -> bool:
+    """Return whether a unit has any reason to be off. One without, such as a wind farm, runs whenever it can."""
+    costs = (unit.stop_cost_micro, *(cost for _, cost in unit.start_costs))
+    has_minimum = any(one.min_w or one.min_cost_micro_per_h > 0 for one in unit.outputs if one)
+    return has_minimum or any(costs) or max(unit.min_up, unit.min_down) > 1
+
+
 def switch_quick_units(units: Iterable[tuple[RunningUnit, int]], tried: Trial) -> None:
     """Start or stop, one by one, the units that have a choice, if that lowers the cost. Each comes with its site.
 
     A unit is tried once, and only if the price at its site speaks for it. The cheapest starts come first.
     """
-    untried = sorted(((unit, site) for unit, site in units if unit.has_choice), key=lambda one: one[0].cost_per_mwh)
+    untried = {unit: site for unit, site in units if unit.has_choice}
     if not untried:
         return
     cost_per_h, prices = tried()
-    while one := next(((unit, at) for unit, at in untried if (unit.margin_per_h(prices[at]) > 0) != unit.is_on), None):
-        untried.remove(one)
-        unit = one[0]
+    while wanting := [unit for unit, site in untried.items() if unit.gains_by_running(prices[site]) != unit.is_on]:
+        del untried[unit := min(wanting, key=lambda one: one.cost_per_mwh)]
         unit.switch(not unit.is_on)
         found = tried()
         if found[0] + unit.burden_per_h < cost_per_h - _LEAST_SAVING_PER_H:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, Strategic
+from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, Strategic, as_curve, as_output
 from actors.fleet.plan import Course, Position
 from actors.fleet.production import operation
 from coordinator.commitment.bands import begun
@@ -30,12 +30,12 @@ from coordinator.market.offers import Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay
-from gridaccord.simulation.operating import RunningStore, RunningUnit, Trial, switch_quick_units
+from gridaccord.simulation.operating import RunningStore, RunningUnit, Trial, loses_by_running, switch_quick_units
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
-QUICK_H = 3.0
+_QUICK_H = 3.0
 """Unless its rules say otherwise, a unit is quick if neither of its minimum times is longer."""
 TOTALS = (
     "planned_cost",
@@ -102,7 +102,7 @@ class TwoStages:
         duration_s, rules = market.intervals[0].duration_s, committed_units(market.case).values()
         self.units = {
             market.case.grid.resource_names[one.id]: RunningUnit(
-                duration_s, is_quick=max(one.min_up_h, one.min_down_h) <= QUICK_H if one.quick is None else one.quick
+                duration_s, is_quick=max(one.min_up_h, one.min_down_h) <= _QUICK_H if one.quick is None else one.quick
             )
             for one in rules
         }
@@ -151,7 +151,8 @@ class TwoStages:
         models = {unit.name: unit for one in real.values() for unit in one.assets.units}
         for _, unit, plan in day.units:
             model = replace(models[unit.name], start_w=unit.start_w, stop_w=unit.stop_w)
-            planned_on = [is_on for is_on in plan.on for _ in range(self._parts)]
+            is_free = not loses_by_running(unit)
+            planned_on = [is_on or is_free for is_on in plan.on for _ in range(self._parts)]
             self.units[unit.name].begin_day(numbers.start, model, planned_on, is_continued=is_continued)
         for store in (store for one in real.values() for store in one.assets.stores):
             self.stores[store.name].begin_day(numbers.start, store, is_continued=is_continued)
@@ -171,16 +172,14 @@ class TwoStages:
         """Return a day with the offers of strategies. Its look-ahead keeps the true costs."""
 
         def offered(name: str, period: int, cost: Curve) -> Curve:
-            interval, asked = (
-                Interval(expected[period].start_s, expected[period].duration_s),
-                self.asked.setdefault(name, {}),
-            )
+            interval = Interval(expected[period].start_s, expected[period].duration_s)
+            asked = self.asked.setdefault(name, {})
             asked[self._numbers.start] = (*asked.get(self._numbers.start, ()), (interval, cost))
             return strategies[name].offer_ahead(interval, cost)
 
         def offering(unit: Unit) -> Unit:
             costs = enumerate(map(unit.output, range(day.assets.count)))
-            outputs = (one and _output(offered(unit.name, period, _curve(one))) for period, one in costs)
+            outputs = (one and as_output(offered(unit.name, period, as_curve(one))) for period, one in costs)
             return replace(unit, outputs=tuple(outputs))
 
         units = tuple(offering(unit) if unit.name in strategies else unit for unit in day.assets.units)
@@ -206,10 +205,12 @@ class TwoStages:
                 self._planned_costs += (done.production_cost * timed.hours, done.flexed_cost * timed.hours)
             offered = {unit.name: unit for unit in day.inputs[region].assets.units}
             for unit, plan in zip(own.assets.units, day.stage.planned[region].plan.units, strict=True):
-                unit = replace(unit, before=offered[unit.name].before)
-                self._planned_costs[0] += day_cost_micro(unit, plan.on, sold[unit.name].power_w, duration_s) * day.scale
+                true_unit = replace(unit, before=offered[unit.name].before)
+                self._planned_costs[0] += (
+                    day_cost_micro(true_unit, plan.on, sold[unit.name].power_w, duration_s) * day.scale
+                )
                 for period, curves in enumerate(costs):
-                    curves[unit.name] = _curve(unit.output(period) or Output(0))
+                    curves[unit.name] = as_curve(unit.output(period) or Output(0))
             for period, curves in enumerate(costs):
                 paid = payments(priced, period * duration_s, duration_s, lambda _: 0)
                 for name in self.bidders.keys() & sold.keys():
@@ -217,12 +218,10 @@ class TwoStages:
                     reserve_per_h = paid[name].reserve * SECONDS_PER_HOUR // duration_s
                     most_w = curves[name].highest_w if name in curves else 0
                     position = Position(power_w, price << PRICE_BITS, most_w, reserve_per_h)
-                    if name in offered and power_w + sold[name].up_w[period]:
+                    if name in offered and (power_w or sold[name].up_w[period]):
                         position = self._held(position, offered[name].output(period) or Output(0))
-                    first = self._numbers.start + period * self._parts
-                    self.bidders[name].course.positions.update(
-                        dict.fromkeys(range(first, first + self._parts), position)
-                    )
+                    numbers = self._numbers[period * self._parts : (period + 1) * self._parts]
+                    self.bidders[name].course.positions.update(dict.fromkeys(numbers, position))
 
     def _held(self, position: Position, offered: Output) -> Position:
         """Return a position that says whether the unit would rather have sold more or less at its price."""
@@ -241,8 +240,8 @@ class TwoStages:
         market, day = self._setting.market, self.planned[-1]
         timed, whole_w = market.intervals[self._opened], np.rint(power_w).astype(np.int64)
         self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
-        for name, one in self._running.items():
-            one.close(int(whole_w[self._place[name]]))
+        for name, running in self._running.items():
+            running.close(int(whole_w[self._place[name]]))
         self._withdrawn_w -= np.minimum(whole_w, 0)
         after_s = timed.start_s - day.intervals[0].start_s
         period, price_at = after_s // day.intervals[0].duration_s, dict[str, int]()
@@ -321,11 +320,3 @@ class TwoStages:
             timed.start_s: {name: own[number].offer(name, sites[self._place[name]]) for name, own in curves.items()}
             for number, timed in enumerate(intervals)
         }
-
-
-def _curve(output: Output) -> Curve:
-    return Curve.of(output.offer("", ""))
-
-
-def _output(curve: Curve) -> Output:
-    return Output.of(curve.offer("", ""))

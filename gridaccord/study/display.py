@@ -454,7 +454,7 @@ def _real_time_pairs(totals: Mapping[str, float], asset: str) -> dict[str, str]:
     return {
         "day ahead": f"the positions cost {money['planned_cost']}, and earn {money['day_ahead_payments']}",
         "reserves": f"earn {money['reserve_payments']}",
-        "real time": f"deviations cost {money['forecast_error_cost']}; {totals['quick_starts']:g} unplanned starts",
+        "real time": f"deviations cost {money['forecast_error_cost']}; unplanned starts: {totals['quick_starts']:g}",
     }
 
 

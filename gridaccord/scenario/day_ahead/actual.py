@@ -16,7 +16,6 @@ from coordinator.commitment.check import broken_limits
 from coordinator.commitment.model import Unit, UnitPlan
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, market_intervals
-from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.scenario import ForecastErrors, Scenario
 from topology.arrays import FloatArray, IntArray
 from topology.errors import GridError
@@ -149,15 +148,15 @@ def _means(actual: Series, starts_s: IntArray, length_s: int, times: Sequence[st
 def _with_errors(
     errors: ForecastErrors, seed: int, case: Case, forecast: Mapping[Key, FloatArray], starts_s: IntArray
 ) -> _Columns:
-    """Return the series that err. A unit that is switched on and off has a known availability."""
+    """Return the series that err. The availability of a unit with a minimum power is known."""
 
     def factors(element: str, name: str, deviation: float) -> FloatArray:
         draws = _normal_walk(Random(drawn(seed, element, "forecast error", name, 32)), starts_s, errors.hours)
         return np.maximum(1 + deviation * np.fromiter(draws, np.float64), 0)
 
-    found, committed = {}, committed_units(case)
+    found = {}
     for unit in case.grid.resources if errors.available else ():
-        if ("available", unit.id) in forecast and unit.id not in committed:
+        if ("available", unit.id) in forecast and unit.min_mw <= 0:
             factor = factors("available", unit.id, errors.available)
             for key in forecast.keys() & {("available", unit.id), ("must_take", unit.id)}:
                 found[key] = np.minimum((np.minimum(forecast[key], unit.max_mw) * factor).round(6), unit.max_mw)

@@ -125,11 +125,13 @@ def _units(
     planned, hours = committed_units(case), intervals[0].duration_s / SECONDS_PER_HOUR
     outputs: dict[str, list[Output | None]] = {name: [] for name in planned}
     ruled = {rules.id for rules in case.commitment.units}
+    varying = {name for one in intervals for name in (*one.available_mw, *one.must_take_mw)}
+    varying |= {name for one in intervals for _, name in (*one.changes, *one.day_ahead)}
     for interval in intervals:
         now = varied(case, interval.changes)
         cost_of = {cost.resource: cost for cost in now.costs}
         for unit in now.grid.resources:
-            if unit.id in planned:
+            if unit.id in planned and (unit.id in varying or not outputs[unit.id]):
                 may_stop = not planned[unit.id].must_run and (unit.id in ruled or is_committable(unit))
                 offer = _running(unit, cost_of.get(unit.id), interval, segments, may_stop=may_stop)
                 outputs[unit.id].append(None if offer is None else _output(offer, planned[unit.id], market))

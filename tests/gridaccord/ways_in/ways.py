@@ -14,6 +14,8 @@ OPTIONS = {
     "security": "--security {}",
     "losses": "--losses",
     "commitment": "--commitment",
+    "day_ahead": "--day-ahead",
+    "real_time_minutes": "--real-time-minutes {}",
     "segments": "--segments {}",
     "groups": "--group-size {}",
     "regions": "--regions {}",
