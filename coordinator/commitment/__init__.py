@@ -10,11 +10,11 @@ bands        the power that units may offer in each interval, given the plan
 reserves     the reserves that a day-ahead market buys, and their holders
 disclosure   what a region publishes, and how it reads its own plan from the last turn
 horizon      joins a day and its look-ahead, and cuts a plan back to the day
+rounding     turns the solver's powers into a plan in whole watts
 program      a mixed-integer program, and the calls of its solver
 unit_rows    the variables and constraints of a unit or a store
 reserve_rows  the variables and constraints of reserves
 day_program  the program of a day, built from all disclosures
-rounding     turns the solver's powers into a plan in whole watts
 turn         a region's turn: it decides about its own units
 rehearsal    couples the intervals of a day in advance, to find the limits and losses of the grid
 pricing/     prices and positions, their certificate, and their payments

@@ -21,7 +21,6 @@ Terms = list[tuple[int, float]]
 """A linear expression: pairs of a column and its coefficient."""
 
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
-_SMALLEST = 1e-9
 
 
 class Solved(NamedTuple):
@@ -66,15 +65,15 @@ class Program:
 
     def row(self, terms: Terms, low: float = -np.inf, high: float = np.inf) -> int:
         """Add a constraint, and return its position. A column may appear several times."""
-        summed: dict[int, float] = {}
-        for column, value in terms:
-            summed[column] = summed.get(column, 0.0) + value
+        summed = dict(terms)
+        if len(summed) < len(terms):
+            summed = dict.fromkeys(summed, 0.0)
+            for column, value in terms:
+                summed[column] += value
         self._sides.append((low, high))
         self._starts.append(len(self._indices))
-        for column, value in summed.items():
-            if abs(value) > _SMALLEST:
-                self._indices.append(column)
-                self._values.append(value)
+        self._indices += summed
+        self._values += summed.values()
         self._row_count += 1
         return self._row_count - 1
 

@@ -14,15 +14,15 @@ import numpy as np
 
 from coordinator.commitment.check import check_assets, check_plan, check_reserve
 from coordinator.commitment.day_program import LIMIT_DOUBT
-from coordinator.commitment.disclosure import Disclosure, RegionDay, Turn, disclose, own_plan
-from coordinator.commitment.horizon import joined, lasting_unit
+from coordinator.commitment.disclosure import Decision, Disclosure, RegionDay, Turn, disclose, own_plan
+from coordinator.commitment.horizon import joined, lasting_unit, whole
 from coordinator.commitment.model import CommitmentError, Plan
 from coordinator.commitment.pricing.result import Priced, with_positions
 from coordinator.commitment.pricing.step import bids_of, price_day
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, rehearsal, rehearse
 from coordinator.commitment.reserves import check_reserves
 from coordinator.commitment.turn import MessageError, dispatch_again, read_disclosures, required_reserve_w, take_turn
-from coordinator.commitment.unit_rows import check_possible, is_possible
+from coordinator.commitment.unit_rows import can_follow, check_possible, is_possible
 from coordinator.consensus.errors import DecodeError
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules
@@ -140,10 +140,10 @@ def _checked_turn(
         expected |= {region: on.get(region, ())} if may_decide else {}
         if [(one.region, one.on) for one in turn.decisions] != sorted(expected.items()):
             raise CommitmentError("it does not keep the decisions so far")
-        horizon = sum(span.assets.count for span in disclosures[0].spans)
+        known = (*before.decisions, *before.proposals) if before else ()
         for one in (*turn.decisions, *turn.proposals):
-            if one.region not in assets or [*map(len, one.on)] != [horizon] * len(assets[one.region].units):
-                raise CommitmentError(f"it does not decide about each unit of region {one.region} in each interval")
+            if one not in known:
+                _check_decision(one, disclosures)
         if len(turn.plans) != (len(assets) if len(on) == len(assets) else 0):
             raise CommitmentError("it must have a plan for each region once all have decided")
         for name, plan in zip(on, turn.plans, strict=False):
@@ -156,6 +156,14 @@ def _checked_turn(
     except (DecodeError, CommitmentError) as error:
         raise MessageError(region, str(error)) from None
     return turn
+
+
+def _check_decision(decision: Decision, disclosures: Sequence[Disclosure]) -> None:
+    assets = next((whole(one).assets for one in disclosures if one.region == decision.region), None)
+    if assets is None or [*map(len, decision.on)] != [assets.count] * len(assets.units):
+        raise CommitmentError(f"it does not decide about each unit of region {decision.region} in each interval")
+    if not all(map(can_follow, assets.units, decision.on)):
+        raise CommitmentError(f"a unit of region {decision.region} cannot run as it says")
 
 
 def _is_as_expected(earlier: Sequence[Disclosure], later: Sequence[Disclosure]) -> bool:

@@ -28,8 +28,10 @@ from topology.arrays import FloatArray, IntArray
 
 GAP, NODES = 0.002, 30
 """A search ends within this share of its optimum, or after this number of nodes."""
-_WIDE_GAP = 0.02
-_SPARED_IDLE = 3
+_GOOD_GAP, _WIDE_GAP = 0.005, 0.02
+"""A solution this close to the relaxation needs no further search, or none among all units."""
+_FEW_CHOICES = 600
+_NEAR, _SPARED_IDLE = 2, 3
 _WHOLE = 1e-6
 
 
@@ -80,7 +82,7 @@ def take_turn(
     fixed = {name: on for name, on in decided.items() if name not in free}
     day = DayProgram(disclosures, fixed, rules, is_exact=True)
     units_of = {one.region: units for one, units in zip(disclosures, day.units, strict=True) if one.region in free}
-    solved = _searched(day, units_of, decided | _by_region(before.proposals))
+    solved = _searched(day, units_of, region, decided | _by_region(before.proposals))
     found = {
         name: tuple(tuple((solved.values[one.on] > 0.5).tolist()) for one in own) for name, own in units_of.items()
     }
@@ -114,48 +116,70 @@ def _decisions(by_region: Mapping[str, Sequence[Running]]) -> tuple[Decision, ..
 
 
 def _searched(
-    day: DayProgram, units_of: Mapping[str, Sequence[UnitColumns]], given: Mapping[str, Sequence[Running]]
+    day: DayProgram, units_of: Mapping[str, Sequence[UnitColumns]], region: str, given: Mapping[str, Sequence[Running]]
 ) -> Solved:
     """Return a solution in which the units of some regions are wholly on or off. The search begins at `given`.
 
-    The first search leaves most units as the relaxation has them. Only if that costs much does a second one free all.
+    With many choices, it first changes only a few intervals, then a few units of `region`, and only if that still costs
+    much, all.
     """
-    relaxed, units = day.relaxed(), [unit for own in units_of.values() for unit in own]
-    whole = np.array([column for unit in units for column in unit.on], dtype=np.int64)
+    relaxed, deciding = day.relaxed(), [unit for own in units_of.values() for unit in own]
+    whole = np.array([column for unit in deciding for column in unit.on], dtype=np.int64)
     if _is_whole(relaxed.values[whole]):
         return relaxed
-    scale = abs(day.production_cost(relaxed))
-    start = np.array([on for region in units_of for on in given.get(region, ())], dtype=np.float64)
-    found = _tried(day, units, start)
-    if found is None:
-        start = np.array([unit.rounded_up(relaxed.values[unit.on]) for unit in units], dtype=np.float64)
-    elif found.cost - relaxed.cost <= GAP * scale:
+    scale, on = abs(day.production_cost(relaxed)), np.zeros(len(relaxed.values))
+    for unit in deciding:
+        on[unit.on] = unit.rounded_up(relaxed.values[unit.on])
+    start = np.array([row for name in units_of for row in given.get(name, ())], dtype=np.float64).ravel()
+    if (found := _tried(day, whole, start) if len(start) == len(whole) else None) is not None:
+        on[whole] = start
+
+    def is_within(gap: float) -> bool:
+        return found is not None and found.cost - relaxed.cost <= gap * scale
+
+    def search(free: Collection[int]) -> Solved:
+        for unit in deciding:
+            is_free = [column in free for column in unit.on]
+            low, high = (np.where(is_free, limit, on[unit.on]) for limit in (unit.least, unit.most))
+            day.program.bound(np.array(unit.on), low, high)
+        solved = _search(day, whole, on[whole], GAP * scale)
+        on[whole] = solved.values[whole].round()
+        return solved
+
+    has_many = sum((unit.least != unit.most).sum() for unit in deciding) > _FEW_CHOICES
+    if has_many and found is None:
+        found = search(_near_changes(deciding, relaxed, on))
+    if has_many and not is_within(_GOOD_GAP):
+        found = search(_unclear_units(units_of[region], relaxed, on))
+    if found is not None and is_within(_WIDE_GAP if has_many else GAP):
         return found._replace(bound=relaxed.cost)
-    agreed = {unit for unit, on in zip(units, start, strict=True) if abs(relaxed.values[unit.on] - on).max() < _WHOLE}
-    fixed = [
-        unit
-        for own in day.units
-        for unit in _clear_cases([unit for unit in own if unit in agreed or unit not in units], relaxed)
-        if (unit.least != unit.most).any()
-    ]
-    _fix(day, fixed, relaxed)
-    found = _search(day, whole, start.ravel(), GAP * scale)
-    if fixed and found.cost - relaxed.cost <= _WIDE_GAP * scale:
-        return found._replace(bound=relaxed.cost)
-    if fixed:
-        for unit in fixed:
-            day.program.bound(np.array(unit.on), unit.least, unit.most)
-        found = _search(day, whole, found.values[whole].round(), GAP * scale)
+    found = search({*whole.tolist()})
     return found._replace(bound=max(found.bound, relaxed.cost))
 
 
-def _tried(day: DayProgram, units: Sequence[UnitColumns], on: FloatArray) -> Solved | None:
-    """Return the dispatch of a commitment, or None unless it has a row for each unit that keeps the unit's rules."""
-    if len(on) != len(units) or any(
-        ((row < at.least) | (row > at.most)).any() for at, row in zip(units, on, strict=True)
-    ):
-        return None
-    with suppress(InfeasibleError), day.program.fixed(np.concatenate([unit.on for unit in units]), on.ravel()):
+def _near_changes(units: Sequence[UnitColumns], relaxed: Solved, on: FloatArray) -> set[int]:
+    """Return the columns of the intervals near a start, a stop, or a difference from the relaxation."""
+    found = set()
+    for unit in units:
+        own = on[unit.on]
+        for number in np.flatnonzero(
+            (abs(relaxed.values[unit.on] - own) > _WHOLE) | (own != np.append(own[0], own[:-1]))
+        ):
+            found.update(unit.on[max(number - _NEAR, 0) : number + _NEAR + 1])
+    return found
+
+
+def _unclear_units(units: Sequence[UnitColumns], relaxed: Solved, on: FloatArray) -> set[int]:
+    """Return the columns of the units that are neither always on nor always off, and of the cheapest idle ones."""
+    both = {unit: np.append(relaxed.values[unit.on], on[unit.on]) for unit in units}
+    idle = [unit for unit in units if both[unit].max() < _WHOLE and unit.most.any()]
+    spared = sorted(idle, key=lambda unit: unit.shortest_run_cost)[:_SPARED_IDLE]
+    return {column for unit in units if np.ptp(both[unit]) > _WHOLE or unit in spared for column in unit.on}
+
+
+def _tried(day: DayProgram, whole: IntArray, on: FloatArray) -> Solved | None:
+    """Return the dispatch of a commitment, or None if the margins for losses leave it none."""
+    with suppress(InfeasibleError), day.program.fixed(whole, on):
         return day.relaxed()
     return None
 
@@ -175,19 +199,6 @@ def _search(day: DayProgram, whole: IntArray, start: FloatArray, gap: float) -> 
 
 def _is_whole(values: FloatArray) -> bool:
     return bool((abs(values - values.round()) < _WHOLE).all())
-
-
-def _clear_cases(units: Sequence[UnitColumns], relaxed: Solved) -> list[UnitColumns]:
-    """Return the units that the relaxation runs all day or not at all. The idle ones that are cheapest are spared."""
-    running = [unit for unit in units if relaxed.values[unit.on].min() > 1 - _WHOLE]
-    idle = [unit for unit in units if relaxed.values[unit.on].max() < _WHOLE and unit.most.any()]
-    return [*running, *sorted(idle, key=lambda unit: unit.shortest_run_cost)[_SPARED_IDLE:]]
-
-
-def _fix(day: DayProgram, units: Sequence[UnitColumns], relaxed: Solved) -> None:
-    for unit in units:
-        on = relaxed.values[unit.on].round()
-        day.program.bound(np.array(unit.on), on, on)
 
 
 def _dispatch(

@@ -11,8 +11,11 @@ from itertools import pairwise
 
 import numpy as np
 
+from coordinator.commitment.check import broken_limits
+from coordinator.commitment.costs import switches, switching_costs_micro
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Assets, CommitmentError, Output, Store, Unit, Worth
 from coordinator.commitment.program import Program, Terms, times
+from coordinator.commitment.rounding import unit_plan
 from coordinator.market.errors import InfeasibleError
 from topology.arrays import FloatArray
 
@@ -43,12 +46,15 @@ class UnitColumns:
         ]
         start_cost = unit.start_costs[0][1] if unit.start_costs else 0
         self.shortest_run_cost = (start_cost + unit.min_up * hours * self._outputs[0].min_cost_micro_per_h) / MILLION
-        self._add_switches()
+        # If nothing is left to decide, the rows that only tighten the relaxation are needless.
+        self._is_fixed = bool((self.least == self.most).all()) and _keeps_times(unit, self.most.astype(bool).tolist())
+        self._start, self._stop = self._fixed_switches() if self._is_fixed else self._add_switches()
         self.power: list[Terms] = []
         self.reserve: list[int] = []
         for number in range(count):
             self._add_power(number, hours)
-            self._add_ramps(number)
+            if not self._is_fixed or self.most[max(number - 1, 0) : number + 1].any():
+                self._add_ramps(number)
 
     def rounded_up(self, on: FloatArray) -> tuple[bool, ...]:
         """Return a commitment that runs whenever a relaxed one partly does, and through pauses that are too short."""
@@ -59,7 +65,15 @@ class UnitColumns:
             last_on = number
         return tuple(found)
 
-    def _add_switches(self) -> None:
+    def _fixed_switches(self) -> tuple[list[int], list[int]]:
+        program, on = self._program, self.most.astype(bool).tolist()
+        start, stop = [program.column(0, 0)] * self._count, [program.column(0, 0)] * self._count
+        costs_micro = switching_costs_micro(self._unit, on)
+        for number, _ in switches(self._unit, on):
+            (start if on[number] else stop)[number] = program.column(1, 1, costs_micro[number] / MILLION)
+        return start, stop
+
+    def _add_switches(self) -> tuple[list[int], list[int]]:
         program, unit = self._program, self._unit
         self._stop = [program.column(0, 1, unit.stop_cost_micro / MILLION) for _ in self.on]
         self._start = [self._new_start(number) for number in range(self._count)]
@@ -71,6 +85,7 @@ class UnitColumns:
             program.row([*((one, 1) for one in starts), (on, -1)], high=0)
             stops = self._stop[max(0, number + 1 - unit.min_down) : number + 1]
             program.row([*((one, 1) for one in stops), (on, 1)], high=1)
+        return self._start, self._stop
 
     def _new_start(self, number: int) -> int:
         """Add a start at its highest possible cost, and a rebate for each warmer start that a recent stop allows."""
@@ -91,7 +106,8 @@ class UnitColumns:
         left_w = output.min_w
         for width_w, price in output.steps if running else ():
             above.append((program.column(0, width_w / MILLION, price * hours / MILLION), 1))
-            self._limit(number, above[-1:], left_w, left_w + width_w, with_reserve=False)
+            if not self._is_fixed:
+                self._limit(number, above[-1:], left_w, left_w + width_w, with_reserve=False)
             left_w += width_w
         self.power.append([(self.on[number], output.min_w / MILLION), *above])
         self.reserve.append(program.column(0, running * min(self._unit.max_reserve_w, left_w - output.min_w) / MILLION))
@@ -113,8 +129,8 @@ class UnitColumns:
         )
         # One row can hold both only if no run is short enough to have one of the starts and one of the stops.
         together = not starts or not stops or len(starts) + len(stops) <= unit.min_up
-        for switches in [starts + stops] if together else [starts, stops]:
-            self._program.row([*terms, (self.on[number], (low_w - high_w) / MILLION), *switches], high=0)
+        for lost in [starts + stops] if together else [starts, stops]:
+            self._program.row([*terms, (self.on[number], (low_w - high_w) / MILLION), *lost], high=0)
 
     def _add_ramps(self, number: int) -> None:
         program, unit, now = self._program, self._unit, self._outputs[number]
@@ -149,7 +165,27 @@ def _possible(unit: Unit, count: int) -> tuple[FloatArray, FloatArray]:
         least[: max(unit.min_up - before.intervals, int(too_high))] = 1
     else:
         most[: max(unit.min_down - before.intervals, 0)] = 0
-    return least, most
+    return (most if _loses_nothing_by_running(unit) else least), most
+
+
+def _loses_nothing_by_running(unit: Unit) -> bool:
+    """Return whether running without power is as good as being off, as it is for most wind and solar power."""
+    highest_w = max((one.max_w for one in unit.outputs if one), default=0)
+    return (
+        unit.before.on
+        and all(one and not one.min_w and one.min_cost_micro_per_h <= 0 for one in unit.outputs)
+        and min(unit.start_w, highest_w) <= unit.ramp_up_w
+        and min(unit.stop_w, max([highest_w, *(unit.before.power_w or ())])) <= unit.ramp_down_w
+    )
+
+
+def _keeps_times(unit: Unit, on: Sequence[bool]) -> bool:
+    return all(lasted >= (unit.min_down if on[number] else unit.min_up) for number, lasted in switches(unit, on))
+
+
+def can_follow(unit: Unit, on: tuple[bool, ...]) -> bool:
+    """Return whether a unit that runs in these intervals has powers that keep all its rules."""
+    return not any(broken_limits(unit, unit_plan(unit, on, [0.0] * len(on))))
 
 
 class StoreColumns:
@@ -200,10 +236,11 @@ def add_store(program: Program, store: Store, duration_s: int) -> list[Terms]:
 
 def is_possible(unit: Unit, count: int, duration_s: int) -> bool:
     """Return whether a unit can keep its own rules."""
-    if len(unit.outputs) > 1 or unit.must_run or unit.must_run_in or unit.before.power_w or not unit.outputs[0]:
-        UnitColumns(program := Program(), unit, count, duration_s, None, 0.0)
-        return _is_solvable(program)
-    return True
+    least, most = _possible(unit, count)
+    if can_follow(unit, tuple((most if unit.before.on else least).astype(bool).tolist())):
+        return True
+    UnitColumns(program := Program(), unit, count, duration_s, None, 0.0)
+    return _is_solvable(program)
 
 
 def check_possible(assets: Assets) -> None:

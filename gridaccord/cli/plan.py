@@ -39,14 +39,15 @@ from coordinator.node.setup.interval_files import read_public, region_knowledge
 from gridaccord.cli.consortium.serve import AsJson, HomePath
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, interval_at, interval_demand_w, run_intervals
 from gridaccord.scenario.day_ahead.inputs import region_days
-from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead, with_free_stores
+from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead, with_refilled_stores
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.day_ahead.reserves import counted_for, unbought_warnings
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from gridaccord.scenario.units import unit_offers
-from gridaccord.study.command import LookAhead
+from gridaccord.study.command import Co2Price, LookAhead
 from topology.case_files import read_case
 from topology.dc import build_dc_network
+from topology.emissions import Emissions
 from topology.errors import suggestion
 from topology.grid import Case, load_name
 
@@ -74,6 +75,7 @@ def plan(
     day_ahead: Annotated[
         bool, typer.Option("--day-ahead", help="Also sell energy and reserve for the day. All regions must give this.")
     ] = False,
+    co2_price: Co2Price = 0.0,
 ) -> None:
     """Register your units for a day. As a region's operator, also decide with the other regions which units run.
 
@@ -81,7 +83,7 @@ def plan(
     If it is interrupted, run it again.
     """
     opened, case = Home(home), read_case(forecast, allow_unread=allow_unread)
-    region = _region(opened, chain)
+    case, region = Emissions(case).priced_case(co2_price) if co2_price else case, _region(opened, chain)
     intervals, later = _intervals(case, str(forecast), start, hours)
     say = (lambda _: None) if quiet else partial(typer.echo, err=True)
     operator = _Operator(opened, region, intervals, later, look_ahead, say, is_priced=day_ahead)
@@ -182,7 +184,7 @@ class _Operator:
         bids, holders = offers_to_register(
             expected, {key: one.bus for key, one in resources.items() if one.obeys(name)}
         )
-        await register(self._calls, self._day, with_free_stores(models) if is_recent else models, bids, holders)
+        await register(self._calls, self._day, models if is_recent else with_refilled_stores(models), bids, holders)
         found["registered"] = len(units) + len(stores)
         found |= {"registered_bids": len(bids)} if self._is_priced else {}
         if not is_operator:
@@ -264,8 +266,7 @@ class _Operator:
         looking = self._looking(case, known, day) if in_force(view, VERSION_3) else None
         if looking is None:
             # The earlier messages cannot say what stored energy is worth, so no store may use up any.
-            stores = (replace(one, final_wh=max(one.final_wh, one.initial_wh)) for one in day.assets.stores)
-            day = replace(day, assets=replace(day.assets, stores=tuple(stores)))
+            day = replace(day, assets=with_refilled_stores(day.assets))
         self._say(f"region {self._region}: {'planning alone' if alone else 'waiting for the other regions to join'}")
 
         def show(number: int, regions: list[str]) -> None:

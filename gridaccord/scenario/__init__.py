@@ -11,8 +11,8 @@ grid_changes  the network of each interval, and the changes that regions announc
 saved       the operating point that a file has saved, as a market for the smallest redispatch
 units       the offers of units, with the steps of quadratic costs, and within the price cap
 forecast    the prices that stores can expect
-day_ahead/  the day-ahead stage of a case: its inputs, and its plans
 case_plan   derives each region's devices and their offers from the case
+day_ahead/  the day-ahead stage of a case: its inputs, and its plans
 households  the offers and batteries of households with accounts of their own
 agreements  the contracts of households, communities and events
 consortium  the chains, and the organizations that validate them

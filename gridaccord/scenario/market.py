@@ -31,7 +31,7 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval,
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.day_ahead.actual import in_real_time, series_of
 from gridaccord.scenario.day_ahead.inputs import days, region_days
-from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead, with_free_stores
+from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
 from gridaccord.scenario.forecast import Forecast, local_prices
@@ -187,10 +187,7 @@ class ScenarioMarket:
             self._stored.append(StoredEnergy(self.case, intervals, horizons, self.offers, self.network_of, rules))
         given, later = self.region_days(first, count), hours_after(intervals, range(first, first + count), hours)
         ahead, worth_of = self.region_days(later.start, len(later)) if later else {}, self._stored[0].before(later.stop)
-        return {
-            region: looking_ahead(replace(day, assets=with_free_stores(day.assets)), ahead.get(region), worth_of)
-            for region, day in given.items()
-        }
+        return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}
 
     def _cut_with(self, values: Values) -> RegionCut:
         return self.cut_of(self.network_of(varied_grid(self.case.grid, values)))

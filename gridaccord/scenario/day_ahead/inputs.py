@@ -201,11 +201,12 @@ def _limited(name: str, unit: Resource, rules: UnitRules, hours: float) -> Unit:
 
 
 def _store(row: StoreRow, intervals: Sequence[MarketInterval]) -> Store:
-    """Return a store that ends the day with no less energy than the case gives it at first."""
+    """Return a store. The `min_mwh` of the last interval may be higher than the others, and is its final energy."""
     rows = CaseStore.of(row, [one.changes for one in intervals]).rows or (row,) * len(intervals)
     first, hours = rows[0], intervals[0].duration_s / SECONDS_PER_HOUR
     for field in ("min_mwh", "max_mwh", "charge_efficiency", "discharge_efficiency", "loss_per_h"):
-        if len({getattr(one, field) for one in rows}) > 1:
+        ends_higher = field == "min_mwh" and rows[-1].min_mwh > first.min_mwh
+        if len({getattr(one, field) for one in (rows[:-1] if ends_higher else rows)}) > 1:
             raise CommitmentError(f"store {row.id}: {field} varies within a day; for commitment, make it constant")
     charge_w, discharge_w, inflow_w = (
         tuple(min(watts(getattr(one, field)), NO_LIMIT_W) for one in rows)
@@ -214,5 +215,5 @@ def _store(row: StoreRow, intervals: Sequence[MarketInterval]) -> Store:
     least_wh, most_wh, initial_wh = map(watts, (first.min_mwh, first.max_mwh, min(row.initial_mwh, first.max_mwh)))
     shares = (first.charge_efficiency, first.discharge_efficiency, (1 - first.loss_per_h) ** hours)
     ppm = (round(share * MILLION) for share in shares)
-    final_wh = max(initial_wh, least_wh)
+    final_wh = watts(rows[-1].min_mwh)
     return Store(store_name(row), least_wh, most_wh, initial_wh, final_wh, charge_w, discharge_w, inflow_w, *ppm)

@@ -42,9 +42,10 @@ def hours_after(intervals: Sequence[MarketInterval], day: range, hours: int) -> 
     return range(day.stop, day.stop + len(days(intervals[day.stop : last])[0]))
 
 
-def with_free_stores(assets: Assets) -> Assets:
-    """Return assets whose stores may end the day with any energy, because a plan knows what that is worth."""
-    return replace(assets, stores=tuple(replace(store, final_wh=store.min_wh) for store in assets.stores))
+def with_refilled_stores(assets: Assets) -> Assets:
+    """Return assets whose stores end the day with their first energy or more, as they do before protocol version 3."""
+    stores = (replace(one, final_wh=max(one.final_wh, one.initial_wh)) for one in assets.stores)
+    return replace(assets, stores=tuple(stores))
 
 
 def looking_ahead(day: RegionDay, ahead: RegionDay | None, worth_of: Mapping[str, Worth]) -> RegionDay:
@@ -97,6 +98,7 @@ class StoredEnergy:
         prices, found = self._prices(stores, numbers), {}
         for row, store in zip(self.case.stores, stores, strict=True):
             final_wh = min(watts(row.initial_mwh), store.capacity_wh) if gaps or self.goes_on else 0
+            final_wh = max(final_wh, store.limits_in(len(intervals) - 1).least_wh)
             at_end = Value(final_wh * UNITS_PER_WH, (Segment(store.capacity_wh * UNITS_PER_WH, 0),))
             value, own = at_end, {len(intervals): _worth(at_end)}
             for number, at_powers in zip(reversed(numbers), reversed(prices[row.bus]), strict=True):

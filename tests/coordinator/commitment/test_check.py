@@ -8,10 +8,11 @@ from itertools import product
 
 import pytest
 
-from coordinator.commitment.bands import bands, continued, offers, state_after
+from coordinator.commitment.bands import bands, begun, continued, offers, state_after
 from coordinator.commitment.check import broken_limits, check_assets, check_plan, check_reserve
 from coordinator.commitment.costs import day_cost_micro, shares_micro, side_payment_micro
 from coordinator.commitment.model import Assets, CommitmentError, Output, Plan, State, Store, Unit, UnitPlan
+from coordinator.commitment.unit_rows import can_follow
 from coordinator.market.offers import MarketRules
 
 MW = EUR = 1_000_000
@@ -123,3 +124,22 @@ def test_a_side_payment_covers_the_loss_of_the_day():
     assert side_payment_micro(cold, plan.on, plan.power_w, 3600, production * EUR) == 900 * EUR
     assert side_payment_micro(cold, plan.on, plan.power_w, 3600, 2 * production * EUR) == 0
     assert shares_micro(100, [1, 0, 1, 1]) == [33, 0, 33, 34]
+
+
+def test_a_first_state_is_eased_only_if_the_unit_cannot_go_on_from_it():
+    draw, eased = random.Random(1), 0
+    derated = Output(40 * MW, ((5 * MW, 20 * EUR),))
+    for _ in range(200):
+        outputs = (*[OUTPUT] * draw.randrange(3), *[draw.choice((None, derated))] * 4)[:4]
+        power_w = draw.randrange(40, 101) * MW
+        state = State(True, draw.randint(1, 4), (power_w, power_w))
+        unit = replace(
+            COAL, outputs=outputs, before=state, must_run=draw.random() < 0.5, stop_w=draw.choice((40, 99)) * MW
+        )
+        could, can = (
+            any(can_follow(one, on) for on in product((False, True), repeat=4)) for one in (unit, begun(unit, state))
+        )
+        assert can
+        assert (begun(unit, state) == unit) == could
+        eased += not could
+    assert 20 < eased < 180

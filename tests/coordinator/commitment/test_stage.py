@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.commitment.disclosure import Disclosure, RegionDay, Turn
+from coordinator.commitment.disclosure import Ahead, Decision, Disclosure, RegionDay, Turn
 from coordinator.commitment.model import Assets, CommitmentError, Output, State, Unit
 from coordinator.commitment.rehearsal import Rehearsal, rehearse
 from coordinator.commitment.stage import plan_day, region_stage
@@ -88,6 +88,10 @@ def with_decision(turn, region, on):
         (Turn, lambda one: with_decision(one, "west", ((True, False, True),)), "does not keep the decisions"),
         (Turn, lambda one: with_decision(one, "east", ()), "does not decide about each"),
         (Turn, lambda one: with_decision(one, "east", ((True,) * 3,)), "differs from its decision"),
+        (Turn, lambda one: with_decision(one, "east", ((False, True, False),)), "cannot run as it says"),
+        (Turn, lambda one: replace(one, proposals=(Decision("mars", ()),)), "each unit of region mars"),
+        (Disclosure, lambda one: replace(one, ahead=Ahead(one.assets, one.periods)), "intervals or limits differ"),
+        (Disclosure, lambda one: replace(one, ahead=Ahead(Assets(3, 3600, ()), one.periods)), "do not fit together"),
         (Turn, lambda one: replace(one, plans=()), "a plan for each region"),
         (Turn, lambda one: with_unit(one, "west", power_w=(MW,) * 3), "are outside"),
         (

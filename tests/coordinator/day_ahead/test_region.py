@@ -32,6 +32,7 @@ from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
+from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2
 from coordinator.market.offers import Step as OfferStep
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_any_content import Maker
@@ -54,7 +55,7 @@ ASSETS = Assets(2, 3600, (STEAM,))
 RUNNING = UnitPlan((True, True), (6 * M, 8 * M), (0, 0))
 
 
-def planning_region() -> IntervalChain:
+def planning_region(version: int = NEWEST_VERSION) -> IntervalChain:
     """Return a region with Alice's unit and battery, and a load each of Alice and Bob. Carol is its operator."""
     owners = {"battery": "alice", "load": "bob", "mill": "alice", "unit": "alice"}
     resources = [{"name": name, "bus": "1", "owner": owner, "kind": name} for name, owner in owners.items()]
@@ -62,7 +63,7 @@ def planning_region() -> IntervalChain:
     sections = region(operator="carol", resources=resources).sections
     sections = {**sections, "sealing": {"opening_s": 30, "penalty": 0}, "day_ahead": {}}
     return IntervalChain(
-        modules=(CORE, ESCROW_REGION, INTERVAL_REGION, SEALING, DAY_AHEAD), name="A", sections=sections
+        modules=(CORE, ESCROW_REGION, INTERVAL_REGION, SEALING, DAY_AHEAD), name="A", sections=sections, version=version
     )
 
 
@@ -163,6 +164,22 @@ def test_a_plan_is_final_once_its_first_gate_closes_and_the_next_day_continues_i
         "it must run 3 hours"
     )
     assert plan(chain, UnitPlan((True, False), (6 * M, 0), (0, 0)), continued, NEXT_DAY) == ""
+
+
+def test_a_plan_may_narrow_its_last_band_from_version_3_on() -> None:
+    narrow, chain, old = replace(RUNNING, end_w=(7 * M, 8 * M)), planning_region(), planning_region(VERSION_2)
+    assert (register(old), plan(old, narrow), plan(old)) == ("", "malformed", "")
+    assert (register(chain), plan(chain, replace(RUNNING, end_w=(4 * M, 8 * M - 1)))) == ("", "bad_plan")
+    assert (plan(chain, narrow), register(chain, day=NEXT_DAY)) == ("", "")
+    assert DayAhead.of(chain.state.view).assets(NEXT_DAY, 3600).units[0].before == State(True, 2, (7 * M, 8 * M))
+
+
+@pytest.mark.parametrize(("version", "refusal"), [(VERSION_2, "bad_plan"), (NEWEST_VERSION, "")])
+def test_an_outage_at_midnight_cuts_a_unit_off_from_version_3_on(version: int, refusal: str) -> None:
+    chain, out = planning_region(version), replace(ASSETS, units=(replace(STEAM, outputs=(None,)),))
+    assert (register(chain), plan(chain), register(chain, out, NEXT_DAY)) == ("", "", "")
+    continued = DayAhead.of(chain.state.view).assets(NEXT_DAY, 3600)
+    assert plan(chain, UnitPlan((False, False), (0, 0), (0, 0)), continued, NEXT_DAY) == refusal
 
 
 @pytest.mark.parametrize(

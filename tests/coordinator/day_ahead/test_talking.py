@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.turn import MessageError
 from coordinator.day_ahead.talking import Outcome, talk
 from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.ledger.formats.codec import has_additions
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from gridaccord.runner.day_ahead import make_plans
+from gridaccord.scenario.day_ahead.look_ahead import looking_ahead
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import read_scenario
 from tests.coordinator.day_ahead.support import scenario_file
@@ -33,8 +37,13 @@ def market(folder: Path, **changes: object) -> ScenarioMarket:
     return market_of(scenario, read_case(scenario.case))
 
 
-def talked(given: ScenarioMarket, spoil: Spoil = lambda number, region, said: said) -> dict[str, Outcome]:
-    """Carry the messages as the hub does. A region that fails or falls silent has no outcome."""
+def talked(
+    given: ScenarioMarket, spoil: Spoil = lambda number, region, said: said, foresight: Mapping[str, int] | None = None
+) -> dict[str, Outcome]:
+    """Carry the messages as the hub does. A region that fails or falls silent has no outcome.
+
+    With `foresight`, the day has two intervals, and each region has a forecast for this many more.
+    """
     grid, rules = given.case.grid, MarketRules()
     cut = cut_network(build_dc_network(grid), tuple(given.region_of_site[bus.id] for bus in grid.buses))
     secrets = {one.name: one.name.encode().ljust(32) for one in cut.regions}
@@ -45,6 +54,14 @@ def talked(given: ScenarioMarket, spoil: Spoil = lambda number, region, said: sa
         for one in cut.regions
     }
     talks = {name: talk(own, days[name], [()] * len(given.intervals), known) for name, own in known.items()}
+
+    def looking(name: str, count: int) -> RegionDay:
+        return looking_ahead(given.region_days(0, 2)[name], given.region_days(2, count)[name], {})
+
+    for name, count in (foresight or {}).items():
+        talks[name] = talk(
+            known[name], given.region_days(0, 2)[name], [()] * (2 + count), known, partial(looking, name)
+        )
     heard: dict[str, bytes] = {}
     outcomes = {}
     for number in range(1000):
@@ -68,6 +85,7 @@ def test_the_rounds_give_the_plan_of_one_process(tmp_path: Path, keys: dict[str,
     for region, expected in day.stage.planned.items():
         found = outcomes[region]
         assert not found.left_out
+        assert not has_additions(found.planned.turn), "regions with protocol version 2 could not read it"
         assert [unit.on for unit in found.planned.plan.units] == [unit.on for unit in expected.plan.units]
         assert found.planned.turn.cost_micro == pytest.approx(expected.turn.cost_micro, rel=1e-3)
 
@@ -88,3 +106,11 @@ def test_the_others_go_on_without_a_silent_or_invalid_region(
         others = [name for name in given.regions if name != culprit]
         assert [[*outcomes[name].left_out] for name in others] == [[culprit]] * 2
         assert outcomes[others[0]].planned.turn == outcomes[others[1]].planned.turn
+
+
+def test_regions_look_as_far_ahead_as_all_of_them_can(tmp_path: Path) -> None:
+    outcomes = talked(market(tmp_path), foresight={"west": 2, "east": 1, "north": 2})
+    assert [(one.left_out, one.day.horizon) for one in outcomes.values()] == [({}, 3)] * 3
+    turn, (gas,) = outcomes["east"].planned.turn, outcomes["east"].planned.plan.units
+    assert gas.on == (False, True)
+    assert 0.99 * turn.cost_micro < turn.bound_micro <= turn.cost_micro
