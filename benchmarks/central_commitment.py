@@ -79,14 +79,14 @@ def solve(
         return Central(relaxation, relaxation, None)
     for on, _, _ in thermal.values():
         highs.setInteger(on)
-    highs.run()
-    info = highs.getInfo()
-    bound, cost, is_found = (
-        max(info.mip_dual_bound, relaxation),
-        info.objective_function_value,
-        info.primal_solution_status == 2,
-    )
-    return Central(relaxation, bound, cost if is_found and not add_limits() else None)
+    while True:
+        highs.run()
+        info = highs.getInfo()
+        bound, cost = max(info.mip_dual_bound, relaxation), info.objective_function_value
+        if info.primal_solution_status != 2:
+            return Central(relaxation, bound, None)
+        if not add_limits():
+            return Central(relaxation, bound, cost)
 
 
 def _add_unit(highs: Any, unit: Instance, hours: int, tight: bool) -> tuple[list[Any], list[Any], list[Any]]:

@@ -31,19 +31,23 @@ CONVERT = Path(__file__).parent.parent / "examples" / "rts_gmlc" / "convert.py"
 
 
 class Found(NamedTuple):
-    """What the market's dispatch costs and breaks, and the CPU time and the size of the messages of the stage."""
+    """What the market's dispatch costs and breaks, and the CPU time and the size of the messages of the stage.
+
+    `bound` is the one that the stage gives for its first day and its look-ahead.
+    """
 
     cost: float
     broken: list[str]
     highest_price: float
     seconds: float
     bytes_sent: int
+    bound: float
 
 
 def staged(case: Case, instance: central.Instance, hours: int, settings: Settings) -> Found:
     """Plan and clear the first hours of a case, and judge the dispatch by the instance."""
     intervals = run_intervals(case, case.grid.name, hours)
-    study, started = Study(case, settings, intervals), time.process_time()
+    started, study = time.process_time(), Study(case, settings, intervals)
     assert study.day_ahead is not None
     plans = [{row.unit: row.reserve_mw for row in study.day_ahead.plan_rows(one)} for one in intervals]
     seconds, results = time.process_time() - started, [study.couple(one) for one in intervals]
@@ -59,7 +63,8 @@ def staged(case: Case, instance: central.Instance, hours: int, settings: Setting
         power_mw, reserve_mw = ([one[name] for one in table] for table in (dispatch, plans))
         broken += [f"{name}: {limit}" for limit in central.broken_limits(unit, power_mw, reserve_mw)]
         cost += central.cost(unit, power_mw)
-    return Found(cost, broken, max(one.lmp_max for one in results), seconds, study.day_ahead.report().bytes)
+    report = study.day_ahead.report()
+    return Found(cost, broken, max(one.lmp_max for one in results), seconds, report.bytes, report.plans[0].bound)
 
 
 def network_of(grid: Grid) -> central.Network:

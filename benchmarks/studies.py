@@ -35,7 +35,7 @@ from topology.series import Series
 PEERS = Path(__file__).resolve().parent / "peers"
 LEAST_RATIO = {"assume": 5, "pypsa": 3}
 MOST_MB, MOST_DIFFERENCE_PER_MWH = 1000, 0.001
-_ONE_THREAD = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
+ONE_THREAD = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
 
 
 class Measured(NamedTuple):
@@ -85,7 +85,7 @@ def measured(python: str | Path, program: str, case: Path, *arguments: object) -
     command = [os.path.abspath(python), *map(str, (PEERS / f"with_{program}.py", case, result, *arguments))]
     typer.echo(f"running {program}", err=True)
     with log.open("wb") as output:
-        process = subprocess.Popen(command, cwd=case.parent, env=os.environ | _ONE_THREAD, stdout=output, stderr=output)
+        process = subprocess.Popen(command, cwd=case.parent, env=os.environ | ONE_THREAD, stdout=output, stderr=output)
         _, status, usage = os.wait4(process.pid, 0)
     if status:
         raise RuntimeError(f"{program} failed: {log.read_text(errors='replace')[-3000:]}")

@@ -2,11 +2,13 @@
 
 import json
 import random
+from itertools import islice
 
 import pytest
 
 from benchmarks import central_commitment as central
 from benchmarks.commitment import staged
+from benchmarks.random_commitment import comparisons
 from gridaccord.study.study import Settings
 from topology.case_files import read_case
 
@@ -49,3 +51,11 @@ def test_a_region_finds_the_central_optimum_of_an_instance_of_pglib_uc(tmp_path,
     assert best.relaxation - 1e-3 <= central.solve(instance, 8, None, 0, 0).bound <= best.cost + 1e-3
     assert not found.broken
     assert best.bound * (1 - 1e-6) <= found.cost <= best.bound * 1.005
+
+
+@pytest.mark.slow
+def test_three_regions_come_close_to_the_central_optimum_and_give_a_true_bound():
+    for one in islice(comparisons(), 4):
+        assert not one.found.broken
+        assert -1e-6 < one.excess < 0.005
+        assert one.is_bound_true
