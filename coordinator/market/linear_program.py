@@ -23,7 +23,7 @@ _LOG = logging.getLogger(__name__)
 _FEASIBILITY = 1e-9
 _SMALLEST_ENTRY = 1e-12
 _SEARCH_NODES = 200
-_STEEPEST_EDGE = 2
+_STEEPEST_EDGE, _CHOOSE_SIMPLEX = 2, 0
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
 
 
@@ -158,6 +158,11 @@ class LinearProgram:
         """Do without scaling, which HiGHS would compute anew after each `add_columns`. Keep exact edge weights."""
         self._set("simplex_scale_strategy", 0)
         self._set("simplex_dual_edge_weight_strategy", _STEEPEST_EDGE)
+
+    def expect_new_costs(self) -> None:
+        """Continue with the primal simplex while the basis stays feasible. Perturbed costs would blur small ones."""
+        self._set("simplex_strategy", _CHOOSE_SIMPLEX)
+        self._set("dual_simplex_cost_perturbation_multiplier", 0.0)
 
     def add_columns(self, cost: FloatArray, matrix: sp.csc_matrix, lower: FloatArray, upper: FloatArray) -> None:
         """Append columns. `matrix` has their coefficients in all rows."""

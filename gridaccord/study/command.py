@@ -113,7 +113,8 @@ RealTimeMinutes = Annotated[
     typer.Option(min=5, max=1440, help="The length of an interval in real time; default: that of the actual values."),
 ]
 GroupSize = Annotated[
-    int | None, typer.Option(min=2, help="Couple very many regions in a tree of groups with at most this many members.")
+    int | None,
+    typer.Option(min=2, help="Couple in a tree of groups with at most this many members. Feeders send offer curves."),
 ]
 Segments = Annotated[
     int | None, typer.Option(min=1, help="Cut quadratic costs into this many equal steps, instead of refining them.")

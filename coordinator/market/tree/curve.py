@@ -78,6 +78,7 @@ class FeederProgram:
         row, zero = np.append(np.ones_like(self.price), -1)[None, :], np.zeros(1)
         cost, upper = np.append(self.price, 0) / MICRO, np.append(self.width_w / self._unit_w, np.inf)
         self._model = LinearProgram(cost, sp.csc_matrix(row), zero, zero, np.zeros_like(upper), upper, presolve=False)
+        self._model.expect_new_costs()
         self._rows = integers(())
         self._add(np.arange(len(flow_w), len(self._fixed_w)), np.zeros_like(self._fixed_w))
 

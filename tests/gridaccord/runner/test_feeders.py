@@ -5,6 +5,7 @@ import pytest
 from gridaccord.results.collect import read_run
 from tests.gridaccord.runner.support import METERS, run, scenario_file
 from tests.gridaccord.runner.test_groups import rows
+from tests.support.feeders import feeder_case, sunny_lane
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 
@@ -14,7 +15,7 @@ pytestmark = pytest.mark.slow
 def village(folder, **changes):
     """Return a scenario in which two roofs of 3 and 6 MW lie behind a cable for 6 MW."""
     scenario = scenario_file(
-        folder, intervals=1, batteries=[], devices={"meters": METERS, "flexible_share": 0}, **changes
+        folder, intervals=1, batteries=[], case="village", devices={"meters": METERS, "flexible_share": 0}, **changes
     )
     buses = [Bus("a", area="grid"), Bus("b", 60.0, area="grid"), Bus("c", area="town")]
     buses += [Bus(name, area="village") for name in ("green", "near", "far")]
@@ -29,7 +30,6 @@ def village(folder, **changes):
     resources = (Resource(name, bus, 0.0, mw) for name, (bus, mw, _) in units.items())
     costs = (CostRow(name, polynomial=(0.0, cost)) for name, (*_, cost) in units.items())
     write_csv_folder(Case(Grid("village", 100.0, (*buses,), (*lines,), (*resources,)), (*costs,)), folder / "village")
-    scenario.write_text(scenario.read_text().replace("case: case", "case: village"))
     return scenario
 
 
@@ -44,3 +44,15 @@ def test_a_run_with_one_hub_verifies_a_curve_with_a_full_cable_and_losses(tmp_pa
     assert 40 < price["green"] < price["b"], "the tie-line has losses too"
     assert price["near"] == pytest.approx(0, abs=0.1)
     assert shadow_price["green-near"] == pytest.approx(price["green"], abs=0.2)
+
+
+def test_a_group_passes_on_the_curve_of_a_lane_whose_voltage_limit_binds(tmp_path):
+    """The head of the lane is in the town, so the rows for voltages count the tie-line."""
+    changes = {"voltage": True, "groups": ["town", ["lane"]], "devices": {"meters": METERS, "flexible_share": 0}}
+    scenario = scenario_file(tmp_path, intervals=1, batteries=[], case="lane", **changes)
+    write_csv_folder(feeder_case(sunny_lane()), tmp_path / "lane")
+    run(scenario, tmp_path / "run", "--in-process")
+    assert read_run(tmp_path / "run").hub.ended[0].agreement.curves == (1,)
+    expected = {"station": 100, "near": 77.80, "middle": 43.27, "far": 0}
+    assert dict(rows(tmp_path, "prices", "bus", "lmp_eur_per_mwh")) == pytest.approx(expected, abs=0.5)
+    assert dict(rows(tmp_path, "voltages", "bus", "voltage_pu"))["far"] == pytest.approx(1.05, abs=1e-4)

@@ -244,3 +244,29 @@ def test_voltage_limits_stay_in_the_curve_and_give_the_ac_optimum(losses, cost, 
 def test_a_feeder_with_voltage_limits_costs_what_it_costs_with_one_hub(load, sun, meshed):
     market = feeder_market(case33bw(load, sun, meshed=meshed))
     assert with_voltages(market)[0].agreement.objective_micro_per_h == pytest.approx(flat(market)[0], rel=1e-5)
+
+
+def check_voltages(seed):
+    """Vary the sun, the load and the prices. With little demand above it, the feeder's curve sets the price."""
+    random = Random(seed)
+    if seed % 2:
+        grid = case33bw(random.uniform(0.2, 1.1), random.choice([0.05, 0.5, 1]), meshed=random.random() < 0.3)
+    else:
+        grid = sunny_lane(random.uniform(0.97, 1.045), random.choice([0.05, 0.18]), random.uniform(0.01, 0.08))
+    head, *others = grid.buses
+    head = replace(head, demand_mw=head.demand_mw * random.choice([1, 0.1]))
+    market = feeder_market(replace(grid, buses=(head, *others), losses=random.random() < 0.3))
+    prices = random.choice([[0], [0, 0, 30, 120], range(-5, 110)])
+    offers = [generator(one.id, one.bus, (one.steps[0].width_w, random.choice(prices))) for one in market.offers[1:]]
+    market = replace(market, offers=(market.offers[0], *offers))
+    outcome, cost = with_voltages(market)[0], flat(market)[0]
+    # Losses are exact only within 1.5 %, and voltages within 0.0001 pu.
+    allowed = 100 * sum(market.demand_w.values()) * 1e-3
+    assert outcome.agreement.objective_micro_per_h == pytest.approx(cost, rel=1e-3, abs=allowed), seed
+    return outcome.rounds
+
+
+@pytest.mark.slow
+def test_random_feeders_with_voltage_limits():
+    for seed in range(8):
+        check_voltages(seed)
