@@ -1,5 +1,6 @@
 # A sunny day in a village with 18 solar roofs, under a 110 kV grid with wind and gas. All data is made up.
 name: Solar village
 case: grid
+voltage: true
 seed: 1
 devices: {meters: 50, flexible_share: 0}

@@ -33,6 +33,7 @@ EXAMPLES = {
     "carriers": Example("electricity, heat and gas", "run", "day.yaml"),
     "five_carriers": Example("a week of electricity, gas, heat, cold and water", "couple", "summer"),
     "community": Example("200 households, an energy community and contracts", "run", "day.yaml"),
+    "village": Example("solar roofs under a larger grid, with voltages inside their limits", "run", "noon.yaml"),
     "street": Example("invoices for households, from their meter files", "invoice", ".", ("--month", "2025-06")),
     "strategies": Example("units that learn to bid", "run", "market.yaml"),
     "flexibility": Example("batteries, vehicles and heat pumps", "run", "week.yaml", needs=("strategies",)),

@@ -6,6 +6,7 @@ ac       the findings of the AC check
 day_ahead  the figures of the day-ahead stage
 layout   the positions of buses in a drawing
 network  the data for the drawing of the grid
+feeders  the voltage along each feeder, and who was curtailed
 page     the page with its style, scripts and data
 plot     the payments of contracts as an SVG file
 command  the command `gridaccord report`

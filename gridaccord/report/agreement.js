@@ -211,4 +211,4 @@ function showColumns() {
   ])));
 }
 
-for (const show of [showHead, showTiles, showGrid, showNetwork, showAc, showCarriers, showPrices, showMix, showDayAhead, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();
+for (const show of [showHead, showTiles, showGrid, showNetwork, showFeeders, showAc, showCarriers, showPrices, showMix, showDayAhead, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();

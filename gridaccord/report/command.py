@@ -15,6 +15,7 @@ import typer
 
 from gridaccord.report.ac import ac_summary, read_ac_summary
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
+from gridaccord.report.feeders import feeder_figures
 from gridaccord.report.figures import figures
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
@@ -87,6 +88,7 @@ def write_report(run: Path, unchecked: Sequence[str] = ()) -> Path:
     network = network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
     found = figures(tables) | {"network": network, "ac": ac_summary(tables), "day_ahead": day_ahead_figures(tables)}
     found["two_stages"] = two_stage_figures(tables)
+    found["feeders"] = feeder_figures(tables)
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")

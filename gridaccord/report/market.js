@@ -21,7 +21,7 @@ function money(name, key, eur, text) {
 }
 
 function power(name, key, values, text, warn) {
-  const mwh = energy(values), [factor, unit] = [[1e8, 1e6, "TWh"], [1e5, 1e3, "GWh"], [0, 1, "MWh"]].find(([least]) => mwh >= least).slice(1);
+  const mwh = energy(values), [factor, unit] = [[1e8, 1e6, "TWh"], [1e5, 1e3, "GWh"], [1, 1, "MWh"], [1e-9, 1e-3, "kWh"], [-Infinity, 1, "MWh"]].find(([least]) => mwh >= least).slice(1);
   const shown = number(mwh / factor, mwh && mwh / factor < 1000 ? 1 : 0);
   return tile(name, [key, mwh], shown, unit, text, warn && mwh > 0);
 }
@@ -233,7 +233,7 @@ function choose(at) {
   document.getElementById("slider").setAttribute("aria-valuetext", labels[at] || "");
   put("when", labels[at] || "");
   document.getElementById("graph").redraw();
-  for (const id of ["flows", "network"]) document.getElementById(id)?.redraw?.();
+  for (const id of ["flows", "network", "feeder"]) document.getElementById(id)?.redraw?.();
   showExchange();
   showInterval();
   document.querySelectorAll("svg .chosen").forEach((mark) => mark.moveTo(at));
@@ -313,7 +313,7 @@ function showLost() {
     .map(([name, color, column]) => ({ name, color, values: DATA.intervals.map((one) => one[column]) }));
   document.getElementById("lost-part").hidden = !layers.some((layer) => layer.values.some(known));
   if (!layers.some((layer) => layer.values.some(Boolean))) return put("lost", note("Nothing was curtailed, and all demand was served."));
-  fit("lost", (width) => stackedBars({ title: "power that was curtailed, and demand that was not served", unit: "MW", width, height: 230, layers, format: (value) => `${number(value, 1)} MW` }));
+  fit("lost", (width) => stackedBars({ title: "power that was curtailed, and demand that was not served", unit: "MW", width, height: 230, layers, format: (value) => `${powerText(value)} MW` }));
   put("lost-key", legend(layers.map((layer) => [layer.name, layer.color])));
 }
 

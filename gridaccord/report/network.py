@@ -38,9 +38,9 @@ def network_figures(tables: Tables, coordinates: Coordinates) -> Json | None:
     flows = tables["flows"].filter(pc.field("from_bus").isin(electric))
     branches = flows.group_by(["branch", "from_bus", "to_bus"], use_threads=False).aggregate([]).to_pylist()
     points, located = positions(names, [(one["from_bus"], one["to_bus"]) for one in branches], coordinates)
-    dc = _lists(flows, "branch", place, "flow_mw", "limit_mw")
-    ac = _lists(tables.get("ac_branches"), "branch", place, "apparent_mva", "loading", "violated")
-    voltages = _lists(tables.get("ac_buses"), "bus", place, "voltage_pu", "violated")
+    dc = by_interval(flows, "branch", place, "flow_mw", "limit_mw")
+    ac = by_interval(tables.get("ac_branches"), "branch", place, "apparent_mva", "loading", "violated")
+    voltages = by_interval(tables.get("ac_buses"), "bus", place, "voltage_pu", "violated")
     spots = zip(names, points.round(5).tolist(), strict=True)
     return {
         "located": located,
@@ -49,8 +49,10 @@ def network_figures(tables: Tables, coordinates: Coordinates) -> Json | None:
     }
 
 
-def _lists(table: pa.Table | None, key: str, place: Place, *columns: str) -> dict[str, dict[str, list[float | None]]]:
-    """Return these columns for each element, as lists by interval. Four digits keep the page small."""
+def by_interval(
+    table: pa.Table | None, key: str, place: Place, *columns: str, digits: int = 4
+) -> dict[str, dict[str, list[float | None]]]:
+    """Return these columns for each element, as lists by interval. Few digits keep the page small."""
     if table is None:
         return {}
     names, starts = table[key].to_pylist(), table["interval"].to_pylist()
@@ -60,5 +62,5 @@ def _lists(table: pa.Table | None, key: str, place: Place, *columns: str) -> dic
     for column in columns:
         for name, start, value in zip(names, starts, table[column].to_pylist(), strict=True):
             if value is not None and start in place:
-                found[name][column][place[start]] = float(f"{value:.4g}")
+                found[name][column][place[start]] = float(f"{value:.{digits}g}")
     return found

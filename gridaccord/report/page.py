@@ -15,6 +15,7 @@ _PARTS = (
     "sankey.js",
     "market.js",
     "network.js",
+    "feeders.js",
     "carriers.js",
     "day_ahead.js",
     "agreement.js",

@@ -44,6 +44,7 @@ LONG_WALKS = [
     ["guides/zones"],
     ["guides/carriers"],
     ["guides/ac-check"],
+    ["guides/village"],
     ["guides/faults"],
     ["examples/carriers/README", "examples/five_carriers/README", "examples/rts_gmlc/README"],
     ["guides/consortium", "guides/pay", "guides/operate"],
