@@ -35,6 +35,7 @@ EXAMPLES = {
     "community": Example("200 households, an energy community and contracts", "run", "day.yaml"),
     "village": Example("solar roofs under a larger grid, with voltages inside their limits", "run", "noon.yaml"),
     "street": Example("invoices for households, from their meter files", "invoice", ".", ("--month", "2025-06")),
+    "wind": Example("a wrong forecast: day-ahead prices, reserve and real time", "run", "morning.yaml"),
     "strategies": Example("units that learn to bid", "run", "market.yaml"),
     "flexibility": Example("batteries, vehicles and heat pumps", "run", "week.yaml", needs=("strategies",)),
     "notebooks": Example("a notebook on the value of storage", "sweep", "../rts_gmlc/sweep.yaml", needs=("rts_gmlc",)),

@@ -42,6 +42,7 @@ LONG_WALKS = [
     ["guides/own-grid"],
     ["guides/saved-point"],
     ["guides/zones"],
+    ["guides/forecasts"],
     ["guides/carriers"],
     ["guides/ac-check"],
     ["guides/village"],
