@@ -457,6 +457,7 @@ NAMES = {
         "read_hub_record": "gridaccord.results.hub_history:read_hub_history",
     },
     "gridaccord.results.interval_outcome": {"per_mwh": "actors.fleet.production"},
+    "gridaccord.results.production": {"commitment_rows": "gridaccord.results.economy_rows"},
     "gridaccord.results.region_history": {
         "RegionRecord": "gridaccord.results.region_history:RegionHistory",
         "read_region_record": "gridaccord.results.region_history:read_region_history",
