@@ -63,6 +63,7 @@ LONG_WALKS = [
         "guides/change-grid",
     ],
     ["guides/gateway"],
+    ["guides/connection-limits"],
     ["guides/web"],
     ["guides/invoices"],
     ["guides/customers"],
