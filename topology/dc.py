@@ -210,7 +210,8 @@ class Feeder:
         If that cuts off buses, they balance themselves. They then count as held through the same, idle branches.
         """
         kept = np.flatnonzero([one not in branch_ids for one in self.branch_ids])
-        if len(kept) == len(self.branch_ids) or component_labels(*self.ends[:, kept], len(self.bus_ids)).any():
+        tails, heads = self.ends[:, kept]
+        if len(kept) == len(self.branch_ids) or component_labels(tails, heads, len(self.bus_ids)).any():
             return self
         arrays = {key: getattr(self, key)[..., kept] for key in ("ends", "series_va", "end_fine", "turns", "rating_va")}
         return replace(self, branch_ids=tuple(self.branch_ids[place] for place in kept), **arrays)

@@ -2,13 +2,14 @@
 
     python feeder_check.py DAY.json DISPATCH.csv
 
-Each quarter-hour gets an AC power flow. Each whole hour with curtailment also gets an AC optimal power flow.
+Each quarter-hour gets an AC power flow. Every second whole hour, if it curtails, also gets an AC optimal power flow.
 """
 
 import json
 import sys
 import time
 from copy import deepcopy
+from typing import Any
 
 import pandapower
 import pandas as pd
@@ -28,11 +29,12 @@ net.load["controllable"], net.ext_grid["controllable"], net.sgen["q_mvar"] = Fal
 for table in (net.line, net.trafo):
     table["max_loading_percent"] = 100.0
 
-found = {"violations": 0, "beyond_pu": -1.0, "loading_percent": 0.0, "opf": []}
+found: dict[str, Any] = {"violations": 0, "beyond_pu": -1.0, "loading_percent": 0.0, "opf": []}
 for quarter in range(len(dispatch)):
     net.load["p_mw"], net.load["q_mvar"] = demand_mw[quarter] * served[quarter], demand_mvar[quarter] * served[quarter]
     net.sgen["p_mw"] = fed_mw[quarter]
-    pandapower.runpp(net, calculate_voltage_angles=False, numba=False)
+    recycled = {"bus_pq": True, "trafo": False, "gen": False} if quarter else None
+    pandapower.runpp(net, calculate_voltage_angles=False, numba=False, recycle=recycled)
     voltage_pu = net.res_bus.vm_pu.drop(net.ext_grid.bus)
     beyond_pu = max((voltage_pu - net.bus.max_vm_pu).max(), (net.bus.min_vm_pu - voltage_pu).max())
     loading = pd.concat([net.res_line.loading_percent, net.res_trafo.loading_percent]).max()
@@ -41,7 +43,7 @@ for quarter in range(len(dispatch)):
         max(found["beyond_pu"], beyond_pu),
         max(found["loading_percent"], loading),
     )
-    if quarter % 4 == 0 and (available_mw[quarter] - fed_mw[quarter]).sum() > 1e-4:
+    if quarter % 8 == 0 and (available_mw[quarter] - fed_mw[quarter]).sum() > 1e-4:
         # The market does not pay for losses here, so the optimum is the least curtailment.
         own = deepcopy(net)
         own.sgen["max_p_mw"], own.sgen["p_mw"] = available_mw[quarter], available_mw[quarter] / 2

@@ -12,6 +12,7 @@ from topology.grid import UnitData
 from topology.units import RATIO_BITS, W_PER_MW
 
 ONE_PU = float(1 << PU_BITS)
+Watts = FloatArray | IntArray
 
 
 class FeederFlow:
@@ -29,15 +30,15 @@ class FeederFlow:
         self.sign: FloatArray = np.where(feeder.kinds == LOWER, -1.0, 1.0)
         self.limit: FloatArray = np.where(feeder.is_limited, limit, self.sign * np.inf)
 
-    def varying_va(self, injection_w: FloatArray, demand_w: FloatArray) -> ComplexArray:
+    def varying_va(self, injection_w: Watts, demand_w: Watts) -> ComplexArray:
         """Return the complex injection of each bus, without its fixed reactive power."""
         return np.asarray(injection_w - 1j * demand_w * self.feeder.var_per_w / (1 << RATIO_BITS))
 
-    def solve(self, injection_w: FloatArray, demand_w: FloatArray, start: Solution | None = None) -> Solution:
+    def solve(self, injection_w: Watts, demand_w: Watts, start: Solution | None = None) -> Solution:
         """Return the solution, given each bus's net injection and what its loads take. Raises NoSolutionError."""
         power_va = self.varying_va(injection_w, demand_w) + 1j * self.feeder.fixed_var
         power_va[0] = 0
-        return solve(self.circuit, power_va / W_PER_MW, self._holds, start=start)
+        return solve(self.circuit, np.asarray(power_va / W_PER_MW, dtype=complex), self._holds, start=start)
 
     def phasors(self, solution: Solution) -> ComplexArray:
         """Return the voltage in pu, or the current in VA, that each bound limits."""

@@ -68,7 +68,7 @@ def witness_of(tracker: Tracker, power: BusPower, rows: Sequence[Row]) -> Witnes
     """Return the witness of a dispatch. Raises NoSolutionError."""
     flow, bounds = tracker.flow, np.array([row.bound for row in rows], dtype=np.int64)
     # The slopes of a solution belong to the point before its last step, so it takes one more.
-    solution = flow.solve(power.injection_w * 1.0, power.demand_w * 1.0, tracker.solution(power))
+    solution = flow.solve(power.injection_w, power.demand_w, tracker.solution(power))
     upright, scale = np.exp(-1j * np.angle(solution.voltage_pu[0])), np.array([row.scale for row in rows])
     voltage_pu = _fixed(solution.voltage_pu * upright)
     voltage_pu[:, 0] = flow.feeder.held_pu, 0

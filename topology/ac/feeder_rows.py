@@ -32,7 +32,7 @@ REACTIVE_SHARE = 16
 """A slope for reactive power is at most this large. A row would otherwise magnify noise on a lossless line."""
 PLAUSIBLE_PU = 0.375
 """A dispatch that moves a voltage farther than this from 1 pu counts as having no power flow."""
-_FREE_PASSES, _SLOPE_TOLERANCE, _MOST_DOUBLINGS = 6, 1 << (SLOPE_BITS - 7), 10
+_FREE_PASSES, _SLOPE_TOLERANCE, _MOST_DOUBLINGS = 6, 1 << (SLOPE_BITS - 7), 5
 _NEAR_W, _VIOLATED_W = 64, 8
 _NEW_WEIGHT, _MOST_CANDIDATES = 8, 128
 """The slopes of a pass's new rows add up to this at most, at each bus. If all are violated, prices stay in range."""
@@ -112,10 +112,10 @@ class Tracker:
     def _is_past_peak(self, solution: Solution, power: BusPower) -> bool:
         """A voltage rises with the export, and then falls again. From there, slopes point away from the idle feeder."""
         margin = self.flow.margins(solution)[: len(power.injection_w)]
-        worst = margin.argmin(keepdims=True)
+        worst = np.array([margin.argmin()])
         if margin[worst] >= 0:
             return False
-        power_va = self.flow.varying_va(power.injection_w * 1.0, power.demand_w * 1.0)
+        power_va = self.flow.varying_va(power.injection_w, power.demand_w)
         if (self.flow.slopes(solution, worst) @ power_va.conj()).real >= 0:
             return False
         return bool(self.flow.margins(self.flow.solve(0 * power_va.real, 0 * power_va.real))[worst] >= 0)

@@ -96,7 +96,8 @@ def _feeders(grid: Grid, data: ReactiveData) -> Iterator[Feeder]:
     branches = [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
     ends = np.array([(position[one.from_bus], position[one.to_bus]) for one in branches], np.int64).reshape(-1, 2)
     is_held = np.array([_holds(joined, bus.id) for bus in grid.buses])
-    part, members = component_labels(*ends[~is_held[ends].any(axis=1)].T, len(position)), dict[int, list[int]]()
+    tails, heads = ends[~is_held[ends].any(axis=1)].T
+    part, members = component_labels(tails, heads, len(position)), dict[int, list[int]]()
     for branch, pair in enumerate(ends.tolist()):
         for bus in [bus for bus in pair if not is_held[bus]][:1]:
             members.setdefault(int(part[bus]), []).append(branch)

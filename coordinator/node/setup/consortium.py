@@ -246,6 +246,8 @@ def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
     regions = [chain.name for chain in consortium.chains if chain.role is ChainRole.REGION]
     if not regions:
         raise ConfigurationError("intervals: there are no regions; give one chain `role: hub`, others `role: region`")
+    if consortium.intervals.voltage and consortium.day_ahead is not None:
+        raise ConfigurationError("intervals: voltage: the day-ahead stage knows no voltages; leave out one of the two")
     return cut_grid(consortium.intervals, base, regions, consortium.organizations[0].name)
 
 

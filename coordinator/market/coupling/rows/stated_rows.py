@@ -33,7 +33,6 @@ def with_ties(region: RegionGrid, ties: Interconnection) -> DcNetwork:
     bus_ids = (*own.bus_ids, *sorted({*ties.boundary_ids} - {*own.bus_ids}))
     position, branch_ids = {bus: place for place, bus in enumerate(bus_ids)}, (*own.branch_ids, *ties.tie_ids)
     bus = np.array([position[one] for one in ties.boundary_ids], dtype=np.int64)
-    columns = ("susceptance_w_per_rad", "shift_flow_w", "flow_min_w", "flow_max_w")
     return replace(
         own,
         bus_ids=bus_ids,
@@ -41,13 +40,16 @@ def with_ties(region: RegionGrid, ties: Interconnection) -> DcNetwork:
         branch_labels=(*own.branch_labels, *ties.tie_labels),
         from_bus=np.append(own.from_bus, bus[ties.tie_from]),
         to_bus=np.append(own.to_bus, bus[ties.tie_to]),
+        susceptance_w_per_rad=np.append(own.susceptance_w_per_rad, ties.tie_susceptance_w_per_rad),
+        shift_flow_w=np.append(own.shift_flow_w, ties.tie_shift_flow_w),
+        flow_min_w=np.append(own.flow_min_w, ties.tie_flow_min_w),
+        flow_max_w=np.append(own.flow_max_w, ties.tie_flow_max_w),
         carriers=(),
         conversions=NO_CONVERSIONS,
         angle_scales=(),
         security=None,
         resistance=None,
         feeders=tuple(one.without({*one.branch_ids} - {*branch_ids}) for one in own.feeders),
-        **{name: np.append(getattr(own, name), getattr(ties, f"tie_{name}")) for name in columns},
     )
 
 
@@ -92,7 +94,7 @@ class StatedRows:
 
     def proposal(self, flow_w: IntArray, rules: MarketRules) -> list[pb.StatedRow]:
         """Return all rows anew, unless they are final at these flows. Raises SolverError."""
-        better = [own.limits.search(self._network, rules)(own.limits, flow_w * 1.0) for own in self.kinds]
+        better = [own.limits.search(self._network, rules)(own.limits, flow_w.astype(float)) for own in self.kinds]
         if all(one is None for one in better):
             return []
         self._proposed = [own.limits if one is None else one for own, one in zip(self.kinds, better, strict=True)]

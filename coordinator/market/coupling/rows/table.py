@@ -151,9 +151,9 @@ class ActiveRows:
             is_allowed = self.public.states_rows[region] and len(rows) <= MOST_STATED_ROWS
             expect(is_allowed, region, f"it has not announced that it states rows, or states over {MOST_STATED_ROWS}")
             for number in range(max(len(rows), len(places))):
-                row = rows[number] if with_losses and number < len(rows) else None
+                stated = rows[number] if with_losses and number < len(rows) else None
                 place = places[number] if number < len(places) else len(gates)
-                gates[place : place + 1] = [self.public.stated_flowgate(region, number, row)]
+                gates[place : place + 1] = [self.public.stated_flowgate(region, number, stated)]
         reach_w = integers(opening.outage_reach_w) if opening.outage_reach_w else self.reach_w
         expect(len(reach_w) == len(self.reach_w), HUB, "the reach of outages does not cover the boundary buses")
         return replace(self, gates=tuple(gates), reach_w=reach_w)
