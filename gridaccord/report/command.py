@@ -172,6 +172,9 @@ def show(verification: Verification, file: Path) -> None:
             ("optimal", "feasible", "paid", "committed"), "unknown: only a part of the run could be checked"
         )
     more = {"outages": ", also after an outage", "losses": "; the losses are produced"}
+    if any(check.name == "positions" for check in verification.checks):
+        sold = "the positions are optimal and keep the units' limits"
+        answers["committed"] = answers["committed"].replace("every planned unit keeps its limits", sold)
     if any(check.name == "voltages" for check in verification.checks):
         more["voltages"] = "; the voltages and currents of feeders fit an AC power flow, and keep their limits"
         answers["optimal"] = answers["optimal"].replace(_ANSWERS["optimal"], _OPTIMAL_FOR_ROWS)

@@ -364,7 +364,6 @@ def _with_co2_price(
     """Return the case, and some of its intervals, with the price of CO2 in their costs."""
     emissions, price = Emissions(case), scenario.co2_price
     for is_wrong, problem in (
-        (not emissions.usual_t_per_mwh, f"no unit in {scenario.shown_case} emits CO2; give units a `co2_t_per_mwh`"),
         (is_saved, "the units keep their saved dispatch, whatever they cost; set `saved` to false"),
         (scenario.plan, "PyPSA's results do not know this price; leave out `plan`"),
     ):
