@@ -9,8 +9,7 @@ account       what became of each kind of record in a file, and of each column
 series        time series, as one array for each quantity
 grid          buses, branches, controllable links and resources, in the units of the input files
 composites    converters with several operating points, and links with losses
-varying       the quantities that may vary in time, and the case of one interval
-emissions     the CO2 that units emit, and its price as a part of their costs
+varying       the quantities that may vary in time, the case of one interval, and costs with a price of CO2
 validation    checks of a grid before anything is computed from it
 susceptances  fits bus couplers and other extreme branches into the range of integers
 dc            the linear (DC) power flow model in integers

@@ -214,7 +214,7 @@ class Resource:
     slack: bool = False
     """Whether the unit balances its island in that operating point."""
     co2_t_per_mwh: float | None = None
-    """The emission for each MWh of its power, if the file gives it (see `topology.emissions`)."""
+    """The emission for each MWh of its power, if the file gives it (see `topology.varying.Emissions`)."""
 
 
 @dataclass(frozen=True, slots=True)

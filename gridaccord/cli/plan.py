@@ -47,9 +47,9 @@ from gridaccord.scenario.units import unit_offers
 from gridaccord.study.command import Co2Price, LookAhead
 from topology.case_files import read_case
 from topology.dc import build_dc_network
-from topology.emissions import Emissions
 from topology.errors import suggestion
 from topology.grid import Case, load_name
+from topology.varying import Emissions
 
 _ROUNDING_W = 2000
 _ELSEWHERE = ""

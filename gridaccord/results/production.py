@@ -31,9 +31,9 @@ from gridaccord.scenario.forecast import expected_prices
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from topology.dc import DcNetwork
-from topology.emissions import Emissions
 from topology.grid import load_name
 from topology.units import W_PER_MW
+from topology.varying import Emissions
 
 Costs = Mapping[tuple[Interval, str], Curve]
 """True costs by interval and resource, for units whose offers may differ from their costs."""

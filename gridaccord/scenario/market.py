@@ -63,13 +63,12 @@ from topology.arrays import FloatArray
 from topology.case_files import choose_regions
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
-from topology.emissions import Emissions
 from topology.errors import suggestion
 from topology.grid import Case, Convention, Grid
 from topology.plausibility import convention_warnings, outage_warnings
 from topology.regions import RegionCut, check_feeders, cut_network
 from topology.validation import counted
-from topology.varying import Values, varied_grid, with_feeder_values
+from topology.varying import Emissions, Values, varied_grid, with_feeder_values
 
 MOST_UNDATED_HOURS = 87_840
 

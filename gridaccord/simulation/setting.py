@@ -21,9 +21,9 @@ from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, nodal, pricing_rule, rule_name, unused_inputs
 from topology.arrays import FloatArray
-from topology.emissions import Emissions
 from topology.errors import suggestion
 from topology.grid import LINK_LOSSES, Case
+from topology.varying import Emissions
 
 
 def _with_demand(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, ...]:

@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 
 from docs.extension import GENERATED, expanded, settings
-from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, PROOFS, TABLES
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from gridaccord.scenario.scenario import Fault, FaultKind
 from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, LMP_MEAN, PROFIT, SEED
 from tests.docs.pages import DOCS, ROOT
@@ -57,7 +57,11 @@ def test_every_fault_names_what_it_is_about() -> None:
 
 def test_every_column_of_a_run_and_of_a_sweep_is_there() -> None:
     page = rows("reference/tables", "column")
-    wanted = [column for table in (*TABLES, *PROOFS, *AC_TABLES, *DAY_AHEAD_TABLES) for column in table.columns]
+    wanted = [
+        column
+        for table in (*TABLES, *PROOFS, *AC_TABLES, *DAY_AHEAD_TABLES, *OPTIONAL_TABLES)
+        for column in table.columns
+    ]
     assert [row[0] for row in page] == [f"`{column.name}`" for column in wanted]
     assert all(column.meaning for column in wanted)
     sweep = (COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, ERROR)

@@ -16,7 +16,6 @@ import numpy as np
 
 from topology.arrays import FloatArray
 from topology.dc import UNLIMITED_W, DcNetwork, build_dc_network
-from topology.emissions import Emissions
 from topology.errors import GridError
 from topology.grid import ELECTRICITY, Branch, Bus, Case, ControllableLink, Grid, Resource, StoreRow
 from topology.pypsa.elements import compact
@@ -27,7 +26,7 @@ from topology.series import SECONDS_PER_HOUR, Series
 from topology.tables.text import as_text
 from topology.units import W_PER_MW
 from topology.validation import counted
-from topology.varying import CO2, EFFICIENCIES, QUANTITIES, varied, varied_grid
+from topology.varying import CO2, EFFICIENCIES, QUANTITIES, Emissions, varied, varied_grid
 
 _Row = dict[str, str | float | FloatArray]
 """The attributes of an element. An array has one value, or one for each snapshot."""

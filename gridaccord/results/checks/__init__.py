@@ -13,8 +13,8 @@ transfer_rules  recomputes the payments between regions, by the documented rules
 registers       meter readings, as they were known at any block
 energy          does the energy in bills follow from the readings?
 economy         do contracts, certificates and shipments follow from the transactions?
+day_ahead/      do units keep their limits, and are positions and side payments right?
 money           is everything paid for, and do payments sum to zero?
-day_ahead/      do schedules keep the limits of units, and are the side payments right?
 verification    all checks
 ac              voltages, loadings and losses in an AC power flow; needs the case, and is no part of the verdict
 """
