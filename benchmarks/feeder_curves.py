@@ -72,7 +72,7 @@ class Market:
     """RTS-GMLC with feeders, and the offer steps of its regions in each hour."""
 
     def __init__(self, feeders: int, buses: int, hours: int) -> None:
-        scenario = Scenario(name="feeders", case=str(CASE), voltage=feeders > 0, idle_stores=True)
+        scenario = Scenario(name="feeders", case=CASE, voltage=feeders > 0, idle_stores=True)
         case = with_feeders(scenario.read_case(), feeders, buses)
         market = market_of(scenario, case, on_chains=False, with_plans=False)
         self.cut, self.rules = market.cut_of(market.network_of(market.case.grid)), MarketRules()

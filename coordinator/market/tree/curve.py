@@ -64,7 +64,7 @@ class FeederProgram:
     ) -> None:
         range_w = integers(w for one in limits if one.withdrawal is not None for w in one.withdrawal.range_w)
         self.width_w, self._is_loss = np.append(steps.width_w, 2 * range_w), np.arange(-steps.count, len(range_w)) >= 0
-        self.price = np.append(steps.price_micro_per_mwh, np.zeros(len(range_w)))
+        self.price: FloatArray = np.append(steps.price_micro_per_mwh, np.zeros_like(range_w)).astype(np.float64)
         self.base_w = -int(steps.withdrawal_w.sum() + range_w.sum())
         """The export if every column is zero."""
         self.penalty, self._unit_w = rules.line_violation_micro_per_mwh, max(steps.width_w.sum(), 1) / _SCALE
@@ -133,7 +133,8 @@ class FeederProgram:
         column_w = shared_fairly(Steps(self.price, self.width_w, column_w, none, self._is_loss), room)
         whole_w = rounded_balanced(column_w, none, self.width_w, none, integers([export_w - self.base_w]))
         violation_w = np.rint(self._excess_w(value_w)).astype(np.int64) * (shadow_price != 0)
-        return Dispatch(whole_w, self._fixed_w + self._effects.of_move(whole_w * 1.0), shadow_price, violation_w)
+        value_w = self._fixed_w + self._effects.of_move(whole_w.astype(np.float64))
+        return Dispatch(whole_w, value_w, shadow_price, violation_w)
 
 
 @dataclass
@@ -171,9 +172,9 @@ class Curve:
         return bool(gain <= _GAIN_NOISE + _GAIN_NOISE_SHARE * np.abs(terms).sum())
 
     def _price_between(self, low: Point, high: Point) -> float:
-        cost = self.program.price @ (high.column_w - low.column_w)
+        cost = float(self.program.price @ (high.column_w - low.column_w))
         cost += self.program.penalty * (high.overload_w - low.overload_w)
-        return float(min(max(cost / max(high.export_w - low.export_w, 1e-9), low.highest), high.lowest))
+        return min(max(cost / max(high.export_w - low.export_w, 1e-9), low.highest), high.lowest)
 
     def refine(self, price: float, solves: int) -> None:
         """Make the steps exact that are nearest to this price, by so many solves at most."""

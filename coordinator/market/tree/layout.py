@@ -123,8 +123,8 @@ def region_outlines(whole: Interconnection) -> list[Outline]:
             ties[region].append(tie)
     found, linked = [], {*whole.link_from_region.tolist(), *whole.link_to_region.tolist()}
     for region, (name, own) in enumerate(zip(whole.region_names, map(integers, ties), strict=True)):
-        boundary, ends = np.arange(*whole.offsets[region : region + 2]), {*whole.tie_from[own], *whole.tie_to[own]}
-        hangs = len(boundary) == 1 and len(ends) == 2 and region not in linked
+        boundary, joined = np.arange(*whole.offsets[region : region + 2]), {*whole.tie_from[own], *whole.tie_to[own]}
+        hangs = len(boundary) == 1 and len(joined) == 2 and region not in linked
         found.append(Outline(name, integers([region]), boundary, own, False, hangs))
     return found
 

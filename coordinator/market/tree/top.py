@@ -145,7 +145,8 @@ class TopGroup(GroupHub):
         flow_w = flows_w(pool.fixed_w + pool.factors @ site_w)
         effects = Effects(lambda move_w: flows_w(pool.factors @ np.bincount(pool.step_site, move_w, sites)), of_weights)
         room = flow_w - [one.flow_min_w for one in self.gates], [one.flow_max_w for one in self.gates] - flow_w
-        loss_factors = np.asarray(pool.factors[size : size + len(self._no_losses)].sum(axis=0))[:, pool.step_site]
+        on_losses = pool.factors[size : size + len(self._no_losses)].sum(axis=0)
+        loss_factors = np.asarray(on_losses, dtype=np.float64)[:, pool.step_site]
         steps = Steps.of(pool.price_micro_per_mwh, pool.width_w, accepted_w, pool.component, loss_factors)
         return shared_fairly(steps, Room(effects, *room, optimum.shadow_price[len(self._free) :] != 0))
 
