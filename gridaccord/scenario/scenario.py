@@ -369,7 +369,8 @@ class Scenario(Strict):
     groups: Annotated[int, Field(ge=2)] | Annotated[list[JsonValue], Field(min_length=1)] | None = None
     """Joins the regions in a tree of groups, each with a chain of its own.
 
-    Give the most members that a group may have, or nested lists of the regions' names.
+    Give the most members that a group may have, or nested lists of the regions' names. A region that hangs on one bus,
+    such as a feeder, then goes upward as one offer curve.
     """
     start: AwareDatetime | None = None
     """Start of the first interval, with its offset from UTC. Without this key, it is the first one of the case."""

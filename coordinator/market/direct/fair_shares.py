@@ -154,11 +154,11 @@ def _max_min(
     count, is_free = len(first), ~own.is_loss[first]
     rows = sp.vstack([sp.csr_matrix((np.ones(count), (kind[first], np.arange(count)))), sp.csr_matrix(factors)])
     low, high = (np.append(np.zeros(kind.max() + 1), limit_w / unit_w) for limit_w in (low_w, high_w))
-    matrix = sp.bmat([[rows, None], [sp.identity(count), sp.csr_matrix(-width[:, None])]], format="csc")
+    least = sp.csr_matrix(np.append(np.zeros_like(low), -width)[:, None])
+    matrix = sp.csc_matrix(sp.hstack([sp.vstack([rows, sp.identity(count)]), least]))
     by_row, by_column, start = np.zeros(matrix.shape[0]), np.zeros(count + 1), taken
-    program = LinearProgram(
-        np.append(np.zeros(count), -_SCALE), matrix, *[by_row] * 2, *[by_column] * 2, presolve=False
-    )
+    cost = np.append(np.zeros(count), -_SCALE)
+    program = LinearProgram(cost, matrix, by_row, by_row, by_column, by_column, presolve=False)
     while is_free.any():
         # Each solve moves on from the last one. No move is then always feasible, whatever rounding has left.
         used, may_move = rows @ (taken - start), is_free | own.is_loss[first]
