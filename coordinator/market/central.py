@@ -114,13 +114,18 @@ class NeededRows:
         """Return the `angle_program` with the rows so far."""
         return _angle_program(self._problem, self.limits, elastic)
 
-    def extend(self, columns: FloatArray) -> bool:
-        """Add what a solution of `program` shows to be missing. Return False if the solution is final."""
+    def extend(self, columns: FloatArray, added_w: FloatArray | None = None) -> bool:
+        """Add what a solution of `program` shows to be missing. Return False if the solution is final.
+
+        `added_w` is what the caller's own columns inject at each bus.
+        """
         network, steps = self._problem.network, self._problem.steps.count
         for kind, search in self._searches.items():
             if self.limits[kind].follows_dispatch:
                 power_w = _whole(columns[network.bus_count :][: steps + len(network.link_ids)] * POWER_UNIT_W)
-                self.limits[kind] = self.limits[kind].at(self._problem.operation(power_w[:steps], power_w[steps:]))
+                operation = self._problem.operation(power_w[:steps], power_w[steps:])
+                injection_w = operation.injection_w + (0 if added_w is None else _whole(added_w))
+                self.limits[kind] = self.limits[kind].at(operation._replace(injection_w=injection_w))
             flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
             if (better := search(self.limits[kind], flow_w)) is not None:
                 self.limits[kind] = better

@@ -153,16 +153,24 @@ class _Horizon:
         return Problem(self._cuts[number].network, tabulate(book, self._rules).steps, self._rules)
 
     def _solved(self, first: _Boundary, problems: Sequence[Problem]) -> tuple[list[ProgramArrays], Solution]:
-        """Solve until every interval is secure and produces its losses. Return their programs, and the solution."""
+        """Solve until every interval keeps all its limits. Return their programs, and the solution."""
         needed = [NeededRows(problem) for problem in problems]
         for _ in range(MAXIMUM_ROUNDS):
             blocks = [one.program(elastic=True) for one in needed]
             program = self._joined(first, blocks, self.worth, first.stored, first.stored)
             solution = LinearProgram(*program, algorithm="ipm").solve()
             parts = np.split(solution.columns, np.cumsum([len(block.cost) for block in blocks]))
-            if not sum(one.extend(part) for one, part in zip(needed, parts, strict=False)):
+            of_stores = np.split(parts[-1][: 5 * len(self.stores) * len(blocks)], len(blocks))
+            added_w = (self._taken(problems[0].network.bus_count) @ own * POWER_UNIT_W for own in of_stores)
+            if not sum(one.extend(*solved) for one, *solved in zip(needed, parts, added_w, strict=False)):
                 return blocks, solution
         raise SolverError(UNSETTLED)
+
+    def _taken(self, rows: int) -> sp.csr_matrix:
+        """Return what the columns of an interval's stores inject. The first `rows` are the buses."""
+        count = len(self.stores)
+        signs = np.array([store.direction for store in self.stores] + [1.0] * 2 * count)
+        return sp.csr_matrix((signs, (self._buses * 3, range(3 * count))), (rows, 5 * count))
 
     def _is_optimal(
         self, first: _Boundary, blocks: Sequence[ProgramArrays], worth: FloatArray, columns: FloatArray
@@ -196,9 +204,7 @@ class _Horizon:
         before = sp.csr_matrix(sp.hstack([sp.csr_matrix((count, 4 * count)), -sp.diags(self._kept)]))
         storage = sp.kron(sp.identity(length), own) + sp.kron(sp.eye(length, k=-1), before)
         initial = sp.kron(sp.eye(length, 1), -sp.diags(self._kept))
-        signs = np.array([store.direction for store in stores] + [1.0] * 2 * count)
-        moved = (signs, (self._buses * 3, range(3 * count)))
-        taken = sp.block_diag([sp.csr_matrix(moved, (len(block.row_lower), 5 * count)) for block in blocks])
+        taken = sp.block_diag([self._taken(len(block.row_lower)) for block in blocks])
         inside = sp.block_diag([block.matrix for block in blocks])
         upper = sp.hstack([inside, taken, sp.csr_matrix((inside.shape[0], count))])
         lower = sp.hstack([sp.csr_matrix((count * length, inside.shape[1])), storage, initial])

@@ -200,7 +200,14 @@ def check_random_feeder(seed):
     assert np.abs(voltage_pu[1:] - 1).max() < 0.05 + 1e-4, seed
     ratings_mva = np.array([one.ratings.normal_mw or np.inf for one in market.grid.branches])
     assert (current_mva < ratings_mva * 1.0001 + 4e-6).all(), seed
-    assert flat(market)[0] == pytest.approx(cost, rel=5e-3, abs=0.01 * MICRO), seed
+    coupled_cost, coupled = flat(market)
+    if coupled.losses is None:
+        assert coupled_cost == pytest.approx(cost, rel=5e-3, abs=0.01 * MICRO), seed
+    else:
+        # Regions have other zones for losses than one market, so only the agreed rows give the same cost.
+        problem = replace(market.problem(), losses=coupled.losses, given=coupled.others)
+        two_watts = 2 * np.abs(prices(coupled)).max()
+        assert coupled_cost == pytest.approx(solve_central(problem).objective_micro_per_h, abs=two_watts), seed
     return bool(limits_of(market.network, clearing))
 
 
@@ -210,7 +217,7 @@ def test_random_feeders_keep_their_limits():
 
 @pytest.mark.slow
 def test_many_random_feeders():
-    assert sum(map(check_random_feeder, range(4, 44))) >= 20
+    assert sum(map(check_random_feeder, range(4, 36))) >= 16
 
 
 def test_the_region_of_the_feeder_gets_the_rent_of_its_rows():

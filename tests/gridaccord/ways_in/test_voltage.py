@@ -1,0 +1,92 @@
+"""The key `voltage` by each way in memory, and where it is refused."""
+
+import pickle
+from dataclasses import replace
+
+import pytest
+
+import gridaccord as ga
+from gridaccord.runner.prepare import prepare
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.sweep.sweeping import run_combination
+from tests.gridaccord.support import gridaccord, hour, rows
+from tests.support.feeders import feeder_case, sunny_lane
+from topology.csv_folder import write_csv_folder
+from topology.grid import ReactiveData, SeriesRow
+
+pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+
+
+def saved(folder, grid=None, **series):
+    """Each series has a name such as `rating__2`, and a value for each hour."""
+    given = [SeriesRow(hour(k), *key.split("__"), one) for key, own in series.items() for k, one in enumerate(own)]
+    write_csv_folder(feeder_case(grid or sunny_lane(), tuple(given)), folder / "lane")
+    return folder / "lane"
+
+
+def test_clear_shows_the_parts_of_each_price(tmp_path):
+    found = gridaccord("clear", saved(tmp_path), "--voltage", "--losses", "--prices", "--json").json
+    for price in found["prices"]:
+        assert price["energy"] + price["loss"] + price["voltage"] == pytest.approx(price["lmp"], abs=1e-5)
+        assert price["congestion"] == pytest.approx(0, abs=1e-5)
+    assert found["prices"][3]["voltage"] < -80 < found["prices"][3]["loss"] < -1
+
+
+def test_couple_writes_the_parts_and_reports_a_limit_that_cannot_be_met(tmp_path):
+    case = saved(tmp_path, sunny_lane(head_pu=1.06), demand__far=[0.002])
+    ran = gridaccord("couple", case, "--voltage", "--output", tmp_path / "out")
+    assert "bus near at most 1.05 pu" in next(line for line in ran.out.splitlines() if line.startswith("violated"))
+    assert float(rows(tmp_path / "out" / "prices.csv")[3]["voltage"]) == pytest.approx(-100_000, rel=1e-3)
+
+
+@pytest.mark.parametrize("coupled", [False, True])
+def test_a_study_follows_reactive_demand_and_ratings(tmp_path, coupled):
+    series = {"demand__far": [0.002] * 3, "demand_mvar__far": [0, 0.004, 0], "rating__3": [0.18, 0.18, 0.01]}
+    result = ga.Study(saved(tmp_path, **series), voltage=True).simulate(coupled=coupled)
+    roof_kw, parts = 1000 * result.dispatch["roof-far"], pickle.loads(pickle.dumps(result)).price_parts
+    assert list(roof_kw) == pytest.approx([26.512, 28.156, 12.349], abs=0.003), "as in PYPOWER's power flow"
+    assert list(result.voltages.columns) == ["near", "middle", "far"]
+    assert list(result.voltages["far"][:2]) == pytest.approx([1.05, 1.05], abs=2e-5)
+    assert list(parts["voltage"]["far"]) == pytest.approx([-100, -100, 0], abs=1e-4)
+    assert list(parts["congestion"]["far"]) == pytest.approx([0, 0, -100], abs=1e-4)
+    assert sum(parts[part] for part in ("energy", "loss", "congestion", "voltage")).to_numpy() == pytest.approx(
+        result.lmp.to_numpy()
+    )
+
+
+@pytest.mark.slow
+def test_perfect_foresight_lets_a_battery_relieve_the_voltage(tmp_path):
+    case = saved(tmp_path, **{"available__roof-far": [0.04, 0]})
+    battery = {"name": "shed", "bus": "far", "power_mw": 0.02, "energy_mwh": 0.1}
+    sweep = ga.make_sweep("v", ga.Study(case, voltage=True), {"batteries": [[], [battery]]})
+    without, helped = (run_combination(one, one.scenario.read_case()) for one in sweep.combinations)
+    assert without["foresight_cost"] == pytest.approx(12.2488 + 14.9, abs=1e-3)
+    assert helped["foresight_cost"] == pytest.approx(helped["net_cost"], abs=1e-3)
+    assert helped["foresight_cost"] < without["foresight_cost"] - 1
+
+
+@pytest.mark.parametrize(
+    ("grid", "keys", "problem"),
+    [
+        (sunny_lane(voltage=ReactiveData()), {}, "voltage: no part of the grid hangs on a single bus"),
+        (sunny_lane(), {"commitment": True}, "voltage: the day-ahead stage knows no voltages"),
+        (sunny_lane(), {"day_ahead": True}, "voltage: the day-ahead stage knows no voltages"),
+        (
+            sunny_lane(buses=tuple(replace(bus, area=bus.id) for bus in sunny_lane().buses)),
+            {},
+            "`voltage` needs its buses in one region",
+        ),
+    ],
+)
+def test_what_cannot_work_is_refused_by_name(tmp_path, grid, keys, problem):
+    with pytest.raises(ga.GridAccordError, match=problem):
+        ga.Study(saved(tmp_path, grid), voltage=True, **keys).simulate()
+
+
+@pytest.mark.parametrize("series", ["demand_mvar__far", "rating__2"])
+def test_chains_refuse_a_feeder_that_changes(tmp_path, series):
+    study = ga.Study(saved(tmp_path, **{series: [0.1, 0.2]}), voltage=True)
+    with pytest.raises(
+        ga.GridAccordError, match=rf"while `voltage` is set.*ignore_series: \[{series.split('__')[0]}\]"
+    ):
+        prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
