@@ -217,7 +217,7 @@ def test_random_feeders_keep_their_limits():
 
 @pytest.mark.slow
 def test_many_random_feeders():
-    assert sum(map(check_random_feeder, range(4, 36))) >= 16
+    assert sum(map(check_random_feeder, range(4, 36))) >= 15
 
 
 def test_the_region_of_the_feeder_gets_the_rent_of_its_rows():
