@@ -461,7 +461,10 @@ def _real_time_pairs(totals: Mapping[str, float], asset: str) -> dict[str, str]:
 def _total(energy_mwh: Mapping[str, float]) -> str:
     if not energy_mwh:
         return "nothing"
-    return f"{sum(energy_mwh.values()) / 1e3:,.2f} GWh: {_energies(energy_mwh, 'MWh')}"
+    if (total_mwh := sum(energy_mwh.values())) < 1:
+        energy_kwh = {name: mwh * 1e3 for name, mwh in energy_mwh.items()}
+        return f"{total_mwh * 1e3:,.1f} kWh: {_energies(energy_kwh, 'kWh')}"
+    return f"{total_mwh / 1e3:,.2f} GWh: {_energies(energy_mwh, 'MWh')}"
 
 
 def _energies(by_name: Mapping[str, float], unit: str) -> str:
