@@ -61,11 +61,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("cases", nargs="+", type=Path)
     parser.add_argument("--every", type=int, default=1, help="try joint uses only in every so many intervals")
+    parser.add_argument("--base-load", type=float, nargs="+", default=(0.0, 1.0), help="values of base_load_share")
     given = parser.parse_args()
     energy = "Curtailed by the market, kWh | Curtailed by the limits, kWh | Demand beyond the limits, kWh"
     print(f"| Day | Base load | {energy} | Intervals below a floor | Uses | Excess, pu | Excess of a rating | ms |")
     print("|---" * 10 + "|")
-    safe = [measure(case, share, given.every) for case in given.cases for share in (0.0, 1.0)]
+    safe = [measure(case, share, given.every) for case in given.cases for share in given.base_load]
     raise SystemExit(not all(safe))
 
 

@@ -6,7 +6,7 @@ The uses are random ones, and the worst one for each voltage and current, as tha
 from __future__ import annotations
 
 import math
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from power_grid_model import ComponentType, PowerGridModel
@@ -45,7 +45,7 @@ class Excess(NamedTuple):
 
 
 class Peer:
-    """A grid in which one unit holds the voltage."""
+    """A grid in which one unit holds the voltage, and the others have no reactive power."""
 
     def __init__(self, grid: Grid, data: ReactiveData) -> None:
         branches, place, size = [one for one in grid.branches if one.in_service], grid.bus_position, len(grid.buses)
@@ -61,11 +61,18 @@ class Peer:
             "k": [one.tap for one in branches],
             "theta": [math.radians(one.shift_deg) for one in branches],
         }
-        source = {"node": place[head.bus], "status": 1, "u_ref": data.units[head.id].voltage_pu, "sk": 1e18}
-        parts: dict[ComponentType, tuple[IntArray, dict[str, object]]] = {
+        capacitor_s = [data.bus(bus.id).shunt_mvar * W_PER_MW / _VOLTS**2 for bus in grid.buses]
+        source: dict[str, object] = {
+            "node": place[head.bus],
+            "status": 1,
+            "u_ref": data.units[head.id].voltage_pu,
+            "sk": 1e18,
+        }
+        parts: dict[ComponentType, tuple[Any, dict[str, object]]] = {
             ComponentType.node: (buses, {"u_rated": _VOLTS}),
             ComponentType.generic_branch: (lines, wiring),
             ComponentType.sym_load: (self._loads, {"node": buses, "status": 1, "type": 0}),
+            ComponentType.shunt: (lines[-1] + 2 + buses, {"node": buses, "status": 1, "g1": 0, "b1": capacitor_s}),
             ComponentType.source: (lines[-1:] + 1, source),
         }
         self._model = PowerGridModel({kind: pgm_array(kind, ids, **columns) for kind, (ids, columns) in parts.items()})
@@ -93,7 +100,10 @@ class Peer:
 
     def _excesses(self, ranges: Ranges, uses: FloatArray) -> FloatArray:
         """A use has two shares for each connection: of the ranges of its injection and its covered demand."""
-        (net, covered), base_w = np.split(uses, 2, axis=1), ranges.base_share * ranges.withdrawn_w
+        (net, covered), base_w = (
+            np.split(uses, 2, axis=1),
+            np.minimum(ranges.base_share * ranges.withdrawn_w, ranges.import_w),
+        )
         highest_w = np.where(ranges.export_w > 0, ranges.export_w, -base_w)
         net_w = net * (highest_w + ranges.import_w) - ranges.import_w
         demand_w = np.maximum(-net_w, base_w) + ranges.covered_w * (ranges.base_share * (1 - covered) + covered)

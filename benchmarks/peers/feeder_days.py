@@ -8,6 +8,7 @@ It needs pandapower and simbench. Stores are left out. Generators cost nothing, 
 import sys
 from copy import deepcopy
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pandapower
@@ -19,7 +20,7 @@ folder = Path(sys.argv[1])
 folder.mkdir(parents=True, exist_ok=True)
 
 
-def save(net, name):
+def save(net: Any, name: str) -> None:
     net.storage, net.poly_cost = net.storage[:0], net.poly_cost[:0]
     net.sgen = net.sgen.assign(controllable=True, min_p_mw=0.0, max_p_mw=net.sgen.p_mw, min_q_mvar=0.0, max_q_mvar=0.0)
     net.ext_grid = net.ext_grid.assign(min_p_mw=-100.0, max_p_mw=100.0, min_q_mvar=-100.0, max_q_mvar=100.0)
@@ -54,6 +55,6 @@ for name, load, light in (
     )
     pandapower.create_sgens(net, net.load.bus, 3 * net.load.p_mw)
     net.load["profile"], net.sgen["profile"] = "town", "sun"
-    tables = {"load": {"town_pload": load, "town_qload": load}, "renewables": {"sun": light}}
+    tables: dict[str, dict[str, Any]] = {"load": {"town_pload": load, "town_qload": load}, "renewables": {"sun": light}}
     net["profiles"] = {kind: pd.DataFrame({"time": time, **columns}) for kind, columns in tables.items()}
     save(net, f"case33bw-{name}")

@@ -87,7 +87,7 @@ def _of_feeder(
         injects=np.concatenate([ones, -ones, zeros]),
         demands=np.concatenate([zeros, has_load, ones]),
         least_w=np.concatenate([zeros, base_w, covered_base_w]),
-        first_w=np.concatenate([zeros, base_w, covered_w]),
+        first_w=np.concatenate([zeros, zeros, covered_w]),
     )
     # An export begins by cancelling the base load.
     floors, schedule, sizes = (

@@ -21,20 +21,19 @@ from topology.dc import CURRENT, LOWER, UPPER
 from topology.units import RATIO_BITS
 
 _MOST_PASSES = 10
-_MOST_HALVINGS = 12
 _SETTLED = 2**-8
 """The passes end at safe limits that the next pass would change by less than this share."""
 _SLOPE_BITS, _ROOM_BITS = 16, 14
 """Slopes and rooms are rounded this coarsely, so that the last digits of a power flow do not reach the limits."""
 _LEAST_USE_W = 64
 """A current of 0 has no direction, and so no slopes."""
-_RESERVE = 2**-11
-"""This share of each room stays free, so that the passes arrive on the safe side."""
+_RESERVE_BITS = 11
+"""2**-11 of each room stays free, so that the passes arrive on the safe side. After the last pass, that doubles."""
 
 
 @dataclass(frozen=True)
 class Uses:
-    """The powers that can vary, each between `least_w` and its limit.
+    """The powers that can vary, each between `least_w` and its limit. A limit below `least_w` is used in full.
 
     1 W of a use injects `injects` W at its `bus`, and adds `demands` W to the demand that sets the reactive power. No
     limit is below `first_w`.
@@ -57,7 +56,7 @@ class _Rows(NamedTuple):
     at_w: FloatArray
 
     def of(self, chosen: BoolArray) -> _Rows:
-        return _Rows(*(column[chosen] for column in self))
+        return _Rows._make(column[chosen] for column in self)
 
     def worst_w(self, least_w: FloatArray, limit_w: FloatArray) -> FloatArray:
         return np.where(self.slope > 0, limit_w, least_w)
@@ -73,27 +72,26 @@ def _joined(parts: Sequence[_Rows]) -> _Rows:
 def safe_limits_w(flow: FeederFlow, uses: Uses, claims: Sequence[Claim], guess_w: FloatArray) -> FloatArray:
     """Return a limit for each use. If the feeder breaks a bound even at `first_w`, no limit makes that worse."""
     feeder, limit_w, safe_w = _Feeder(flow, uses), np.maximum(guess_w, uses.first_w), uses.first_w
-    for number in range(_MOST_PASSES + _MOST_HALVINGS):
+    for number in range(_MOST_PASSES + _RESERVE_BITS):
         try:
             rows = feeder.rows(limit_w)
         except NoSolutionError:
             limit_w = (limit_w + safe_w) // 2
             continue
-        room = rows.worst_margin(uses.least_w, uses.first_w)
-        is_safe = (rows.worst_margin(uses.least_w, limit_w) >= np.minimum(room, 0)).all()
+        least_w = np.minimum(uses.least_w, limit_w)
+        room = rows.worst_margin(least_w, uses.first_w)
+        is_safe = (rows.worst_margin(least_w, limit_w) >= np.minimum(room, 0)).all()
         safe_w = limit_w if is_safe else safe_w
-        if number < _MOST_PASSES:
-            limit_w = shared(np.maximum(rows.slope, 0), _rounded(room * (1 - _RESERVE)), uses.first_w, claims)
-        elif not is_safe:
-            limit_w = limit_w - np.ceil((limit_w - uses.first_w) / 2 ** (_MOST_PASSES + _MOST_HALVINGS - number - 1))
-        if is_safe and (np.abs(limit_w - safe_w) <= _SETTLED * safe_w + 1).all():
+        reserve = 2.0 ** (max(number + 1 - _MOST_PASSES, 0) - _RESERVE_BITS)
+        limit_w = shared(np.maximum(rows.slope, 0), _rounded(room * (1 - reserve)), uses.first_w, claims)
+        if is_safe and (number >= _MOST_PASSES or (np.abs(limit_w - safe_w) <= _SETTLED * safe_w + 1).all()):
             break
     return safe_w
 
 
 def _rounded(room: FloatArray) -> FloatArray:
     mantissa, exponent = np.frexp(room)
-    return np.floor(np.ldexp(np.rint(np.ldexp(mantissa, _ROOM_BITS)), exponent - _ROOM_BITS))
+    return np.asarray(np.floor(np.ldexp(np.rint(np.ldexp(mantissa, _ROOM_BITS)), exponent - _ROOM_BITS)))
 
 
 class _Feeder:
@@ -105,7 +103,8 @@ class _Feeder:
 
     def rows(self, limit_w: FloatArray) -> _Rows:
         """Return each bound around its worst use, or around full use if the difference cannot matter."""
-        least_w, rows = self._uses.least_w, self._at_full_use(limit_w)
+        least_w = np.minimum(self._uses.least_w, limit_w)
+        rows = self._at_full_use(least_w, limit_w)
         guessed = np.abs(rows.slope * (rows.worst_w(least_w, limit_w) - rows.at_w)).sum(axis=1)
         is_close = (guessed > 0) & (rows.worst_margin(least_w, limit_w) < 2 * guessed)
         close, parts = rows.of(is_close), [rows.of(~is_close)]
@@ -113,12 +112,12 @@ class _Feeder:
         parts += [self._around(use_w, close.bound[place == number]) for number, use_w in enumerate(worst_w)]
         return _joined(parts)
 
-    def _at_full_use(self, limit_w: FloatArray) -> _Rows:
+    def _at_full_use(self, least_w: FloatArray, limit_w: FloatArray) -> _Rows:
         """Return the bounds around full export and full import.
 
         A voltage needs only one of the two. A current needs both, with the least and the most reactive demand.
         """
-        injects, least_w, bounds = self._uses.injects, self._uses.least_w, self._bounds
+        injects, bounds = self._uses.injects, self._bounds
         full_w, kinds = np.maximum(limit_w, least_w + _LEAST_USE_W * np.abs(injects)), self._flow.feeder.kinds[bounds]
         is_current = kinds == CURRENT
 
@@ -138,7 +137,7 @@ class _Feeder:
         """Solve the power flow. Return some of its bounds, scaled so that the largest slope of each is 2**16."""
         uses, flow = self._uses, self._flow
         injection_w, demand_w = (
-            np.bincount(uses.bus, one * use_w, self._buses) for one in (uses.injects, uses.demands)
+            np.bincount(uses.bus, one * use_w, self._buses).astype(np.float64) for one in (uses.injects, uses.demands)
         )
         self._last = solution = flow.solve(injection_w, demand_w, self._last)
         of_bus = flow.slopes(solution, bounds)[:, uses.bus]

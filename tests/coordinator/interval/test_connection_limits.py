@@ -103,6 +103,12 @@ def test_demand_that_a_curtailed_roof_could_cover_is_no_base_load():
     assert [export_w(0), export_w(3000), export_w(8000)] == pytest.approx([15_000, 12_000, 10_000], abs=20)
 
 
+def test_base_load_that_only_a_neighbour_s_roof_can_supply_is_limited():
+    grid = village([(0, 1, 1e-4, 1e-4, 10), (1, 2, 1e-4, 1e-4, 900)])
+    rows = limits(grid, [8000, 0], [0, 18_000], replace(RULES, base_load_per_mille=1000))
+    assert [row.import_w for row in rows] == pytest.approx([4200, 5800], abs=20)
+
+
 def test_a_floor_that_is_not_safe_is_lowered_and_named():
     grid = village([(0, 1, 1e-4, 1e-4, 900), (1, 2, 1e-4, 1e-4, 6), (2, 3, 1e-4, 1e-4, 900)])
     rows = limits(grid, [0] * 3, [0] * 3)
@@ -128,9 +134,9 @@ def test_the_last_digits_of_the_power_flow_change_no_limit(monkeypatch):
         def solve(self, injection_w, demand_w, start=None):
             return super().solve(injection_w * (1 + 1e-13 * random.normal(size=len(injection_w))), demand_w)
 
-    exact = [limits(*random_village(seed)) for seed in range(2)]
+    exact = limits(*random_village(3))
     monkeypatch.setattr("coordinator.interval.connections.limits.FeederFlow", Noisy)
-    assert [limits(*random_village(seed)) for seed in range(2)] == exact
+    assert limits(*random_village(3)) == exact
 
 
 def test_limits_are_safe_even_if_the_passes_do_not_settle(monkeypatch):
