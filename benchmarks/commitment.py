@@ -64,7 +64,7 @@ def staged(case: Case, instance: central.Instance, hours: int, settings: Setting
         broken += [f"{name}: {limit}" for limit in central.broken_limits(unit, power_mw, reserve_mw)]
         cost += central.cost(unit, power_mw)
     report = study.day_ahead.report()
-    return Found(cost, broken, max(one.lmp_max for one in results), seconds, report.bytes, report.plans[0].bound)
+    return Found(cost, broken, max(one.lmp_max for one in results), seconds, report.bytes, report.plans[0]["bound"])
 
 
 def network_of(grid: Grid) -> central.Network:

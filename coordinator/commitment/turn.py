@@ -120,8 +120,8 @@ def _searched(
 ) -> Solved:
     """Return a solution in which the units of some regions are wholly on or off. The search begins at `given`.
 
-    With many choices, it first changes only a few intervals, then a few units of `region`, and only if that still costs
-    much, all.
+    With many choices, it first changes only a few intervals, then a few units of each region and of `region`
+    alone, and only if that still costs much, all.
     """
     relaxed, deciding = day.relaxed(), [unit for own in units_of.values() for unit in own]
     whole = np.array([column for unit in deciding for column in unit.on], dtype=np.int64)
@@ -137,18 +137,20 @@ def _searched(
     def is_within(gap: float) -> bool:
         return found is not None and found.cost - relaxed.cost <= gap * scale
 
-    def search(free: Collection[int]) -> Solved:
+    def search(free: Collection[int], nodes: int = NODES) -> Solved:
         for unit in deciding:
             is_free = [column in free for column in unit.on]
             low, high = (np.where(is_free, limit, on[unit.on]) for limit in (unit.least, unit.most))
             day.program.bound(np.array(unit.on), low, high)
-        solved = _search(day, whole, on[whole], GAP * scale)
+        solved = _search(day, whole, on[whole], GAP * scale, nodes)
         on[whole] = solved.values[whole].round()
         return solved
 
     has_many = sum((unit.least != unit.most).sum() for unit in deciding) > _FEW_CHOICES
     if has_many and found is None:
         found = search(_near_changes(deciding, relaxed, on))
+        if not is_within(2 * GAP):
+            found = search({one for own in units_of.values() for one in _unclear_units(own, relaxed, on)}, nodes=1)
     if has_many and not is_within(_GOOD_GAP):
         found = search(_unclear_units(units_of[region], relaxed, on))
     if found is not None and is_within(_WIDE_GAP if has_many else GAP):
@@ -162,9 +164,8 @@ def _near_changes(units: Sequence[UnitColumns], relaxed: Solved, on: FloatArray)
     found = set()
     for unit in units:
         own = on[unit.on]
-        for number in np.flatnonzero(
-            (abs(relaxed.values[unit.on] - own) > _WHOLE) | (own != np.append(own[0], own[:-1]))
-        ):
+        is_changed = (abs(relaxed.values[unit.on] - own) > _WHOLE) | (own != np.append(own[0], own[:-1]))
+        for number in map(int, np.flatnonzero(is_changed)):
             found.update(unit.on[max(number - _NEAR, 0) : number + _NEAR + 1])
     return found
 
@@ -184,10 +185,10 @@ def _tried(day: DayProgram, whole: IntArray, on: FloatArray) -> Solved | None:
     return None
 
 
-def _search(day: DayProgram, whole: IntArray, start: FloatArray, gap: float) -> Solved:
+def _search(day: DayProgram, whole: IntArray, start: FloatArray, gap: float, nodes: int) -> Solved:
     """Search again as long as limits that the program lacks make the solution notably dearer."""
     while True:
-        found = day.program.search(whole, start, gap, NODES)
+        found = day.program.search(whole, start, gap, nodes)
         if not day.add_limits(found):
             return found
         start = found.values[whole].round()
