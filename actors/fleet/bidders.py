@@ -2,7 +2,7 @@
 
 Bidder     a load, or a unit that offers at cost; its offers are fixed in advance in the fleet's plan
 Store      a store, whose offer follows from the value of its stored energy
-Committed  a unit that has sold a day ahead, and moves within its ramps in real time
+Committed  a unit that has sold a day ahead, and moves within its ramps in real time; `CommittedStore` is a store
 Strategic  a unit or store whose offers come from a user-defined class (`strategies`)
 
 `number` is the index of an interval in the plan. Power is in W, and is positive for injection. A `price` is a
@@ -25,7 +25,8 @@ from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedS
 from actors.fleet.production import per_mwh, profit
 from actors.fleet.strategies import Result, Steps, Unit, UserStrategy
 from coordinator.commitment.bands import Band, within
-from coordinator.commitment.model import Output
+from coordinator.commitment.model import MILLION, Output
+from coordinator.commitment.storage import TOLERANCE_WH, energy_after_wh
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules, Step
@@ -160,6 +161,46 @@ class Committed(Bidder):
     def resume(self, state: Sequence[int]) -> None:
         """Restore the last output."""
         self.last_w = state[0] if state else None
+
+
+class CommittedStore(Committed):
+    """A store that has sold a day ahead. In real time, it offers the power that its energy allows."""
+
+    def __init__(self, curves: Sequence[Curve] | Mapping[int, Curve], course: Course, duration_s: int) -> None:
+        super().__init__(curves, course)
+        self._duration_s = duration_s
+        self.energy_wh = course.stores[0].initial_wh if course.stores else 0
+
+    def cost(self, number: int) -> Curve:
+        """Return the offer within the energy. A position may miss that by a rounding error, as its plan may."""
+        first, per_h = self._first(number), _SECONDS_PER_HOUR / self._duration_s
+        model, place = self.course.stores[first], number - first
+        kept_wh = self.energy_wh * model.kept_ppm // MILLION
+        spare_w = (kept_wh - model.min_wh) * per_h + model.inflow_w[place]
+        most_w = spare_w * model.discharge_ppm / MILLION if spare_w > 0 else spare_w * MILLION / model.charge_ppm
+        low_w = -min(model.charge_w[place], int(max(model.max_wh - kept_wh, 0) * per_h * MILLION / model.charge_ppm))
+        high_w = max(min(model.discharge_w[place], int(most_w)), low_w)
+        at_w = min(max(self.course.positions[number].power_w, -model.charge_w[place]), model.discharge_w[place])
+        if low_w - TOLERANCE_WH <= at_w <= high_w + TOLERANCE_WH:
+            low_w, high_w = min(low_w, at_w), max(high_w, at_w)
+        return replace(as_curve(within(as_output(self.curves[number]), Band(low_w, high_w))), fixed_cost_micro_per_h=0)
+
+    def operate(self, number: int, power_w: int, price: int) -> None:
+        """Change the stored energy."""
+        first = self._first(number)
+        model, place = self.course.stores[first], number - first
+        self.energy_wh = max(energy_after_wh(model, place, self.energy_wh, power_w, self._duration_s), 0)
+
+    def state(self) -> list[int]:
+        """Return the stored energy."""
+        return [self.energy_wh]
+
+    def resume(self, state: Sequence[int]) -> None:
+        """Restore the stored energy."""
+        (self.energy_wh,) = state
+
+    def _first(self, number: int) -> int:
+        return max(first for first in self.course.stores if first <= number)
 
 
 def as_curve(output: Output) -> Curve:
@@ -341,6 +382,8 @@ def bidder_of(plan: FleetPlan, entry: Planned) -> Bidder:
     """Return the bidder of a resource in a plan. Raises FleetError if its strategy cannot be used."""
     if isinstance(entry, PlannedStore):
         honest: Bidder = Store(plan, entry)
+    elif entry.course is not None and entry.course.stores:
+        honest = CommittedStore(entry.curves, entry.course, plan.duration_s)
     else:
         honest = Bidder(entry.curves) if entry.course is None else Committed(entry.curves, entry.course)
     return honest if entry.strategy is None else Strategic(plan, entry.name, honest, entry.strategy)

@@ -16,6 +16,7 @@ from enum import IntEnum
 from functools import cached_property
 
 from actors.fleet.errors import FleetError
+from coordinator.commitment.model import Store
 from coordinator.interval.conduct.meter_names import INJECTED, WITHDRAWN
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
@@ -118,16 +119,18 @@ class Position:
 
 @dataclass(frozen=True, slots=True)
 class Course:
-    """A unit's course through a market in two stages. Both tables are by the number of the interval.
+    """A unit's course through a market in two stages. All tables are by the number of the interval.
 
     `ramps_w` is the most by which its power rises and falls from one interval to the next, beginning at `before_w`.
     `ahead` has the true costs for which a strategy offers a day ahead, at the first interval of each day.
+    For a store, `stores` has its limits, also at the first interval of each day.
     """
 
     positions: dict[int, Position] = field(default_factory=dict)
     ramps_w: tuple[int, int] | None = None
     before_w: int | None = None
     ahead: dict[int, tuple[tuple[Interval, Curve], ...]] = field(default_factory=dict)
+    stores: dict[int, Store] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

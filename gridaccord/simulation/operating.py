@@ -8,12 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
-from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, as_curve
+from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, CommittedStore, as_curve
 from actors.fleet.plan import Course
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import start_cost_micro
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, State, Store, Unit, UnitPlan
-from coordinator.commitment.storage import TOLERANCE_WH, energy_after_wh
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules, Step
@@ -185,39 +184,30 @@ class RunningStore:
     """A store that keeps its position as far as its energy allows, unless the price is beyond all of the day ahead."""
 
     def __init__(self, duration_s: int, rules: MarketRules) -> None:
-        self._duration_s, self._rules = duration_s, rules
+        self._rules = rules
         self._curves: dict[int, Curve] = {}
-        self.bidder = Committed(self._curves, Course())
+        self.bidder = CommittedStore(self._curves, Course(), duration_s)
         self.power_w: list[int] = []
 
     def begin_day(self, first: int, model: Store, *, is_continued: bool) -> None:
-        """`model` describes the intervals of real time, from the one with the number `first` on."""
-        self._model, self._first, self._place = model, first, 0
-        self.energy_wh: int = min(self.energy_wh, model.max_wh) if is_continued else model.initial_wh
-        positions = self.bidder.course.positions
-        prices = [positions[first + place].price >> PRICE_BITS for place in range(len(model.charge_w))]
-        kept = model.charge_ppm * model.discharge_ppm / MILLION**2
+        """Make the offers of a day. `model` describes its intervals, from the one with the number `first` on."""
+        self.bidder.course.stores[first] = model
+        if not is_continued:
+            self.bidder.energy_wh = model.initial_wh
+        positions = [self.bidder.course.positions[first + place] for place in range(len(model.charge_w))]
+        kept, prices = (
+            model.charge_ppm * model.discharge_ppm / MILLION**2,
+            [one.price >> PRICE_BITS for one in positions],
+        )
         low, high = min(prices), max(prices)
-        limits = (min(low, low * kept, low / kept) - HELD_MICRO_PER_MWH, max(high, high / kept) + HELD_MICRO_PER_MWH)
+        limits = (min(low * kept, low / kept) - HELD_MICRO_PER_MWH, max(high, high / kept) + HELD_MICRO_PER_MWH)
         floor, cap = self._rules.price_floor_micro_per_mwh, self._rules.price_cap_micro_per_mwh
-        self._prices = [min(max(round(one), floor), cap) for one in limits]
-
-    def open(self) -> None:
-        """Make the offer of the next interval."""
-        model, place, per_h = self._model, self._place, SECONDS_PER_HOUR / self._duration_s
-        kept_wh = self.energy_wh * model.kept_ppm // MILLION
-        spare_w = (kept_wh - model.min_wh) * per_h + model.inflow_w[place]
-        most_w = spare_w * model.discharge_ppm / MILLION if spare_w > 0 else spare_w * MILLION / model.charge_ppm
-        low_w = -min(model.charge_w[place], int(max(model.max_wh - kept_wh, 0) * per_h * MILLION / model.charge_ppm))
-        high_w = max(min(model.discharge_w[place], int(most_w)), low_w)
-        at_w = self.bidder.course.positions[self._first + place].power_w
-        if not low_w - TOLERANCE_WH <= at_w <= high_w + TOLERANCE_WH:
-            at_w = min(max(at_w, low_w), high_w)
-        steps = map(Step, (at_w - low_w, high_w - at_w), self._prices)
-        self._curves[self._first + place] = Curve(min(low_w, at_w), tuple(one for one in steps if one.width_w > 0))
+        asked = [min(max(round(one), floor), cap) for one in limits]
+        for place, (sold, in_w, out_w) in enumerate(zip(positions, model.charge_w, model.discharge_w, strict=True)):
+            at_w = min(max(sold.power_w, -in_w), out_w)
+            steps = map(Step, (at_w + in_w, out_w - at_w), asked)
+            self._curves[first + place] = Curve(-in_w, tuple(one for one in steps if one.width_w))
 
     def close(self, power_w: int) -> None:
         """End the interval."""
-        self.energy_wh = max(energy_after_wh(self._model, self._place, self.energy_wh, power_w, self._duration_s), 0)
         self.power_w.append(power_w)
-        self._place += 1

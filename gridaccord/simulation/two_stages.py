@@ -126,8 +126,8 @@ class TwoStages:
         if number not in self._numbers:
             self._begin_day(strategies)
         self._opened, site = number, self._setting.site
-        for one in self._running.values():
-            one.open()
+        for unit in self.units.values():
+            unit.open()
         switch_quick_units(((unit, site[self._place[name]]) for name, unit in self.units.items()), tried)
 
     def _begin_day(self, strategies: Mapping[str, Strategic]) -> None:
@@ -161,7 +161,8 @@ class TwoStages:
         states = (self.units[unit.name].state for unit in day.assets.units)
         in_periods = (replace(one, intervals=max(one.intervals // self._parts, 1)) for one in states)
         stores = (
-            replace(one, initial_wh=min(self.stores[one.name].energy_wh, one.max_wh)) for one in day.assets.stores
+            replace(one, initial_wh=min(self.stores[one.name].bidder.energy_wh, one.max_wh))
+            for one in day.assets.stores
         )
         units = map(begun, day.assets.units, in_periods)
         return replace(day, assets=replace(day.assets, units=tuple(units), stores=tuple(stores)))

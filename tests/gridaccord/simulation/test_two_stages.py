@@ -119,6 +119,7 @@ def test_a_quick_unit_starts_only_if_that_saves_money(start_cost, starts):
     assert calm({}, start_cost, oil_cost=90).totals["quick_starts"] == starts
 
 
+@pytest.mark.slow
 def test_the_next_day_is_planned_from_the_real_output():
     units = WIND | {"coal": ("north", 0, 200, 20), "gas": ("south", 0, 200, 50)}
     rules = {"coal": {"ramp_up_mw_per_h": 40, "ramp_down_mw_per_h": 10, "must_run": True}}
@@ -231,6 +232,7 @@ def test_unused_actual_values_get_a_warning():
         ga.Study(windy(), forecast_errors={"demand": 0.1})
 
 
+@pytest.mark.slow
 def test_a_copy_of_an_environment_has_its_own_real_time():
     environment = ga.Study(with_reserve(), day_ahead=True).environment(["oil"])
     environment.reset(options={"start": 2})
