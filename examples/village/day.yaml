@@ -2,5 +2,6 @@
 name: Solar village
 case: grid
 voltage: true
+groups: 10  # The village then goes upward as one offer curve.
 seed: 1
 devices: {meters: 50, flexible_share: 0}
