@@ -61,7 +61,9 @@ def test_report_prints_the_results_of_the_verification(
     assert document["report"] == str(run / "report.html")
     ran = gridaccord("report", run)
     answers = re.findall(r"^  (\w+) +yes: ", ran.out, re.M)
-    assert answers == ["optimal", "feasible", "paid", "proven"]
+    assert answers == ["optimal", "paid", "proven"]
+    # The trade of the others flows through the excluded region, which cannot object, and overloads one of its lines.
+    assert "  feasible       only with overloaded lines" in ran.out
     assert "reading the ledgers" in ran.err
 
 
