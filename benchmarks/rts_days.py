@@ -29,7 +29,7 @@ def write_days(repository: Path, folder: Path, days: int, *, has_reserves: bool,
     given, source = repository / "RTS_Data", folder / "SourceData"
     shutil.copytree(given / "SourceData", source, ignore=shutil.ignore_patterns("HR_data", "*.md"))
     settings = pd.read_csv(source / "simulation_objects.csv", index_col=0)
-    settings.loc["Period_Resolution", "REAL_TIME"] = settings.loc["Period_Resolution", "DAY_AHEAD"]
+    settings.loc["Period_Resolution", "REAL_TIME"] = "3600"
     settings.to_csv(source / "simulation_objects.csv")
     pointers = pd.read_csv(source / "timeseries_pointers.csv")
     if not has_reserves:

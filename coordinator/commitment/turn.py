@@ -147,9 +147,12 @@ def _searched(
         return solved
 
     has_many = sum((unit.least != unit.most).sum() for unit in deciding) > _FEW_CHOICES
+    bought = (one.reserves.requirements for one in day.disclosures if one.reserves)
+    has_reserves = any(bought) or any(required_reserve_w(day.disclosures))
     if has_many and found is None:
         found = search(_near_changes(deciding, relaxed, on))
-        if not is_within(2 * GAP):
+        # With reserves, this search takes five times as long, and gains little.
+        if not (has_reserves or is_within(2 * GAP)):
             found = search({one for own in units_of.values() for one in _unclear_units(own, relaxed, on)}, nodes=1)
     if has_many and not is_within(_GOOD_GAP):
         found = search(_unclear_units(units_of[region], relaxed, on))
