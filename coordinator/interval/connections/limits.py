@@ -98,5 +98,5 @@ def _of_feeder(
     claims = Claim(floors, alike), Claim(schedule, np.maximum(schedule, 1)), Claim(sizes, alike)
     export_w, import_w, _ = safe_limits_w(FeederFlow(feeder), uses, claims, np.maximum(floors, schedule)).reshape(3, -1)
     limit_w = np.array([np.maximum(export_w - base_w, 0), import_w]).astype(np.int64)
-    found = zip(connections, *limit_w.tolist(), (limit_w < floor_w).any(axis=0).tolist(), strict=True)
+    found = zip(connections, *limit_w.tolist(), np.asarray((limit_w < floor_w).any(axis=0)).tolist(), strict=True)
     return [ConnectionLimit(tuple(names), *limits) for names, *limits in found]
