@@ -129,7 +129,7 @@ ONE_PRICE = two_areas(500, {"coal": ("north", 10, 100, 20), "gas": ("south", 10,
             "down_w",
             {"unit-gas": 45},
         ),
-        # The store has energy for 6 MW in one hour, of which it would lose a quarter.
+        # The store has energy for 6 MW in one hour, after a loss of a quarter. It sells this in the last hour.
         (
             {
                 "../stores.csv": "id,bus,max_mwh,initial_mwh,charge_mw,discharge_mw,discharge_efficiency\n"
@@ -139,7 +139,7 @@ ONE_PRICE = two_areas(500, {"coal": ("north", 10, 100, 20), "gas": ("south", 10,
             0,
             30,
             "up_w",
-            {"unit-coal": 9, "storage-b": 6},
+            {"unit-coal": [9, 15], "storage-b": [6, 0]},
         ),
         # A pump can stop, which costs it nothing as long as it is not called.
         (
@@ -168,7 +168,7 @@ def test_each_kind_of_holder_and_requirement(tmp_path, files, share, price, fiel
     day = priced_day(written(tmp_path, ONE_PRICE | {f"commitment/{name}": text for name, text in files.items()}), share)
     assert prices(day)["r"] == pytest.approx([price] * 2, abs=0.01)
     held = {name: own for name, own in table(day, field).items() if any(own)}
-    assert held == {name: pytest.approx([mw] * 2, abs=0.001) for name, mw in awards.items()}
+    assert held == {name: pytest.approx(np.resize(mw, 2), abs=0.001) for name, mw in awards.items()}
 
 
 def test_a_unit_starts_for_reserve_and_missing_reserve_has_its_price(tmp_path):
