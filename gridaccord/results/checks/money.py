@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from fractions import Fraction
+from functools import cached_property
 from math import floor
 
 from coordinator.day_ahead.results import Result
@@ -48,9 +49,6 @@ class MoneyChecks:
 
     def __init__(self, record: RunRecord) -> None:
         self._record = record
-        self._signed: dict[bytes, list[Result]] = {}
-        for result in record.hub.results:
-            self._signed.setdefault(result.terms.digest, []).append(result)
         self.bills = Check("bills", 0.0, _MICRO)
         self.paid = Check("bills_paid", 0.0, _MICRO)
         self.metered = Check("metered_energy", 0.0, _WH)
@@ -60,6 +58,14 @@ class MoneyChecks:
         self.neutral = Check("neutral_accounts", 0.0, _MICRO)
         self.contracts = Check("contracts", 0.0, _MICRO)
         self.certificates = Check("certificates", 0.0, _WH)
+
+    @cached_property
+    def _signed(self) -> dict[bytes, list[Result]]:
+        """The day-ahead results that regions have signed, by their digest."""
+        signed: dict[bytes, list[Result]] = {}
+        for result in self._record.hub.results:
+            signed.setdefault(result.terms.digest, []).append(result)
+        return signed
 
     @property
     def checks(self) -> tuple[Check, ...]:
