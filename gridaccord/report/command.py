@@ -137,7 +137,7 @@ _QUESTIONS = {
         "zero_sum",
         "neutral_accounts",
     ),
-    "committed": ("commitments", "unit_limits", "positions", "side_payments"),
+    "committed": ("commitments", "unit_limits", "positions", "stored_energy", "side_payments"),
     "proven": ("audits", "tips"),
 }
 """The checks that answer each question about a run."""

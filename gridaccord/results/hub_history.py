@@ -171,6 +171,8 @@ class HubHistory:
     """The amount that each of the hub's members receives by an agreement, in micro-units."""
     results: list[Result] = field(default_factory=list)
     """The results of the day-ahead market that regions have signed."""
+    has_outages: bool = False
+    """Whether a region has announced that it disconnects or reconnects a tie-line."""
     parts: dict[str, HubHistory] = field(default_factory=dict)
     """In a tree, the history of each hub's own chain, by name. Only these have nettings and payments."""
 
@@ -316,7 +318,9 @@ class _HubReader:
             elif statement.topic.step is Step.SHIPMENTS:
                 sender = self._names[statement.chain_id]
                 self.record.shipments.sent += [(sender, one) for one in Batch.decode(statement.message).shipments]
-            elif statement.topic.step is not Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
+            elif statement.topic.step is Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
+                self.record.has_outages = True
+            else:
                 self._add_region_statement(entry, statement, receipt)
         self.record.results += (Result.decode(one.content) for one, _ in entry.done() if one.kind == RESULT)
         self.record.unbilled += unbilled_in(entry.receipts)

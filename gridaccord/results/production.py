@@ -17,6 +17,7 @@ from actors.fleet.plan import STORES
 from actors.fleet.production import honest_offers, operation, stored_price
 from actors.fleet.storage import UNITS_PER_WH, stored_after
 from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import Store
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
@@ -27,13 +28,14 @@ from gridaccord.runner.day_ahead import as_planned
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.runner.run_market import stored_case, stored_choices, stored_market
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
+from gridaccord.scenario.day_ahead.inputs import region_days
 from gridaccord.scenario.forecast import expected_prices
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from topology.dc import DcNetwork
 from topology.grid import load_name
 from topology.units import W_PER_MW
-from topology.varying import Emissions
+from topology.varying import Emissions, of_network, varied_grid
 
 Costs = Mapping[tuple[Interval, str], Curve]
 """True costs by interval and resource, for units whose offers may differ from their costs."""
@@ -81,10 +83,29 @@ class RunCase:
             case = stored_case(folder, scenario)
             if scenario.day_ahead or Emissions(case).usual_t_per_mwh:
                 self._market = market_of(scenario, case, choices=choices, with_plans=False)
+        self._ahead = self._market.ahead if self._market else None
+        self._changes = {one.start_s: one.changes for one in self._ahead.intervals} if self._ahead else {}
+        self.has_forecast, self.is_lost = self._ahead is not None, path.is_file() and scenario is None
+
+    def forecast_network(self, start_s: int) -> DcNetwork | None:
+        """Return the network that was expected a day ahead for an interval, if series of the case change it."""
+        if self._ahead is None or not (values := of_network(self._changes.get(start_s, {}))):
+            return None
+        return self._ahead.network_of(varied_grid(self._ahead.case.grid, values))
+
+    def real_stores(self, day: Interval, region: str) -> tuple[Store, ...]:
+        """Return a region's stores in the real intervals of a day, or nothing if they are unknown."""
+        if (market := self._market) is None:
+            return ()
+        intervals = [one for one in market.intervals if day.start_s <= one.start_s < day.end_s]
+        days = region_days(
+            market.case, intervals, market.region_of_site, [()] * len(intervals), market.parameters.rules
+        )
+        return days[region].assets.stores
 
     def true_days(self, day: Interval) -> Mapping[str, RegionDay]:
         """Return what each region would have offered for a day without strategies, or nothing if it has none."""
-        if not (self._has_strategies and self._market and (ahead := self._market.ahead)):
+        if not (self._has_strategies and (ahead := self._ahead)):
             return {}
         numbers = [at for at, one in enumerate(ahead.intervals) if day.start_s <= one.start_s < day.end_s]
         return ahead.region_days(numbers[0], len(numbers))

@@ -38,6 +38,8 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
     sold.run()
     checks = (*market.checks, *money.checks, *planned.checks, *sold.checks, *ledgers.checks, whole.check)
     unchecked = (*whole.unchecked, *planned.unchecked, *sold.unchecked, *ledgers.unchecked)
+    if any(one.schedule.limits is not None for region in record.regions for one in region.schedules.values()):
+        unchecked += ("whether the limits of connections follow from the grid; they rest on the quorum's signatures",)
     return Verification(
         checks, tuple(ledgers.proofs), unchecked, tuple(market.lines.outage_rows), tuple(market.limit_rows)
     )

@@ -43,6 +43,7 @@ def test_a_run_certifies_the_limits_of_the_simulation_and_an_openadr_client_read
     study = lane(households=homes, devices={"meters": 20})
     simulated, run = study.simulate(coupled=True), study.run(output=tmp_path / "run", in_process=True)
     assert run.verified, run.verification.failures
+    assert any("limits of connections" in line for line in run.verification.unchecked)
     table = run.tables["connection_limits"].to_pandas()
     table["connection"] = table.connection.str.replace("unit-", "")
     for column, frame in (("export_limit_mw", simulated.export_limits), ("import_limit_mw", simulated.import_limits)):

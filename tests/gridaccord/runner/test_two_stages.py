@@ -1,9 +1,13 @@
 """A run with two stages pays what the study in memory pays, and its units keep their rules in spite of faults."""
 
+from dataclasses import replace
+
 import pandas as pd
 import pytest
 
 import gridaccord as ga
+from gridaccord.results.checks.day_ahead.market import PositionChecks
+from gridaccord.results.collect import read_run
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
 from tests.gridaccord.simulation.stages import random_days, two_areas, windy, with_reserve
@@ -69,3 +73,13 @@ def test_units_and_stores_keep_their_limits_if_a_fault_changes_the_dispatch(tmp_
     run = study.run(output=tmp_path / "run", in_process=True)
     assert run.verified, [*run.verification.failures]
     assert_within_rules(frames, run, 1)
+    assert run.verification.check("stored_energy").checked == 6
+
+    record = read_run(tmp_path / "run")
+    (south,) = (region for region in record.regions if region.name == "south")
+    for interval, found in south.schedules.items():
+        rows = tuple(replace(row, power_w=9 * 10**6) if "lake" in row.resource else row for row in found.schedule.rows)
+        south.schedules[interval] = replace(found, schedule=replace(found.schedule, rows=rows))
+    (checks := PositionChecks(record)).run()
+    # The store begins with 20 MWh, and loses 10 MWh in each hour.
+    assert [one.interval for one in checks.stores.failures] == sorted(south.schedules)[2:]

@@ -3,5 +3,6 @@
 unit_rules    recomputes a unit's limits, cost and revenue, by the documented rules
 plans         checks all plans, schedules and side payments of a run
 market_rules  recomputes the payments for positions and reserves, by the documented rules
+grid          compares day-ahead prices, limits and flows with the whole grid
 market        checks the positions, awards and prices of a run, and their payments
 """
