@@ -48,9 +48,9 @@ class DayAheadHistory:
     """The planned days of a region, in order."""
 
     days: dict[Interval, PlannedDay] = field(default_factory=dict)
+    _models: dict[str, Models] = field(default_factory=dict)
     settled: dict[Interval, list[SettledLine]] = field(default_factory=dict)
     """The payments of each interval whose positions were paid."""
-    _models: dict[str, Models] = field(default_factory=dict)
 
     def add(self, transaction: Transaction, receipt: Receipt) -> None:
         """Add the next transaction that was carried out."""

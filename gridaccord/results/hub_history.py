@@ -169,12 +169,12 @@ class HubHistory:
     shipments: Shipments = field(default_factory=Shipments)
     transfers: dict[Interval, dict[str, int]] = field(default_factory=dict)
     """The amount that each of the hub's members receives by an agreement, in micro-units."""
+    parts: dict[str, HubHistory] = field(default_factory=dict)
+    """In a tree, the history of each hub's own chain, by name. Only these have nettings and payments."""
     results: list[Result] = field(default_factory=list)
     """The results of the day-ahead market that regions have signed."""
     has_outages: bool = False
     """Whether a region has announced that it disconnects or reconnects a tie-line."""
-    parts: dict[str, HubHistory] = field(default_factory=dict)
-    """In a tree, the history of each hub's own chain, by name. Only these have nettings and payments."""
 
     @property
     def hubs(self) -> dict[str, HubHistory]:

@@ -55,10 +55,13 @@ class Dispatch:
 class DirectClearing:
     """Clears the intervals of one network with a single program."""
 
-    def __init__(self, network: DcNetwork, site: IntArray, rules: MarketRules, is_load: BoolArray) -> None:
-        """`site` and `is_load` have an entry for each resource."""
+    def __init__(
+        self, network: DcNetwork, site: IntArray, rules: MarketRules, is_load: BoolArray | None = None
+    ) -> None:
+        """`site` and `is_load` have an entry for each resource. Only loads have reactive demand."""
         self._direct, self._site, self._rules = direct.DirectClearing(network, rules), site, rules
-        self._network, self._sites, self._is_load = network, len(network.site_ids), is_load
+        self._network, self._sites = network, len(network.site_ids)
+        self._is_load = np.zeros(len(site), np.bool_) if is_load is None else is_load
 
     def clear(self, book: Book, *, any_prices: bool = False) -> Dispatch | None:
         """Return the optimum, or None if only the coupling can decide it. With `any_prices`, ties need no rule."""

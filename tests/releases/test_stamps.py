@@ -109,6 +109,6 @@ def test_a_database_is_stamped_and_a_later_one_refused(kind, tmp_path):
 def test_the_tables_of_a_released_run_open_as_they_are(format_3):
     tables = read_tables("run")
     assert read_tables(folder="run") == read_tables(run="run") == tables
-    assert tables.pop("outages").num_rows == tables.pop("limits").num_rows == 0
+    assert [tables.pop(name).num_rows for name in ("outages", "limits", "voltages", "connection_limits")] == [0] * 4
     assert tables == {file.stem: pq.read_table(file) for file in Path("run/tables").iterdir()}
     assert gridaccord("compare", "run", shutil.copytree("run", "copy"), "--json").code == 0
