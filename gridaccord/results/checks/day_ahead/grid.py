@@ -146,8 +146,8 @@ class _TrueGrid:
                 true_w = row.factors @ site_w + row.fixed_w
                 if not abs(true_w - flow_w) <= allowed_w * (1 + 2 * np.abs(row.factors).max()):
                     yield "", bounds.name, f"the positions load it with {true_w:.0f} W, not with {flow_w} W"
-        line_w = network.incidence @ self._transfer.angles_rad(bus_w) * network.susceptance_w_per_rad
-        line_w += network.shift_flow_w
+        across_rad = np.asarray(network.incidence @ self._transfer.angles_rad(bus_w), dtype=np.float64)
+        line_w: FloatArray = across_rad * network.susceptance_w_per_rad + network.shift_flow_w
         is_over = (np.maximum(line_w - network.flow_max_w, network.flow_min_w - line_w) > 4 * allowed_w).any()
         if is_over or (network.security is not None and self._outages.overloaded(line_w, 4 * allowed_w)[0].size):
             yield "whether day-ahead positions had to overload a line; the market knows only the rehearsed limits"
