@@ -27,8 +27,9 @@ def test_only_the_signature_of_a_waiting_transaction_outlasts_forty_blocks(
             chain_id = host.genesis.chain_id
             signed = sign_transaction(SIGNER, chain_id, Transaction(VALIDATOR, sequence, 1_000, "transfer", b""))
             host.submit(signed.encoded)
-            while host.durable_state.header.height < 40:
-                await host.new_block.wait()
+            # The chain runs ahead of a slow disk, so the stored height says too little.
+            while host.execution.delivered.header.height < 40:
+                await asyncio.sleep(0)
             assert signed.envelope.is_signed_by(SIGNER.public_key, chain_id, host.scheme)
             assert verified.count(signed.envelope.signature) == verifications
 
