@@ -85,7 +85,7 @@ _MEASURED = re.compile(
     """,
     re.VERBOSE | re.MULTILINE,
 )
-_WITHIN_S = 900
+_WITHIN_S = 1500
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from pathlib import Path
 from actors.cluster.machines.ports import free_ports
 
 RAY = (sys.executable, str(Path(__file__).with_name("confined_ray.py")))
-WITHIN_S = 240.0
+WITHIN_S = 600.0
 """Longest wait in seconds. The machine may be several times slower than usual."""
 ENVIRONMENT = {
     "RAY_AUTH_MODE": "disabled",

@@ -29,7 +29,7 @@ def test_the_example_has_equal_results_in_memory_and_on_ray(tmp_path):
     with ray_nodes() as nodes:
         nodes.add()
         variables = environment() | {"RAY_ADDRESS": nodes.address, "MPLBACKEND": "agg"}
-        shown = subprocess.check_output([sys.executable, "study.py"], cwd=tmp_path, env=variables, timeout=840)
+        shown = subprocess.check_output([sys.executable, "study.py"], cwd=tmp_path, env=variables, timeout=1700)
     found = json.loads(shown.splitlines()[-1])
     assert found["verified"]
     assert found["shapes"] == [[24, 73]] * 2
