@@ -7,6 +7,7 @@ all checks of earlier releases, and the tests in `_IN_EVERY_PART`.
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 from pathlib import Path
@@ -29,6 +30,8 @@ settings.load_profile("gridaccord")
 signal.signal(signal.SIGINT, signal.default_int_handler)
 # The Ray clusters of tests are at the loopback address. Without this, a driver would look for them at the outer one.
 os.environ["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "0"
+# At Python's 700 new objects between two collections, the collector takes a seventh of the time.
+gc.set_threshold(50_000)
 
 
 _ROOT = Path(__file__).parent
@@ -133,6 +136,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
     config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
     items[:] = sorted(filter(is_wanted, items), key=lambda item: (places[item], not item.get_closest_marker("slow")))
+
+
+def pytest_collection_finish() -> None:
+    """Spare the garbage collector all modules and tests. Each full collection would visit millions of their objects."""
+    gc.freeze()
 
 
 def _is_in(item: pytest.Item, beginnings: tuple[str, ...]) -> bool:

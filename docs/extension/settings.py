@@ -181,8 +181,13 @@ def model_in(annotation: object) -> tuple[type[BaseModel] | None, bool]:
     return None, False
 
 
+@cache
+def _schema(kind: type[BaseModel]) -> dict[str, Any]:
+    return kind.model_json_schema(by_alias=False)
+
+
 def _row(kind: type[BaseModel], name: str, key: str, given: Any = None) -> list[str]:
-    field, schema = kind.model_fields[name], kind.model_json_schema(by_alias=False)
+    field, schema = kind.model_fields[name], _schema(kind)
     if field.is_required():
         default = "required"
     else:

@@ -44,7 +44,7 @@ def test_only_one_of_two_equivalent_scenarios_is_run() -> None:
 
 
 @pytest.mark.parametrize("ledger_ahead", [False, True], ids=["a torn end", "ledger ahead"])
-@pytest.mark.parametrize("node", range(SIZE))
+@pytest.mark.parametrize("node", [0, *(pytest.param(node, marks=pytest.mark.slow) for node in range(1, SIZE))])
 def test_a_crash_between_any_two_effects(node: int, ledger_ahead: bool) -> None:
     points = [point for point in crash_points() if point[0] == node]
     assert len(points) > 10 * CRASH_VIEWS
