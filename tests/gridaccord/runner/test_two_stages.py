@@ -1,6 +1,7 @@
 """A run with two stages pays what the study in memory pays, and its units keep their rules in spite of faults."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pandas as pd
 import pytest
@@ -8,8 +9,11 @@ import pytest
 import gridaccord as ga
 from gridaccord.results.checks.day_ahead.market import PositionChecks
 from gridaccord.results.collect import read_run
+from gridaccord.results.tables import read_tables
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
+from tests.actors.cluster.ray_nodes import wait
+from tests.gridaccord.runner import support
 from tests.gridaccord.simulation.stages import random_days, two_areas, windy, with_reserve
 from tests.gridaccord.simulation.test_two_stages import WIND, assert_within_rules
 
@@ -64,6 +68,25 @@ def test_a_run_pays_what_a_simulation_pays(frames, strategies, tmp_path):
     assert paid.reindex(earned.index).to_dict() == pytest.approx(earned.to_dict(), abs=0.01)
     resumed = prepare(ga.read_scenario(tmp_path / "run" / "scenario.yaml"), RunFolder(tmp_path / "run"), resume=True)
     assert resumed.plans[0]["north"].priced
+
+
+def test_a_run_on_ray_that_is_interrupted_pays_what_an_unbroken_one_pays(tmp_path):
+    study = ga.Study(with_quick_start(), day_ahead=True, devices={"meters": 14})
+    whole, output = study.run(output=tmp_path / "whole", in_process=True), tmp_path / "broken"
+    process = support.start_run(scenario := tmp_path / "whole/scenario.yaml", output)
+
+    def is_halfway():
+        return process.poll() is not None or support.of_kind(support.events(output), "interval_opened", number=3)
+
+    try:
+        wait(is_halfway, "the fourth interval", support.WITHIN_S)
+    finally:
+        process.terminate()
+        process.wait(support.WITHIN_S)
+    assert len(support.of_kind(support.run(scenario, output, "--resume"), "run_started")) == 2
+    broken = SimpleNamespace(tables=read_tables(output / "tables"))
+    paid, wanted = (payments_of(run, {"north": "load-north", "south": "load-south"}) for run in (broken, whole))
+    assert paid.to_dict() == pytest.approx(wanted.to_dict(), abs=0.01)
 
 
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
