@@ -1,6 +1,7 @@
 """The few things that every package of GridAccord needs. This package imports none of the others.
 
 errors      the base class of all errors
+text        makes the text of others safe to print
 release     the version and the hash of the source
 shadowing   notices a user's file with the name of one of the packages
 moved       the table of import paths that earlier releases had

@@ -13,6 +13,7 @@ from itertools import compress
 
 import numpy as np
 
+from gridaccord_base.text import printable
 from topology.dc import DcNetwork, selected_outages, splitting_branches, splitting_sets
 from topology.errors import GridError
 from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, Grid
@@ -50,7 +51,7 @@ def check_plausibility(case: Case, source: str) -> Case:
         *_cost_warnings(case),
         *series_warnings(case.table),
     ]
-    return replace(case, costs=tuple(costs), warnings=(*case.warnings, *warnings))
+    return replace(case, costs=tuple(costs), warnings=tuple(map(printable, (*case.warnings, *warnings))))
 
 
 def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:

@@ -31,6 +31,7 @@ from typer.main import get_command
 
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.release import release
+from gridaccord_base.text import printable
 
 PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
 GOVERN, DEVICES = "Change members, rules and certificates", "Connect meters and devices"
@@ -171,7 +172,7 @@ def readable_errors() -> Iterator[None]:
     try:
         yield
     except (GridAccordError, OSError) as error:
-        typer.echo(f"error: {_one_line(error)}", err=True)
+        typer.echo(f"error: {printable(_one_line(error))}", err=True)
         raise typer.Exit(1) from None
 
 

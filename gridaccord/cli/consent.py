@@ -23,7 +23,6 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.machine.meter_log import is_sum
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
-from gridaccord.cli.accounts.contract import printable
 from gridaccord.cli.consortium.serve import AsJson
 from gridaccord.cli.proofs.audit import CheckpointFile
 from gridaccord.cli.proofs.provable import completed_readings
@@ -32,6 +31,7 @@ from gridaccord.web.documents.notes import checked_note, new_note
 from gridaccord.web.holders import Series
 from gridaccord.web.verify import time as time_text
 from gridaccord.web.visitor import Eventful, LinkError, Visitor
+from gridaccord_base.text import printable
 
 
 def consent() -> None:

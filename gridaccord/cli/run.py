@@ -17,6 +17,7 @@ from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.study.day_ahead import COMMITTED
 from gridaccord.study.summary import commitment_note
+from gridaccord_base.text import printable_lines
 
 if TYPE_CHECKING:
     from gridaccord.runner.driver import Run
@@ -92,7 +93,7 @@ class _Progress(running.RunListener):
     def say(self, line: str) -> None:
         """Print a line, unless progress output is turned off."""
         if not self._quiet:
-            typer.echo(line, err=True)
+            typer.echo(printable_lines(line), err=True)
 
     def heading(self, prepared: Run) -> None:
         """Print the size of the run and the warnings about its case."""

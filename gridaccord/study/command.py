@@ -21,6 +21,7 @@ from gridaccord.study.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
 from gridaccord.study.output import ResultFolder, claim_folder
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
+from gridaccord_base.text import printable_lines
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
@@ -331,7 +332,7 @@ def _run_scenario(
     def show_line(line: str) -> None:
         # With --json these lines only show progress, so they belong on standard error.
         if not quiet:
-            typer.echo(line, err=as_json)
+            typer.echo(printable_lines(line), err=as_json)
 
     if settings.commitment:
         show_line(_COMMITTING)
@@ -416,7 +417,7 @@ def _plans(plan: bool | None, settings: Settings) -> bool:
 
 def _progress(line: str, quiet: bool) -> None:
     if not quiet:
-        typer.echo(line, err=True)
+        typer.echo(printable_lines(line), err=True)
 
 
 def _print_json(document: display.Json) -> None:

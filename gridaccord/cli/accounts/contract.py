@@ -52,6 +52,7 @@ from gridaccord.cli.consortium.serve import (
 from gridaccord.report.plot import plot_payments
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import region_files
+from gridaccord_base.text import printable
 from topology.errors import suggestion
 from topology.units import W_PER_MW
 
@@ -370,11 +371,6 @@ def _submit(path: Path, address: str, chain: str, kind: str, content: bytes) -> 
         raise CallFailed(
             printable(f"the chain refused the transaction of kind {kind}: {receipt.code}: {receipt.detail}")
         )
-
-
-def printable(text: str) -> str:
-    """Make another participant's text safe to print. Control characters could hide a part of it on a terminal."""
-    return "".join(character if character.isprintable() else "?" for character in text)
 
 
 def _row(number: bytes, found: Contract, now_s: int) -> dict[str, str]:

@@ -46,9 +46,10 @@ from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.market.offers import MICRO
 from coordinator.node.parties.excerpts import Excerpt
 from coordinator.node.parties.series import ranges_of
-from gridaccord.cli.accounts.contract import described, printable
+from gridaccord.cli.accounts.contract import described
 from gridaccord.web import verify
 from gridaccord.web.documents.proving import invoice_fact
+from gridaccord_base.text import printable
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 _T = TypeVar("_T")

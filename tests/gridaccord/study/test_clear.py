@@ -216,3 +216,17 @@ def test_costs_given_as_points_and_as_a_polynomial_clear_alike(tmp_path: Path) -
         for number, cost in enumerate(costs)
     ]
     assert objectives == pytest.approx([500.0, 500.0])
+
+
+def test_control_characters_of_a_grid_file_never_reach_the_terminal(tmp_path):
+    name = "ri\x1b]0;title\x07dge"
+    for path in (ROOT / "examples/five_buses/grid").glob("*.csv"):
+        (tmp_path / path.name).write_text(path.read_text().replace("ridge", name).replace("coast", f"coast {name}"))
+    (tmp_path / f"{name}.csv").write_text("unknown\n")
+    shown = [gridaccord("clear", tmp_path, "--prices"), gridaccord("couple", tmp_path, "--hours", "1")]
+    (tmp_path / "contingencies.csv").write_text(f"id,kind,element\n{name},branch,none\n")
+    shown.append(gridaccord("validate", tmp_path))
+    assert [one.code for one in shown] == [0, 0, 1]
+    for text in (one.out + one.err for one in shown):
+        assert "ri?]0;title?dge" in text
+        assert text.replace("\n", "").isprintable()
