@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord_base.text import printable
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from coordinator.ledger.machine.view import View
     from coordinator.node.network.client import Client
     from coordinator.node.setup.home import Home
+    from coordinator.node.setup.interval_genesis import IntervalSettings
     from protos.gridaccord.v1 import service_pb2 as pb
 
 VALID_BLOCKS = 1_000
@@ -56,9 +58,6 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     """Create a consortium: a folder with keys, certificates and genesis files for each organization."""
     from coordinator.node.setup.consortium import Consortium, create_consortium
     from coordinator.node.setup.home import Home, read_settings
-    from gridaccord.scenario.market import pricing_warnings
-    from topology.case_files import case_files
-    from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 
     settings = read_settings(consortium, Consortium)
     created = create_consortium(settings, output, datetime.datetime.now(datetime.UTC), consortium.parent)
@@ -67,10 +66,25 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     for chain in created.chains:
         genesis = Home(output / created.seats(chain)[0]).genesis(chain.name)
         typer.echo(f"chain {chain.name}  {genesis.chain_id.hex()}")
-    files = case_files(consortium.parent / settings.intervals.grid) if settings.intervals else ()
-    unused = sorted({file.name.lower() for file in files} & {BORDERS, SHIFT_KEYS})
-    for warning in (*created.warnings, *pricing_warnings(unused)):
+    unused = _unused_parts(settings.intervals, consortium.parent) if settings.intervals else ()
+    for warning in (*created.warnings, *unused):
         typer.echo(f"warning: {warning}", err=True)
+
+
+def _unused_parts(intervals: IntervalSettings, base: Path) -> list[str]:
+    """Return warnings about the grid's files, and about what they hold that the chains lack."""
+    from gridaccord.scenario.day_ahead.inputs import store_name
+    from gridaccord.scenario.market import pricing_warnings
+    from topology.case_files import case_files, read_case
+    from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
+    from topology.validation import counted
+
+    case = read_case(base / intervals.grid, allow_unread=intervals.allow_unread)
+    for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})
+    listed = {one.name for one in intervals.resources}
+    stores = [f"{store_name(one)} at bus {one.bus}" for one in case.stores if store_name(one) not in listed]
+    problem = "stores that the chains lack, because `intervals.resources` does not list them"
+    return [*case.warnings, *pricing_warnings(for_zones), *([printable(counted(problem, stores))] if stores else ())]
 
 
 def serve(
