@@ -245,6 +245,8 @@ class _Operator:
             goes_on=True,
         )
         # This may take long, so it is done before the other regions wait.
+        if day.assets.stores:
+            self._say(f"region {self._region}: valuing the energy in its stores")
         worths = [*map(stored.before, stored.horizons)]
 
         def with_ahead(count: int) -> RegionDay:

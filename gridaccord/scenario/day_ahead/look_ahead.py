@@ -30,6 +30,8 @@ from topology.units import watts
 _PARTS = (*pairwise((0, 1 / 16, 1 / 4, 1 / 2, 3 / 4, 1)),)
 """The parts of a store's power that each get a price."""
 _STEPS_MAX = 128
+_CYCLES, _WEEK_S = 10, 7 * 24 * SECONDS_PER_HOUR
+"""A store's value hardly depends on what comes after a week, if it could fill and empty this often until then."""
 
 
 def hours_after(intervals: Sequence[MarketInterval], day: range, hours: int) -> range:
@@ -94,13 +96,14 @@ class StoredEnergy:
         gaps = {
             number for number in range(1, len(intervals)) if intervals[number - 1].end_s != intervals[number].start_s
         }
-        numbers, wanted = range(min(self.horizons), len(intervals)), set(self.horizons)
+        end = max(map(self._foreseen, stores)) if self.goes_on else len(intervals)
+        numbers, wanted = range(min(self.horizons), end), set(self.horizons)
         prices, found = self._prices(stores, numbers), {}
         for row, store in zip(self.case.stores, stores, strict=True):
             final_wh = min(watts(row.initial_mwh), store.capacity_wh) if gaps or self.goes_on else 0
-            final_wh = max(final_wh, store.limits_in(len(intervals) - 1).least_wh)
+            final_wh = max(final_wh, store.limits_in(end - 1).least_wh)
             at_end = Value(final_wh * UNITS_PER_WH, (Segment(store.capacity_wh * UNITS_PER_WH, 0),))
-            value, own = at_end, {len(intervals): _worth(at_end)}
+            value, own = at_end, {end: _worth(at_end)}
             for number, at_powers in zip(reversed(numbers), reversed(prices[row.bus]), strict=True):
                 trade = _trade(store, number, at_powers)
                 value = _coarse(value_before(store, number, value, trade, intervals[0].duration_s))
@@ -109,9 +112,20 @@ class StoredEnergy:
             found[store.name] = own
         return found
 
+    def _foreseen(self, store: PlannedStore) -> int:
+        """Return the number of the first interval that is too late to matter for a store."""
+        first, charged_ws, discharged_ws = max(self.horizons), 0, 0
+        for number, one in enumerate(self.intervals[first:], first):
+            has_cycled = min(charged_ws, discharged_ws) >= _CYCLES * store.capacity_wh * SECONDS_PER_HOUR
+            if has_cycled and one.start_s >= self.intervals[first].start_s + _WEEK_S:
+                return number
+            charged_ws += store.limits_in(number).charge_w * one.duration_s
+            discharged_ws += store.limits_in(number).discharge_w * one.duration_s
+        return len(self.intervals)
+
     def _prices(self, stores: Sequence[PlannedStore], numbers: range) -> dict[str, list[Sequence[int]]]:
         """Return for each bus and interval the prices while all stores charge, and then discharge, in each part."""
-        networks = [*networks_of(self.case.grid, self.intervals[numbers.start :], self.network_of)]
+        networks = [*networks_of(self.case.grid, self.intervals[numbers.start : numbers.stop], self.network_of)]
         books = (book for pair in zip(numbers, networks, strict=True) for book in self._books(stores, *pair))
         buses, count = dict.fromkeys(row.bus for row in self.case.stores), 2 * len(_PARTS)
         repeated = (network for network in networks for _ in range(count))
