@@ -27,7 +27,10 @@ from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray, IntArray
 
 GAP, NODES = 0.002, 30
-"""A search ends within this share of its optimum, or after this number of nodes."""
+"""A search ends within this share of its optimum, or after this number of nodes.
+
+A search among a part of the choices ends after its first node. More take a third of its time, and rarely gain.
+"""
 _GOOD_GAP, _WIDE_GAP = 0.005, 0.02
 """A solution this close to the relaxation needs no further search, or none among all units."""
 _FEW_CHOICES = 600
@@ -121,7 +124,7 @@ def _searched(
     """Return a solution in which the units of some regions are wholly on or off. The search begins at `given`.
 
     With many choices, it first changes only a few intervals, then a few units of each region and of `region`
-    alone, and only if that still costs much, all.
+    alone for as long as that gains, and only if that still costs much, all.
     """
     relaxed, deciding = day.relaxed(), [unit for own in units_of.values() for unit in own]
     whole = np.array([column for unit in deciding for column in unit.on], dtype=np.int64)
@@ -137,11 +140,14 @@ def _searched(
     def is_within(gap: float) -> bool:
         return found is not None and found.cost - relaxed.cost <= gap * scale
 
-    def search(free: Collection[int], nodes: int = NODES) -> Solved:
+    def set_free(free: Collection[int]) -> None:
         for unit in deciding:
             is_free = [column in free for column in unit.on]
             low, high = (np.where(is_free, limit, on[unit.on]) for limit in (unit.least, unit.most))
             day.program.bound(np.array(unit.on), low, high)
+
+    def search(free: Collection[int], nodes: int = 1) -> Solved:
+        set_free(free)
         solved = _search(day, whole, on[whole], GAP * scale, nodes)
         on[whole] = solved.values[whole].round()
         return solved
@@ -153,12 +159,17 @@ def _searched(
         found = search(_near_changes(deciding, relaxed, on))
         # With reserves, this search takes five times as long, and gains little.
         if not (has_reserves or is_within(2 * GAP)):
-            found = search({one for own in units_of.values() for one in _unclear_units(own, relaxed, on)}, nodes=1)
-    if has_many and not is_within(_GOOD_GAP):
-        found = search(_unclear_units(units_of[region], relaxed, on))
+            found = search({one for own in units_of.values() for one in _unclear_units(own, relaxed, on)})
+    while has_many and found is not None and not is_within(_GOOD_GAP):
+        set_free(_unclear_units(units_of[region], relaxed, on))
+        if found.cost - (alone := day.relaxed()).cost <= GAP * scale:
+            break
+        before, found = found, search(_differing_units(units_of[region], alone, on))
+        if before.cost - found.cost <= GAP * scale:
+            break
     if found is not None and is_within(_WIDE_GAP if has_many else GAP):
         return found._replace(bound=relaxed.cost)
-    found = search({*whole.tolist()})
+    found = search({*whole.tolist()}, NODES)
     return found._replace(bound=max(found.bound, relaxed.cost))
 
 
@@ -175,10 +186,23 @@ def _near_changes(units: Sequence[UnitColumns], relaxed: Solved, on: FloatArray)
 
 def _unclear_units(units: Sequence[UnitColumns], relaxed: Solved, on: FloatArray) -> set[int]:
     """Return the columns of the units that are neither always on nor always off, and of the cheapest idle ones."""
-    both = {unit: np.append(relaxed.values[unit.on], on[unit.on]) for unit in units}
-    idle = [unit for unit in units if both[unit].max() < _WHOLE and unit.most.any()]
-    spared = sorted(idle, key=lambda unit: unit.shortest_run_cost)[:_SPARED_IDLE]
-    return {column for unit in units if np.ptp(both[unit]) > _WHOLE or unit in spared for column in unit.on}
+    unclear = (unit for unit in units if np.ptp(np.append(relaxed.values[unit.on], on[unit.on])) > _WHOLE)
+    return {column for unit in (*unclear, *_spared(units, relaxed, on)) for column in unit.on}
+
+
+def _differing_units(units: Sequence[UnitColumns], relaxed: Solved, on: FloatArray) -> set[int]:
+    """Return the columns of the units that the relaxation runs at other times, and of the cheapest idle ones.
+
+    Units that start and stop as in the relaxation stay. With them, a search takes three times as long for little gain.
+    """
+    differing = (unit for unit in units if abs(relaxed.values[unit.on] - on[unit.on]).max() > _WHOLE)
+    return {column for unit in (*differing, *_spared(units, relaxed, on)) for column in unit.on}
+
+
+def _spared(units: Sequence[UnitColumns], relaxed: Solved, on: FloatArray) -> list[UnitColumns]:
+    """Return the idle units that are cheapest to run for a short time."""
+    idle = (unit for unit in units if unit.most.any() and max(*relaxed.values[unit.on], *on[unit.on]) < _WHOLE)
+    return sorted(idle, key=lambda unit: unit.shortest_run_cost)[:_SPARED_IDLE]
 
 
 def _tried(day: DayProgram, whole: IntArray, on: FloatArray) -> Solved | None:
