@@ -157,6 +157,9 @@ class RegionDay:
     `ahead` has the same for the look-ahead, with the same units and stores. `worth_of` values what is left after it.
 
     A day with `reserves` gets prices and positions. These reserves replace `reserve_w`, which is then 0.
+
+    `curved` has the offers of the resources with quadratic costs, or None where a unit cannot run. Once their steps
+    have been refined, `listed_as` has the earlier assets, so that the disclosure keeps its order.
     """
 
     region: str
@@ -167,6 +170,13 @@ class RegionDay:
     ahead: RegionDay | None = None
     worth_of: Mapping[str, Worth] = field(default_factory=dict)
     reserves: Reserves | None = None
+    curved: Mapping[str, Sequence[Offer | None]] = field(default_factory=dict)
+    listed_as: Assets | None = None
+
+    @property
+    def listed(self) -> Assets:
+        """The assets that set the order of the disclosure."""
+        return self.listed_as or self.assets
 
     @property
     def horizon(self) -> int:
@@ -200,7 +210,12 @@ LOSS_DOUBT = 0.05
 
 def disclose(day: RegionDay, networks: Sequence[PrivateRows], states: Sequence[GridState]) -> bytes:
     """Return a region's disclosure. `states` has an entry for each interval of the day and of its look-ahead."""
-    unit_order, store_order = _order(day.assets.units), _order(day.assets.stores)
+    return disclosure_of(day, networks, states).encode()
+
+
+def disclosure_of(day: RegionDay, networks: Sequence[PrivateRows], states: Sequence[GridState]) -> Disclosure:
+    """Return what `disclose` encodes."""
+    unit_order, store_order = _order(day.listed.units), _order(day.listed.stores)
     names, alias = disclosed_order(day), site_aliases(day)
     later = day.ahead.reserves.requirements if day.ahead and day.ahead.reserves else ()
 
@@ -222,12 +237,12 @@ def disclose(day: RegionDay, networks: Sequence[PrivateRows], states: Sequence[G
         Ahead(assets(day.ahead), periods(day.ahead, states[day.assets.count :]), later) if day.ahead else None,
         tuple(day.worth_of.get(name, Worth()) for name in names[len(unit_order) :] if day.worth_of),
         day.reserves and _numbered(day.reserves, [*names, *(holder for _, holder in alias)]),
-    ).encode()
+    )
 
 
 def disclosed_order(day: RegionDay) -> list[str]:
     """Return the names of the units, and then of the stores, in the order of the disclosure."""
-    units, stores = day.assets.units, day.assets.stores
+    units, stores = day.listed.units, day.listed.stores
     return [*(units[place].name for place in _order(units)), *(stores[place].name for place in _order(stores))]
 
 
@@ -287,8 +302,8 @@ def own_plan(day: RegionDay, turn: bytes) -> Plan:
     if found is None or (len(found.units), len(found.stores)) != (len(assets.units), len(assets.stores)):
         raise CommitmentError(f"the turn has no plan for the units of region {day.region}; let every region decide")
     plan = Plan(
-        tuple(found.units[place] for place in np.argsort(_order(assets.units))),
-        tuple(found.stores[place] for place in np.argsort(_order(assets.stores))),
+        tuple(found.units[place] for place in np.argsort(_order(day.listed.units))),
+        tuple(found.stores[place] for place in np.argsort(_order(day.listed.stores))),
     )
     check_plan(assets, plan)
     return plan

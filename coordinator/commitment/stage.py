@@ -17,6 +17,7 @@ from coordinator.commitment.day_program import LIMIT_DOUBT
 from coordinator.commitment.disclosure import Decision, Disclosure, RegionDay, Turn, disclose, own_plan
 from coordinator.commitment.horizon import joined, lasting_unit, whole
 from coordinator.commitment.model import CommitmentError, Plan
+from coordinator.commitment.pricing.refinement import Focus, Refinement, refine, with_focus
 from coordinator.commitment.pricing.result import Priced, with_positions
 from coordinator.commitment.pricing.step import bids_of, price_day
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, rehearsal, rehearse
@@ -42,7 +43,7 @@ class Planned(NamedTuple):
     """A region's checked plan, the last turn, and the reserve that all regions together require.
 
     The plan `is_settled` if its rehearsal found no new limit, and the losses that were expected. If the day is
-    `priced`, the plan has the positions and the upward awards.
+    `priced`, the plan has the positions and the upward awards. They rest on steps with the focus `focus_w`.
     """
 
     plan: Plan
@@ -50,11 +51,18 @@ class Planned(NamedTuple):
     reserve_w: tuple[int, ...]
     is_settled: bool
     priced: Priced | None = None
+    focus_w: Focus | None = None
 
 
 def region_stage(
-    day: RegionDay, order: Sequence[str], rules: MarketRules, say: Say = quiet, *, is_plain: bool = False
-) -> Generator[Rehearsal | bytes, Any, Planned]:
+    day: RegionDay,
+    order: Sequence[str],
+    rules: MarketRules,
+    say: Say = quiet,
+    *,
+    is_plain: bool = False,
+    refines: bool = False,
+) -> Generator[Rehearsal | Refinement | bytes, Any, Planned]:
     """Take one region through the stage. `order` names the regions that take part, in the order of their turns.
 
     The generator yields a `Rehearsal` and then receives a `Rehearsed` for each interval. Intervals of one network must
@@ -62,6 +70,7 @@ def region_stage(
     region by name. All regions take the same kind of step at the same time.
 
     A stage that `is_plain` has no proposals and no bound, so that regions with an earlier release can take part.
+    One that `refines` yields a `Refinement` before it finds prices, and then receives a `Focus`.
 
     Raises MessageError, CommitmentError, InfeasibleError, SolverError.
     """
@@ -90,7 +99,17 @@ def region_stage(
     planned = Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
     if day.reserves is None:
         return planned
-    priced = yield from price_day(day, order[0], disclosures, turn.plans, (known.networks, known.states), rules)
+    leader, grid = order[0], (known.networks, known.states)
+    if refines:
+        focus_w = yield Refinement(day, grid, turn.plans[sorted(order).index(day.region)])
+        day, planned = with_focus(day, focus_w, rules), planned._replace(focus_w=focus_w)
+        messages = yield disclose(day, *grid)
+        disclosures, is_leader = read_disclosures(messages, day.region, rules), day.region == leader
+        heard = yield dispatch_again(leader, messages, turn.encode(), rules, has_new_steps=True) if is_leader else b""
+        # The focus fits how the earlier plans end the day, so they stay.
+        again = Turn.decode(heard[leader])
+        turn = replace(turn, cost_micro=again.cost_micro, bound_micro=again.bound_micro)
+    priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules)
     turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
     return planned._replace(plan=with_positions(planned.plan, priced.positions), turn=turn, priced=priced)
 
@@ -195,8 +214,8 @@ def plan_day(
 
     `sessions` has the coupling of the network of each interval, in the day and in its look-ahead.
     """
-    names = [day.region for day in days]
-    regions = [region_stage(day, names, rules, say) for day in days]
+    names, refines = [day.region for day in days], any(day.curved for day in days)
+    regions = [region_stage(day, names, rules, say, refines=refines) for day in days]
     replies: Sequence[Any] = [None] * len(days)
     planned, bytes_sent, rehearsals = {}, 0, 0
     while True:
@@ -212,6 +231,9 @@ def plan_day(
             rehearsals += 1
             say(f"rehearsal {rehearsals} of at most {MOST_REHEARSALS}")
             replies = rehearse(sessions, said)
+        elif isinstance(said[0], Refinement):
+            say("refining the steps of quadratic costs")
+            replies = refine(said, rules)
         else:
             replies = [dict(zip(names, said, strict=True))] * len(days)
             bytes_sent += sum(map(len, said))

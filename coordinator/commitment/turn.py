@@ -98,14 +98,16 @@ def take_turn(
     return replace(turn, bound_micro=bound_micro, proposals=_decisions(found)).encode()
 
 
-def dispatch_again(region: str, messages: Mapping[str, bytes], previous: bytes, rules: MarketRules) -> bytes:
+def dispatch_again(
+    region: str, messages: Mapping[str, bytes], previous: bytes, rules: MarketRules, *, has_new_steps: bool = False
+) -> bytes:
     """Return a turn with the same decisions of all regions, and plans that fit newer disclosures.
 
-    New limits leave a bound true, but other losses need a new one.
+    New limits leave a bound true, but other losses or steps need a new one.
     """
     disclosures, before = read_disclosures(messages, region, rules), Turn.decode(previous)
     bound_micro = before.bound_micro
-    if bound_micro is not None and is_in_doubt(disclosures):
+    if bound_micro is not None and (has_new_steps or is_in_doubt(disclosures)):
         bound_micro = round(DayProgram(disclosures, {}, rules, is_exact=True).relaxed().bound * MILLION)
     return replace(_dispatched(disclosures, _by_region(before.decisions), rules), bound_micro=bound_micro).encode()
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
 from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.pricing.refinement import Refinement
 from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
 from coordinator.commitment.stage import Planned, region_stage
 from coordinator.commitment.turn import MessageError
@@ -101,6 +102,7 @@ def _attempt(
         except StopIteration as end:
             planned: Planned = end.value
             return planned, day
+        assert not isinstance(request, Refinement), "owners have registered their steps"
         reply = (yield from _side_by_side(hours, request)) if isinstance(request, Rehearsal) else (yield request)
 
 

@@ -83,13 +83,13 @@ class QuadraticCost:
         """The width of the steps at the focus."""
         return max(_FINEST_PER_MWH / (2 * self.quadratic), _NARROWEST_MW)
 
-    def cuts_mw(self, focus_mw: float | None, equal_steps: int) -> list[float]:
-        """Return the ends of `equal_steps` steps over the whole range, and of narrower ones at the focus."""
+    def cuts_mw(self, focus_mw: float | None, equal_steps: int, growth: int = 2) -> list[float]:
+        """Return the ends of `equal_steps` steps over the whole range, and of narrower ones around the focus."""
         range_mw = self.high_mw - self.low_mw
         cuts = [self.low_mw + range_mw * number / equal_steps for number in range(1, equal_steps)]
         if focus_mw is not None:
             centre_mw = self._knee_mw(focus_mw) or focus_mw
-            distances = (self.finest_mw * 2**power for power in range(_DOUBLINGS))
+            distances = (self.finest_mw * growth**power for power in range(_DOUBLINGS))
             near = [distance for distance in distances if distance < range_mw / equal_steps]
             cuts += [centre_mw, *(centre_mw + sign * distance for distance in near for sign in (-1, 1))]
         corners = (self.low_mw, self.high_mw, 0.0, *self.knees_mw)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pyarrow.parquet as pq
@@ -78,7 +79,7 @@ class RunCase:
         self._market: ScenarioMarket | None = None
         folder, path = RunFolder(run), run / "scenario.yaml"
         scenario = _trusted(run, read_scenario(path)) if path.is_file() else None
-        self._has_strategies = bool(scenario and scenario.strategies)
+        self._strategic = {unit for one in scenario.strategies for unit in one.units} if scenario else set()
         if scenario and (choices := stored_choices(folder)):
             case = stored_case(folder, scenario)
             if scenario.day_ahead or Emissions(case).usual_t_per_mwh:
@@ -104,11 +105,19 @@ class RunCase:
         return days[region].assets.stores
 
     def true_days(self, day: Interval) -> Mapping[str, RegionDay]:
-        """Return what each region would have offered for a day without strategies, or nothing if it has none."""
-        if not (self._has_strategies and (ahead := self._ahead)):
+        """Return what the units with strategies would have offered for a day without them, by their regions."""
+        if not (self._strategic and (ahead := self._ahead)):
             return {}
         numbers = [at for at, one in enumerate(ahead.intervals) if day.start_s <= one.start_s < day.end_s]
-        return ahead.region_days(numbers[0], len(numbers))
+        names = {name for unit, name in ahead.case.grid.resource_names.items() if unit in self._strategic}
+        return {
+            region: replace(
+                own,
+                assets=replace(own.assets, units=tuple(one for one in own.assets.units if one.name in names)),
+                offers=[[one for one in given if one.id in names] for given in own.offers],
+            )
+            for region, own in ahead.region_days(numbers[0], len(numbers)).items()
+        }
 
     def forecast_rows(self, regions: Sequence[RegionHistory]) -> Iterator[Row]:
         """Yield a row for each interval and series of demand or available power."""

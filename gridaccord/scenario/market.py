@@ -30,7 +30,7 @@ from gridaccord.scenario.case_plan import (
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.day_ahead.actual import in_real_time, series_of
-from gridaccord.scenario.day_ahead.inputs import days, region_days
+from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days
 from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
@@ -406,6 +406,11 @@ def _notes(scenario: Scenario, case: Case, network: DcNetwork, rules: MarketRule
         yield from unbought_warnings(case, is_planned=scenario.commitment)
         if case.actual is not None:
             yield f"the actual values ({case.actual.name}) are not used; they are for a market with `day_ahead`"
+    if scenario.commitment and not (scenario.day_ahead or scenario.segments):
+        planned = committed_units(case)
+        if curved := [one.resource for one in case.costs if one.resource in planned and any(one.polynomial[2:])]:
+            problem = "planned units whose quadratic costs set prices in ten steps (`day_ahead` or `segments` is finer)"
+            yield counted(problem, curved)
     if rules != MarketRules():
         lost = rules.value_of_lost_load_micro_per_mwh // MICRO
         yield f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh"

@@ -21,6 +21,7 @@ from coordinator.commitment.costs import (
 )
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit, UnitPlan
+from coordinator.commitment.pricing.refinement import with_focus
 from coordinator.commitment.pricing.settlement import Payment, amount_micro, payments
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import Curve
@@ -143,12 +144,15 @@ class TwoStages:
 
         heading = f"day {len(self.planned) + 1} of {len(self._days)}: "
         self.planned.append(day := market.ahead.planned_day(periods, begin, lambda line: self._say(heading + line)))
-        self._note_positions(day, true)
         intervals, rules = market.intervals[numbers.start : numbers.stop], market.parameters.rules
+        focus_w = {name: own for one in day.stage.planned.values() for name, own in (one.focus_w or {}).items()}
+        self._note_positions(day, {region: with_focus(own, focus_w, rules) for region, own in true.items()})
         real = region_days(
             market.case, intervals, market.region_of_site, [()] * len(intervals), rules, market.parameters.segments
         )
-        models = {unit.name: unit for one in real.values() for unit in one.assets.units}
+        # With the steps of the day before, a unit keeps its position if the forecast was right.
+        in_parts = {name: [power_w for power_w in own for _ in range(self._parts)] for name, own in focus_w.items()}
+        models = {unit.name: unit for one in real.values() for unit in with_focus(one, in_parts, rules).assets.units}
         for _, unit, plan in day.units:
             model = replace(models[unit.name], start_w=unit.start_w, stop_w=unit.stop_w)
             is_free = not loses_by_running(unit)
@@ -191,7 +195,8 @@ class TwoStages:
             ]
             for period, given in enumerate(day.offers)
         ]
-        return replace(day, assets=replace(day.assets, units=units), offers=offers)
+        curved = {name: own for name, own in day.curved.items() if name not in strategies}
+        return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
 
     def _note_positions(self, day: PlannedDay, true: Mapping[str, RegionDay]) -> None:
         """Tell each bidder what it has sold, and add up what the positions would cost."""

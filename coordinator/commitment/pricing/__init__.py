@@ -1,6 +1,6 @@
 """Day-ahead prices and positions: the optimum of a linear program in which it is decided when units run.
 
-Only the last two modules need a solver.
+Only the last three modules need a solver.
 
 result       what a region offers, and what it gets
 blocks       the variables and constraints of one resource, in integers
@@ -8,4 +8,5 @@ certificate  proves the optimum: each resource does its best at the prices, and 
 settlement   the payments that follow
 solving      finds the optimum for all regions
 step         a region's part in the last round of the stage
+refinement   places the steps of quadratic costs at the positions
 """

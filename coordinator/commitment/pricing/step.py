@@ -45,6 +45,8 @@ from coordinator.market.offers import MarketRules
 from topology.arrays import FloatArray
 
 _EASING_W = 4
+Grid = tuple[Sequence[PrivateRows], Sequence[GridState]]
+"""What a region knows of its networks, and of each interval."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +98,7 @@ def price_day(
     leader: str,
     disclosures: Sequence[Disclosure],
     plans: Sequence[Plan],
-    grid: tuple[Sequence[PrivateRows], Sequence[GridState]],
+    grid: Grid,
     rules: MarketRules,
 ) -> Generator[bytes, Mapping[str, bytes], Priced]:
     """Take a region through the round. `plans` are those of the last turn. Raises MessageError, SolverError."""
@@ -107,6 +109,15 @@ def price_day(
         raise MessageError(leader, str(error)) from None
     place = found.terms.regions.index(day.region)
     return _own_result(day, disclosures[place], found.terms, found.positions[place], *grid)
+
+
+def positions_of(
+    days: Sequence[RegionDay], disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules
+) -> list[dict[str, tuple[int, ...]]]:
+    """Return the power that each region's resources would sell, without a certificate. Raises as `solution`."""
+    _, found = solve([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules, 0)
+    own = (_own_positions(day, bids_of(day), positions) for day, positions in zip(days, found, strict=True))
+    return [{name: one.power_w for name, one in named.items()} for named in own]
 
 
 def _empty_terms(disclosures: Sequence[Disclosure]) -> Terms:
@@ -161,6 +172,27 @@ def bids_of(day: RegionDay) -> dict[str, tuple[str, Bid]]:
     return {name: (sites[name], Bid(name, tuple(own if len({*own}) > 1 else own[:1]))) for name, own in outputs.items()}
 
 
+def _own_positions(
+    day: RegionDay, bids: Mapping[str, tuple[str, Bid]], disclosed: Sequence[Position]
+) -> dict[str, Position]:
+    alias = site_aliases(day)
+    found = {
+        name: replace(own, name=name, site=day.site_of[name])
+        for name, own in zip(disclosed_order(day), disclosed, strict=False)
+    }
+    planned = len(found)
+    at_site: dict[int | None, list[tuple[str, Bid]]] = {}
+    for name, (site, bid) in bids.items():
+        at_site.setdefault(alias.get((site, name), alias.get((site, ""))), []).append((site, bid))
+    zeros = (0,) * day.assets.count
+    for place, shared in at_site.items():
+        whole = Position("", "", zeros, zeros, zeros) if place is None else disclosed[planned + place]
+        powers = (_divided([bid.output(n) for _, bid in shared], power_w) for n, power_w in enumerate(whole.power_w))
+        for (site, bid), power_w in zip(shared, zip(*powers, strict=True), strict=True):
+            found[bid.name] = replace(whole, name=bid.name, site=site, power_w=power_w)
+    return found
+
+
 def _own_result(
     day: RegionDay,
     disclosure: Disclosure,
@@ -170,19 +202,7 @@ def _own_result(
     states: Sequence[GridState],
 ) -> Priced:
     alias, bids = site_aliases(day), bids_of(day)
-    found = {
-        name: replace(own, name=name, site=day.site_of[name])
-        for name, own in zip(disclosed_order(day), disclosed, strict=False)
-    }
-    at_site: dict[int | None, list[tuple[str, Bid]]] = {}
-    for name, (site, bid) in bids.items():
-        at_site.setdefault(alias.get((site, name), alias.get((site, ""))), []).append((site, bid))
-    zeros = (0,) * day.assets.count
-    for place, shared in at_site.items():
-        whole = Position("", "", zeros, zeros, zeros) if place is None else disclosed[len(disclosure.sites) + place]
-        powers = (_divided([bid.output(n) for _, bid in shared], power_w) for n, power_w in enumerate(whole.power_w))
-        for (site, bid), power_w in zip(shared, zip(*powers, strict=True), strict=True):
-            found[bid.name] = replace(whole, name=bid.name, site=site, power_w=power_w)
+    found = _own_positions(day, bids, disclosed)
     every = [*networks[0].site_position]
     whole_factors = [_whole(one.site_factors[:, [one.site_position[site] for site in every]]) for one in networks]
     prices = (

@@ -27,7 +27,7 @@ from coordinator.market.sites import price_at_sites
 from topology.dc import DcNetwork
 from topology.units import W_PER_MW, watts
 
-_MOST_PASSES, _PASSES_WITH_NEW_LOSSES = 60, 24
+MOST_PASSES, _PASSES_WITH_NEW_LOSSES = 60, 24
 _SETTLED_WIDTHS = 5
 """A unit has settled if the steps at its dispatch are at most this many times as wide as its narrowest."""
 
@@ -46,7 +46,9 @@ class StepError(NamedTuple):
     price_per_mwh: float
 
 
-def focused(offer: Offer, rules: MarketRules, focus_w: int | None = None, equal_steps: int = 4) -> Offer:
+def focused(
+    offer: Offer, rules: MarketRules, focus_w: int | None = None, equal_steps: int = 4, growth: int = 2
+) -> Offer:
     """Return an offer with narrow steps around `focus_w`. Without a quadratic cost, the offer stays as it is.
 
     The steps end where the marginal cost reaches the price cap.
@@ -55,7 +57,7 @@ def focused(offer: Offer, rules: MarketRules, focus_w: int | None = None, equal_
         return offer
     floor, cap = rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh
     cost = offer.true_cost.within(floor / MICRO, cap / MICRO)
-    ends_w = sorted({*map(watts, cost.cuts_mw(None if focus_w is None else focus_w / W_PER_MW, equal_steps))})
+    ends_w = sorted({*map(watts, cost.cuts_mw(None if focus_w is None else focus_w / W_PER_MW, equal_steps, growth))})
     steps = tuple(
         Step(right - left, round(cost.price_per_mwh((left + right) / (2 * W_PER_MW)) * MICRO))
         for left, right in pairwise(ends_w)
@@ -78,7 +80,7 @@ def refined(
     if all(offer.true_cost is None for offer in offers):
         return Refined(list(offers), {})
     focus, earlier, losses, given = dict(focus_w or {}), list[dict[str, int]](), None, tuple[Limits, ...]()
-    for _ in range(_MOST_PASSES):
+    for _ in range(MOST_PASSES):
         stepped = [focused(offer, rules, focus.get(offer.id)) for offer in offers]
         table = _tabulated(network, stepped, demand_w, rules)
         solution = solve_central_flowgates(Problem(network, table.steps, rules, losses, given))
@@ -86,12 +88,12 @@ def refined(
         whole_w = np.rint(solution.accepted_w).astype(np.int64).clip(0, table.steps.width_w)
         np.add.at(power_w, table.book.offer, table.accepted_by_row(whole_w))
         focus = {one.id: power for one, power in zip(stepped, power_w.tolist(), strict=True) if one.true_cost}
-        if all(_has_settled(offer, focus) for offer in stepped):
+        if all(has_settled(offer, focus[offer.id]) for offer in stepped if offer.true_cost):
             return Refined(stepped, focus)
         if focus in earlier or len(earlier) >= _PASSES_WITH_NEW_LOSSES:
             losses, given = solution.losses, tuple(one for one in solution.others if one.follows_dispatch)
         earlier.append(focus)
-    raise SolverError(f"quadratic costs have not settled after {_MOST_PASSES} passes; give piecewise linear costs")
+    raise SolverError(f"quadratic costs have not settled after {MOST_PASSES} passes; give piecewise linear costs")
 
 
 def true_optimum(
@@ -143,10 +145,11 @@ def _ends_mw(offer: Offer) -> Iterator[tuple[float, float]]:
     return pairwise(end_w / W_PER_MW for end_w in ends_w)
 
 
-def _has_settled(offer: Offer, power_w: Mapping[str, int]) -> bool:
+def has_settled(offer: Offer, power_w: int) -> bool:
+    """Return whether a power lies among the narrowest steps of an offer."""
     cost = offer.true_cost
     return cost is None or all(
         cost.curved_mw(left, right) <= _SETTLED_WIDTHS * cost.finest_mw
         for left, right in _ends_mw(offer)
-        if left <= power_w[offer.id] / W_PER_MW <= right
+        if left <= power_w / W_PER_MW <= right
     )

@@ -36,7 +36,8 @@ class DayAheadRefused(ServiceError):
 async def _submit(calls: NodeCalls, kind: str, content: bytes, harmless: str = "") -> None:
     if len(content) > _CONTENT_MAX:
         problem = f"{kind} has {len(content):,} bytes, and a chain carries {_CONTENT_MAX:,}"
-        raise DayAheadRefused(f"chain {calls.genesis.name}: {problem}; plan fewer intervals or resources at once")
+        remedy = "plan fewer intervals or resources at once, or give quadratic costs few `segments` in a scenario"
+        raise DayAheadRefused(f"chain {calls.genesis.name}: {problem}; {remedy}")
     reply = await calls.send(kind, content)
     if reply.code not in ("", harmless):
         raise DayAheadRefused(f"chain {calls.genesis.name}: {kind}: {reply.code}: {reply.detail}")

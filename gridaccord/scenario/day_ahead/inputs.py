@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -83,11 +84,13 @@ def region_days(
 
     `offers` has the expected offers of all units and loads in each interval, under the names of their resources. Those
     of planned units are left out. Regions share the required reserve by their demand. The quadratic cost of a
-    planned unit gets `segments` equal steps. With `day_ahead`, the day gets prices, and buys all reserves of the case.
+    planned unit gets `segments` equal steps. Without `segments`, it gets ten, which may be refined. With `day_ahead`,
+    the day gets prices, and buys all reserves of the case.
 
     Raises CommitmentError, OfferError.
     """
-    units = list(_units(case, intervals, rules, segments or DEFAULT_SEGMENTS))
+    running = _running_offers(case, intervals, rules, segments or DEFAULT_SEGMENTS)
+    units = list(_units(case, intervals, running))
     stores = [(_store(row, intervals), row.bus) for row in case.stores]
     site_of = {unit.name: site for unit, site in units} | {store.name: site for store, site in stores}
     regions = list(dict.fromkeys(region_of_site.values()))
@@ -97,6 +100,9 @@ def region_days(
         ]
         for region in regions
     }
+    curved = {region: _by_name(given) for region, given in own.items()}
+    for unit, site in units:
+        curved[region_of_site[site]][unit.name] = running[unit.name]
     rows = reserve_rows(case)
     of_all = next((row for row in rows if row.id == RESERVE[1] and not day_ahead), ReserveRow(""))
     reserve_w = required_parts_w(case, of_all, intervals, own, region_of_site)
@@ -114,34 +120,59 @@ def region_days(
             own[region],
             list(reserve_w[region]),
             reserves=bought.get(region),
+            curved={} if segments else {name: own for name, own in curved[region].items() if _is_curved(own, rules)},
         )
         for region in regions
     }
 
 
-def _units(
+def _by_name(offers: Sequence[Sequence[Offer]]) -> dict[str, list[Offer | None]]:
+    found = defaultdict[str, list[Offer | None]](lambda: [None] * len(offers))
+    for number, given in enumerate(offers):
+        for one in given:
+            found[one.id][number] = one
+    return dict(found)
+
+
+def _is_curved(offers: Sequence[Offer | None], rules: MarketRules) -> bool:
+    """Return whether a cost is quadratic, and stays between the limits of prices."""
+    costs = [one.true_cost for one in offers if one and one.true_cost]
+    floor, cap = rules.price_floor_micro_per_mwh / MILLION, rules.price_cap_micro_per_mwh / MILLION
+    return bool(costs) and all(one.within(floor, cap) == one for one in costs)
+
+
+def _running_offers(
     case: Case, intervals: Sequence[MarketInterval], market: MarketRules, segments: int
-) -> Iterator[tuple[Unit, str]]:
-    planned, hours = committed_units(case), intervals[0].duration_s / SECONDS_PER_HOUR
-    outputs: dict[str, list[Output | None]] = {name: [] for name in planned}
-    ruled = {rules.id for rules in case.commitment.units}
+) -> dict[str, list[Offer | None]]:
+    """Return what each planned unit offers in each interval if it runs, by the name of its resource."""
+    planned, ruled = committed_units(case), {rules.id for rules in case.commitment.units}
+    offers: dict[str, list[Offer | None]] = {name: [] for name in planned}
     varying = {name for one in intervals for name in (*one.available_mw, *one.must_take_mw)}
     varying |= {name for one in intervals for _, name in (*one.changes, *one.day_ahead)}
     for interval in intervals:
         now = varied(case, interval.changes)
         cost_of = {cost.resource: cost for cost in now.costs}
         for unit in now.grid.resources:
-            if unit.id in planned and (unit.id in varying or not outputs[unit.id]):
+            if unit.id in planned and (unit.id in varying or not offers[unit.id]):
                 may_stop = not planned[unit.id].must_run and (unit.id in ruled or is_committable(unit))
                 offer = _running(unit, cost_of.get(unit.id), interval, segments, may_stop=may_stop)
-                outputs[unit.id].append(None if offer is None else _output(offer, planned[unit.id], market))
+                offers[unit.id].append(offer and _standing_by(offer, planned[unit.id], market))
+    names = case.grid.resource_names
+    return {names[unit]: own if unit in varying else own * len(intervals) for unit, own in offers.items()}
+
+
+def _units(
+    case: Case, intervals: Sequence[MarketInterval], running: Mapping[str, Sequence[Offer | None]]
+) -> Iterator[tuple[Unit, str]]:
+    planned, hours = committed_units(case), intervals[0].duration_s / SECONDS_PER_HOUR
     for unit in case.grid.resources:
         if unit.id in planned:
-            own, rules = outputs[unit.id], planned[unit.id]
+            name, rules = case.grid.resource_names[unit.id], planned[unit.id]
+            own = [offer and Output.of(offer) for offer in running[name]]
             if unit.bus not in case.grid.bus_position or case.grid.carrier_of[unit.bus] != ELECTRICITY:
                 rules = rules._replace(max_reserve_mw=0.0)
             forced = tuple(number for number, one in enumerate(intervals) if _is_forced(unit.id, one))
-            limited = _limited(case.grid.resource_names[unit.id], unit, rules, hours)
+            limited = _limited(name, unit, rules, hours)
             yield replace(limited, outputs=tuple(own if len(set(own)) > 1 else own[:1]), must_run_in=forced), unit.bus
 
 
@@ -162,9 +193,16 @@ def _running(
     return offer_from_cost(unit, cost, segments=segments, available_mw=most_mw)
 
 
-def _output(offer: Offer, rules: UnitRules, market: MarketRules) -> Output:
-    output = Output.of(within_limits(offer, market, may_cap=True))
-    return replace(output, min_cost_micro_per_h=output.min_cost_micro_per_h + round(rules.standby_cost_per_h * MILLION))
+def _standing_by(offer: Offer, rules: UnitRules, market: MarketRules) -> Offer:
+    """Return an offer that includes the cost of being on."""
+    capped, cost = within_limits(offer, market, may_cap=True), offer.true_cost
+    return replace(
+        capped,
+        fixed_cost_micro_per_h=offer.fixed_cost_micro_per_h + round(rules.standby_cost_per_h * MILLION),
+        true_cost=replace(cost, constant=cost.constant + rules.standby_cost_per_h)
+        if cost and capped is offer
+        else None,
+    )
 
 
 def _limited(name: str, unit: Resource, rules: UnitRules, hours: float) -> Unit:

@@ -12,6 +12,7 @@ from coordinator.commitment.bands import continued, state_after
 from coordinator.commitment.costs import day_cost_micro, side_payment_micro, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay, Turn
 from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
+from coordinator.commitment.pricing.refinement import with_focus
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.rehearsal import planned_outputs
 from coordinator.commitment.stage import MOST_REHEARSALS, Say, Stage, plan_day, quiet
@@ -221,7 +222,9 @@ def planned_day(
     session_of = {key: CouplingSession(cut_with(dict(key)), MarketRules()) for key in dict.fromkeys(networks)}
     sessions = [session_of[key] for key in networks]
     in_order = [inputs[region.name] for region in sessions[0].cut.regions]
-    planned = PlannedDay(intervals[: day.assets.count], inputs, plan_day(in_order, sessions, rules, say))
+    stage = plan_day(in_order, sessions, rules, say)
+    offered = {region: with_focus(own, stage.planned[region].focus_w, rules) for region, own in inputs.items()}
+    planned = PlannedDay(intervals[: day.assets.count], offered, stage)
     say(str(planned.cost))
     return planned
 

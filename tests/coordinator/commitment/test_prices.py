@@ -91,7 +91,7 @@ def test_energy_prices_include_the_cost_of_reserve(reserve):
     [(False, [25, 15, 0, 0, 20, 0], 5.33007, 177.5), (True, [25, 15, 0, 0, 16.9, 3.1], 5.5, 179.05)],
 )
 def test_nested_zones_have_the_prices_of_matpower(tmp_path, interfaces, awards, price, cost):
-    """The values are those of its tests `t_mpxt_reserves` and `t_opf_userfcns`. A step of gen5's cost has 0.13 MW."""
+    """The values are those of its tests `t_mpxt_reserves` and `t_opf_userfcns`."""
     fields = {
         "reserves__zones": [[1] * 6, [0, 0, 0, 0, 1, 1]],
         "reserves__req": [[60], [20]],
@@ -102,9 +102,9 @@ def test_nested_zones_have_the_prices_of_matpower(tmp_path, interfaces, awards, 
         fields["if__map"] = [[1, -12], [1, -14], [1, -15], [1, -36], [2, 15], [2, 25], [2, 26], [2, -32]]
         fields["if__lims"] = [[1, -15, 25], [2, -10, 20]]
     day = priced_day(matpower_file(tmp_path, "t.t_case30_userfcns", **fields), intervals=1)
-    assert (prices(day)["zone1"], prices(day)["zone2"]) == ([2], [pytest.approx(price, abs=0.01)])
-    assert [table(day, "up_w")[f"unit-gen{row}"][0] for row in range(1, 7)] == pytest.approx(awards, abs=0.07)
-    assert paid(day, "reserve_cost").total() == pytest.approx(cost, rel=1e-4)
+    assert (prices(day)["zone1"], prices(day)["zone2"]) == ([2], [pytest.approx(price, abs=5e-5)])
+    assert [table(day, "up_w")[f"unit-gen{row}"][0] for row in range(1, 7)] == pytest.approx(awards, abs=1e-3)
+    assert paid(day, "reserve_cost").total() == pytest.approx(cost, abs=1e-3)
 
 
 ONE_PRICE = two_areas(500, {"coal": ("north", 10, 100, 20), "gas": ("south", 10, 100, 50)}) | {

@@ -1,6 +1,7 @@
 """A run with two stages pays what the study in memory pays, and its units keep their rules in spite of faults."""
 
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import pandas as pd
@@ -14,7 +15,7 @@ from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
 from tests.actors.cluster.ray_nodes import wait
 from tests.gridaccord.runner import support
-from tests.gridaccord.simulation.stages import random_days, two_areas, windy, with_reserve
+from tests.gridaccord.simulation.stages import curved, random_days, two_areas, windy, with_reserve
 from tests.gridaccord.simulation.test_two_stages import WIND, assert_within_rules
 
 pytestmark = pytest.mark.slow
@@ -54,7 +55,13 @@ def payments_of(run, load_of):
 
 @pytest.mark.parametrize(
     ("frames", "strategies"),
-    [(windy, {}), (with_reserve, {}), (with_quick_start, {"coal": Drifting, "wind": Drifting})],
+    [
+        (windy, {}),
+        (with_reserve, {}),
+        (with_quick_start, {"coal": Drifting, "wind": Drifting}),
+        (partial(curved, 5), {}),
+        (partial(curved, 5), {"gas": Drifting}),
+    ],
 )
 def test_a_run_pays_what_a_simulation_pays(frames, strategies, tmp_path):
     study = ga.Study(frames(), day_ahead=True, devices={"meters": 14})

@@ -68,3 +68,11 @@ def random_days(seed, hours=30):
         "commitment/series": series({"reserve:all": [25] * hours}),
     }
     return two_areas(units, forecast, rating_mw=draw.randint(40, 90), rules=rules, starts=starts, **more)
+
+
+def curved(gas_min_mw=0):
+    """Coal costs 20 + 0.2 P, and gas 30 + 0.2 P. Demand outruns the ramp of coal. A minimum makes gas planned."""
+    units = {"coal": ("north", 10, 200, 20), "gas": ("south", gas_min_mw, 200, 30)}
+    rules = {"coal": {"must_run": True, "ramp_up_mw_per_h": 20}}
+    frames = two_areas(units, {"demand:south": [151, 250.3]}, rules=rules)
+    return frames | {"cost_polynomials": frames["cost_polynomials"].assign(c2=0.1)}
