@@ -18,6 +18,7 @@ openadr/   serves prices to devices, and receives their usage reports
 web/       serves pages for the public, for customers and for operators
 api/       the functions that this package exports
 cli/       the command `gridaccord`
+terminal   the output of all commands
 """
 
 from importlib import import_module

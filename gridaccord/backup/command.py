@@ -12,6 +12,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.backup.folder import LEDGER, Manifest, read_manifest
 from gridaccord.backup.restoring import can_rejoin, restore_ledger, restore_node
 from gridaccord.backup.saving import save
+from gridaccord.terminal import echo
 
 _HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of the node.")]
 _Json = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
@@ -50,13 +51,13 @@ def restore(
 
 def _progress(text: str, quiet: bool) -> None:
     if not quiet:
-        typer.echo(text, err=True)
+        echo(text, err=True)
 
 
 def _show(home: Home, manifest: Manifest, result: str, as_json: bool) -> None:
     for chain in home.settings.chains:
         if chain.name in manifest.heights and not can_rejoin(home.chain_folder(chain.name) / LEDGER):
             problem = "a restored node can read it but never vote on it; give each chain 4 validators"
-            typer.echo(f"warning: chain {chain.name} tolerates no fault, so {problem}", err=True)
+            echo(f"warning: chain {chain.name} tolerates no fault, so {problem}", err=True)
     heights = (f"  {chain}  height {height}" for chain, height in manifest.heights.items())
-    typer.echo(json.dumps(manifest.model_dump(exclude={"sha256"})) if as_json else "\n".join((result, *heights)))
+    echo(json.dumps(manifest.model_dump(exclude={"sha256"})) if as_json else "\n".join((result, *heights)))

@@ -29,6 +29,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command
 
+from gridaccord.terminal import echo
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.release import release
 from gridaccord_base.text import printable
@@ -172,7 +173,7 @@ def readable_errors() -> Iterator[None]:
     try:
         yield
     except (GridAccordError, OSError) as error:
-        typer.echo(f"error: {printable(_one_line(error))}", err=True)
+        echo(f"error: {printable(_one_line(error))}", err=True)
         raise typer.Exit(1) from None
 
 
@@ -184,7 +185,7 @@ def _one_line(error: BaseException) -> str:
 
 def _show_version(wanted: bool) -> None:
     if wanted:
-        typer.echo(f"gridaccord {release()}")
+        echo(f"gridaccord {release()}")
         raise typer.Exit
 
 
@@ -197,7 +198,7 @@ def options(
 ) -> None:
     """Clear one electricity market among regions that do not trust each other."""
     if context.invoked_subcommand is None:
-        typer.echo(WELCOME)
+        echo(WELCOME)
 
 
 def main() -> None:

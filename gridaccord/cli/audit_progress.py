@@ -5,9 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-import typer
-
 from coordinator.ledger.verification.audit import AuditReport
+from gridaccord.terminal import echo
 
 _PROGRESS_AFTER_S = 2.0
 
@@ -32,4 +31,4 @@ class _Progress:
         now = self._clock()
         if now - self._last >= _PROGRESS_AFTER_S:
             self._last = now
-            typer.echo(f"height {report.height:,}, {report.readings:,} readings", err=True)
+            echo(f"height {report.height:,}, {report.readings:,} readings", err=True)

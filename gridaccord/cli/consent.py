@@ -26,6 +26,7 @@ from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from gridaccord.cli.consortium.serve import AsJson
 from gridaccord.cli.proofs.audit import CheckpointFile
 from gridaccord.cli.proofs.provable import completed_readings
+from gridaccord.terminal import echo
 from gridaccord.web.documents.links import signer_of, token_of
 from gridaccord.web.documents.notes import checked_note, new_note
 from gridaccord.web.holders import Series
@@ -67,7 +68,7 @@ def grant(
     period_s = _start_s(customer, first), _start_s(customer, last, 1)
     expires_s = _start_s(customer, datetime.now(customer.about.zone), days + 1)
     customer.act(Grant(signer_of(token).public_key, meter or meters[0], *period_s, expires_s, digest), note)
-    typer.echo(f"{customer.address}/shared#{token}")
+    echo(f"{customer.address}/shared#{token}")
 
 
 @commands.command("list")
@@ -76,22 +77,22 @@ def list_permissions(link: LinkOrFile, as_json: AsJson = False, checkpoint: Chec
     visitor = _opened(link, checkpoint)
     rows = [_row(visitor, *one) for one in visitor.consents.permissions(visitor.holder).items()]
     if as_json or not rows:
-        typer.echo(json.dumps(rows, indent=2) if as_json else "you have given no permission")
+        echo(json.dumps(rows, indent=2) if as_json else "you have given no permission")
         return
     for row in rows:
         text = (
             "{number}  {state}: {reader}, for {purpose}; meter {meter}, {from} to {through}; access through {expires}"
         )
-        typer.echo(printable(text.format_map(row)))
+        echo(printable(text.format_map(row)))
         for one in row["reads"]:
-            typer.echo("   read at {at}: {from} to {through}".format_map(one))
+            echo("   read at {at}: {from} to {through}".format_map(one))
 
 
 @commands.command()
 def revoke(link: LinkOrFile, number: Annotated[int, typer.Argument(min=1, max=2**31, help="From `list`.")]) -> None:
     """End a permission. The third party gets nothing more."""
     _customer(link).act(Revoke(number))
-    typer.echo(f"permission {number} is revoked")
+    echo(f"permission {number} is revoked")
 
 
 @commands.command()
@@ -124,7 +125,7 @@ def read(
     (output / "readings.jsonl").write_text("".join(lines), encoding="utf-8")
     with (output / "readings.csv").open("w", encoding="utf-8", newline="") as stream:
         csv.writer(stream, lineterminator="\n").writerows(_table([readings[key] for key in sorted(readings)], events))
-    typer.echo(f"{output / 'readings.csv'}: {len(readings):,} readings, proven on the chain {reader.chain_id.hex()}")
+    echo(f"{output / 'readings.csv'}: {len(readings):,} readings, proven on the chain {reader.chain_id.hex()}")
 
 
 def _table(readings: Sequence[Reading], events: Sequence[Eventful]) -> Iterator[Sequence[object]]:

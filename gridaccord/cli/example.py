@@ -11,6 +11,7 @@ from typing import Annotated
 import typer
 
 from gridaccord.api.examples import EXAMPLES, FOLDER, copy_example
+from gridaccord.terminal import echo
 
 
 def example(
@@ -30,4 +31,4 @@ def example(
         document = {"folder": str(output / name), "kept": [str(file) for file in kept], "command": command}
         lines = [f"kept your {file}, which differs from the example" for file in kept]
         lines.append(f"The example is in {output / name}. Begin with:\n  {command}")
-    typer.echo(json.dumps(document, indent=2) if as_json else "\n".join(lines))
+    echo(json.dumps(document, indent=2) if as_json else "\n".join(lines))

@@ -45,6 +45,7 @@ from gridaccord.scenario.day_ahead.reserves import counted_for, unbought_warning
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from gridaccord.scenario.units import unit_offers
 from gridaccord.study.command import Co2Price, LookAhead
+from gridaccord.terminal import echo
 from topology.case_files import read_case
 from topology.dc import build_dc_network
 from topology.errors import suggestion
@@ -85,13 +86,13 @@ def plan(
     opened, case = Home(home), read_case(forecast, allow_unread=allow_unread)
     case, region = Emissions(case).priced_case(co2_price) if co2_price else case, _region(opened, chain)
     intervals, later = _intervals(case, str(forecast), start, hours)
-    say = (lambda _: None) if quiet else partial(typer.echo, err=True)
+    say = (lambda _: None) if quiet else partial(echo, err=True)
     operator = _Operator(opened, region, intervals, later, look_ahead, say, is_priced=day_ahead)
     found = asyncio.run(operator.run(case, without or (), alone=alone, again=again))
     if as_json:
-        typer.echo(json.dumps(found, indent=2))
+        echo(json.dumps(found, indent=2))
     else:
-        typer.echo("\n".join(_lines(found)))
+        echo("\n".join(_lines(found)))
 
 
 def _chains_with(home: Home, module: str) -> list[str]:

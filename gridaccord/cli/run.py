@@ -17,7 +17,7 @@ from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.study.day_ahead import COMMITTED
 from gridaccord.study.summary import commitment_note
-from gridaccord_base.text import printable_lines
+from gridaccord.terminal import echo
 
 if TYPE_CHECKING:
     from gridaccord.runner.driver import Run
@@ -53,7 +53,7 @@ def run(
         result = running.run(given, folder, resume=resume, in_process=in_process, listener=_Progress(quiet), ac=ac)
     except (KeyboardInterrupt, asyncio.CancelledError):
         again = shlex.join(["gridaccord", "run", str(scenario), "--resume", "-o", str(folder)])
-        typer.echo(f"interrupted; continue with: {again}", err=True)
+        echo(f"interrupted; continue with: {again}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
     _show(result, as_json, _commitment_note(given, RunFolder(result.folder)))
     if not result.verified:
@@ -78,7 +78,7 @@ def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
             **verdict(result.verification),
             "ac": read_ac_summary(result.folder),
         }
-        typer.echo(json.dumps(document, indent=2, allow_nan=False))
+        echo(json.dumps(document, indent=2, allow_nan=False))
     else:
         show(result.verification, result.report)
 
@@ -93,7 +93,7 @@ class _Progress(running.RunListener):
     def say(self, line: str) -> None:
         """Print a line, unless progress output is turned off."""
         if not self._quiet:
-            typer.echo(printable_lines(line), err=True)
+            echo(line, err=True)
 
     def heading(self, prepared: Run) -> None:
         """Print the size of the run and the warnings about its case."""
@@ -116,10 +116,10 @@ class _Progress(running.RunListener):
         """Print a line about an event. A warning is printed even if progress output is turned off."""
         if kind == "validators_absent":
             text = f"warning: the node of {fields['organization']} does not answer; its log says why: {fields['log']}"
-            typer.echo(text, err=True)
+            echo(text, err=True)
         if kind == "ledgers_left":
             problem = f"cannot reach the ledgers of {fields['organization']} at {fields['place']}"
-            typer.echo(f"warning: {problem}; --resume collects them once that machine is back", err=True)
+            echo(f"warning: {problem}; --resume collects them once that machine is back", err=True)
         show = {
             "chains_ready": lambda: f"the chains are ready after {fields['seconds']} s\n{self._columns}",
             "interval_ended": lambda: _interval_line(fields),

@@ -19,6 +19,7 @@ from coordinator.simulation.escrow.interchain import run_interchain_seed
 from coordinator.simulation.options import Fault, parse_faults
 from coordinator.simulation.simulation import Outcome, run_seed
 from coordinator.simulation.trace import LEGEND
+from gridaccord.terminal import echo
 
 _PROGRESS_S = 2.0
 _REPORTED_FAILURES = 20
@@ -46,8 +47,8 @@ class Settings:
     def trace(self, seed: int) -> Outcome:
         """Run one seed and print its events on standard output."""
         if self.regions == 1:
-            return run_seed(seed, self.faults, self.validators, sink=typer.echo)
-        return run_interchain_seed(seed, self.regions, self.validators or 4, self.faults, sink=typer.echo)
+            return run_seed(seed, self.faults, self.validators, sink=echo)
+        return run_interchain_seed(seed, self.regions, self.validators or 4, self.faults, sink=echo)
 
     def json(self) -> Json:
         """Return the settings as they appear in the results, and in the first line of the file for `--resume`."""
@@ -190,7 +191,7 @@ def simulate(
     seconds = time.monotonic() - started
     document = {"start_seed": start_seed, **settings.json(), **asdict(totals), "seconds": round(seconds, 3)}
     if as_json:
-        typer.echo(json.dumps(document, indent=2))
+        echo(json.dumps(document, indent=2))
     else:
         _show(totals, seconds)
     if totals.first_failing_seed is not None:
@@ -212,10 +213,10 @@ def _run(settings: Settings, seeds: range, jobs: int, resume: Path | None, as_js
         if file is not None:
             file.add(outcome, code)
         if not as_json and (not quiet or outcome.failure is not None):
-            typer.echo(outcome.line())
+            echo(outcome.line())
         if not quiet and time.monotonic() - last_progress > _PROGRESS_S:
             last_progress = time.monotonic()
-            typer.echo(f"{totals.seeds} of {len(seeds)} seeds, {_failures(totals)}", err=True)
+            echo(f"{totals.seeds} of {len(seeds)} seeds, {_failures(totals)}", err=True)
     return totals
 
 
@@ -226,7 +227,7 @@ def _failures(totals: Totals) -> str:
 def _show(totals: Totals, seconds: float) -> None:
     first = "" if totals.first_failing_seed is None else f", the first at seed {totals.first_failing_seed}"
     settled = f", {totals.settlements} settlements decided" if totals.settlements else ""
-    typer.echo(
+    echo(
         f"{totals.seeds} seeds, {totals.events} events, {totals.finalized} finalized heights{settled}, "
         f"{totals.crashes} crashes: {_failures(totals)}{first} ({seconds:.1f} s)"
     )
@@ -236,13 +237,11 @@ def _trace(settings: Settings, seed: int) -> None:
     """Print the command that repeats the seed, a legend, and a line for each event."""
     validators = "" if settings.validators is None else f" --validators {settings.validators}"
     faults = ",".join(fault.value for fault in settings.faults) or "none"
-    typer.echo(
-        f"# gridaccord simulate-faults --regions {settings.regions}{validators} --faults {faults} --trace {seed}"
-    )
+    echo(f"# gridaccord simulate-faults --regions {settings.regions}{validators} --faults {faults} --trace {seed}")
     for line in LEGEND.splitlines():
-        typer.echo(f"# {line}")
+        echo(f"# {line}")
     outcome = settings.trace(seed)
-    typer.echo(f"# {outcome.line()}")
-    typer.echo(f"# SHA-256 {outcome.trace_hash}")
+    echo(f"# {outcome.line()}")
+    echo(f"# SHA-256 {outcome.trace_hash}")
     if outcome.failure is not None:
         raise typer.Exit(1)

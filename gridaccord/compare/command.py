@@ -11,6 +11,7 @@ import typer
 from gridaccord.compare.figures import Comparison, compare_runs
 from gridaccord.compare.page import page
 from gridaccord.results.errors import RunError
+from gridaccord.terminal import echo
 
 _MARK = "<title>GridAccord: comparison of runs</title>"
 
@@ -30,11 +31,11 @@ def compare(
         found = {run.name: {"verified": run.is_verified, **run.values} for run in comparison.runs}
         releases = {run.name: run.releases for run in comparison.runs}
         document = {"runs": found, "releases": releases, "warnings": comparison.warnings, "page": str(output)}
-        typer.echo(json.dumps(document, indent=2, allow_nan=False))
+        echo(json.dumps(document, indent=2, allow_nan=False))
         return
     for warning in comparison.warnings:
-        typer.echo(f"warning: {warning}", err=True)
-    typer.echo("\n".join((*_lines(comparison), "", f"page: {output}")))
+        echo(f"warning: {warning}", err=True)
+    echo("\n".join((*_lines(comparison), "", f"page: {output}")))
 
 
 def _is_comparison(file: Path) -> bool:

@@ -15,6 +15,7 @@ from gridaccord.gateway.meter_keys import state_folder
 from gridaccord.gateway.plan import plan
 from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.runner.locking import locked_folder
+from gridaccord.terminal import echo
 
 
 def gateway(
@@ -30,7 +31,7 @@ def gateway(
     settings, folder = read_settings(config, GatewaySettings), config.parent
     lines = plan(settings, folder)
     if check:
-        typer.echo("\n".join(lines))
+        echo("\n".join(lines))
         return
     state = state_folder(folder / settings.home, settings.chain)
     with locked_folder(state, create=True):

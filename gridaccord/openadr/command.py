@@ -21,6 +21,7 @@ from gridaccord.openadr.vtn import Vtn
 from gridaccord.results.run_ledgers import LEDGER, is_region
 from gridaccord.runner.locking import locked_folder
 from gridaccord.serving.server import listening_address
+from gridaccord.terminal import echo
 
 _URL = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d+)?(/[^\s?#]*)?")
 
@@ -41,7 +42,7 @@ def openadr(
     logging.basicConfig(format="%(asctime)s %(message)s")
     logging.getLogger("uvicorn.access").setLevel(logging.INFO)
     with opened_server(home, listen, key_file, last, tls=tls, public_url=public_url) as server:
-        typer.echo(f"OpenADR 3.1 at {'https' if tls else 'http'}://{listen}", err=True)
+        echo(f"OpenADR 3.1 at {'https' if tls else 'http'}://{listen}", err=True)
         try:
             server.serve_forever()
         except KeyboardInterrupt:
@@ -84,7 +85,7 @@ def _check_certificates(home: Home) -> None:
     ):
         if not suits_strict_clients(certificate):
             problem = "strict clients, such as Python 3.13, reject this certificate of an earlier release"
-            typer.echo(f"warning: {home.path / 'tls' / file}: {problem}; {remedy}", err=True)
+            echo(f"warning: {home.path / 'tls' / file}: {problem}; {remedy}", err=True)
 
 
 def _programs(home: Path, clients: Mapping[str, Client]) -> list[Program]:

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent
@@ -33,6 +32,7 @@ from gridaccord.readings.planning import Choices
 from gridaccord.readings.recording import last_reading_s, record_event
 from gridaccord.readings.showing import HistoryRow, MeterRow, history_rows, meter_rows
 from gridaccord.results.run_ledgers import region_ledgers
+from gridaccord.terminal import echo, table_console
 from topology.tables.text import DateOrder, DecimalMark
 
 _T = TypeVar("_T")
@@ -133,10 +133,10 @@ def import_file(
 
     def progress(text: str) -> None:
         if not quiet:
-            typer.echo(text, err=True)
+            echo(text, err=True)
 
     def warn(text: str) -> None:
-        typer.echo(f"warning: {text}", err=True)
+        echo(f"warning: {text}", err=True)
 
     if earlier := [f"{name}: {one}" for name, one in options_in(form).items() if name not in options_in(given)]:
         progress(f"read with {', '.join(earlier)}, as {formats.path} says")
@@ -153,7 +153,7 @@ def import_file(
 
     result = _with_node(home, chain, work)
     if as_json:
-        typer.echo(json.dumps(asdict(result), indent=2))
+        echo(json.dumps(asdict(result), indent=2))
     else:
         _show_import(result)
     if not result.imported + result.unchanged:
@@ -165,11 +165,11 @@ def import_file(
 
 def _show_import(result: Imported) -> None:
     left_out = sum(one.values for one in result.left_out)
-    typer.echo(f"values: {result.imported:,} imported, {result.unchanged:,} unchanged, {left_out:,} left out")
+    echo(f"values: {result.imported:,} imported, {result.unchanged:,} unchanged, {left_out:,} left out")
     for one in result.left_out[:_LINES_SHOWN]:
-        typer.echo(f"{'error' if one.is_error else 'warning'}: {one}", err=True)
+        echo(f"{'error' if one.is_error else 'warning'}: {one}", err=True)
     if result.left_out[_LINES_SHOWN:]:
-        typer.echo(f"and {len(result.left_out) - _LINES_SHOWN:,} more; --json lists all", err=True)
+        echo(f"and {len(result.left_out) - _LINES_SHOWN:,} more; --json lists all", err=True)
 
 
 @commands.command()
@@ -188,11 +188,11 @@ def show(
         history_rows(ledger, device, held)[-last:] if device else meter_rows(ledger, opened.settings.organization, held)
     )
     if as_json:
-        typer.echo(json.dumps([asdict(row) for row in rows], indent=2))
+        echo(json.dumps([asdict(row) for row in rows], indent=2))
     elif rows:
         _show_table(rows)
     else:
-        typer.echo(f"{device} has no readings" if device else f"you have no meters in {chain}")
+        echo(f"{device} has no readings" if device else f"you have no meters in {chain}")
 
 
 def _show_table(rows: Sequence[HistoryRow | MeterRow]) -> None:
@@ -203,7 +203,7 @@ def _show_table(rows: Sequence[HistoryRow | MeterRow]) -> None:
         table.add_column(name.replace("_wh", " kWh").replace("_", " "), justify="right" if is_number else "left")
     for row in rows:
         table.add_row(*(_cell(name, getattr(row, name)) for name in names))
-    Console(width=400, markup=False, emoji=False).print(table)
+    table_console(400).print(table)
 
 
 def _cell(name: str, value: Any) -> str:
@@ -298,13 +298,13 @@ def cancel(
 
 
 def _record(home: Path, chain: str, device: str, event: MeterEvent, is_forced: bool, as_json: bool) -> None:
-    note = partial(typer.echo, err=True)
+    note = partial(echo, err=True)
     height = _with_node(home, chain, lambda own: record_event(own, device, event, is_forced=is_forced, note=note))
     kind, time = event.kind.text, time_text(event.at_s)
     if as_json:
-        typer.echo(json.dumps({"device": device, "kind": kind, "time": time, "block": height}))
+        echo(json.dumps({"device": device, "kind": kind, "time": time, "block": height}))
     else:
-        typer.echo(f"{device} {kind} at {time}: {f'final in block {height}' if height else 'already in the log'}")
+        echo(f"{device} {kind} at {time}: {f'final in block {height}' if height else 'already in the log'}")
 
 
 def _with_node(folder: Path, chain: str, work: Callable[[OwnMeters], Awaitable[_T]]) -> _T:

@@ -27,6 +27,7 @@ from gridaccord.results.collect import MANIFEST, read_run, write_record
 from gridaccord.results.interval_outcome import RULES
 from gridaccord.results.production import production_totals
 from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.terminal import echo
 from topology.units import W_PER_MW
 
 REPORT = "report.html"
@@ -46,13 +47,13 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: With
 
     def show_progress(line: str) -> None:
         if not quiet:
-            typer.echo(line, err=True)
+            echo(line, err=True)
 
     verification, counts = create_report(run, show_progress, ac)
     if as_json:
         totals = production_totals(run)
         document = {"report": str(run / REPORT), "tables": counts, "totals": totals, **verdict(verification)}
-        typer.echo(json.dumps(document | {"ac": read_ac_summary(run)}, indent=2, allow_nan=False))
+        echo(json.dumps(document | {"ac": read_ac_summary(run)}, indent=2, allow_nan=False))
     else:
         show(verification, run / REPORT)
     if not verification.passed:
@@ -160,9 +161,9 @@ def show(verification: Verification, file: Path) -> None:
         label, _, unit = (
             name.replace("_", " ").replace("eur", "EUR").replace("mwh", "MWh").replace("co2", "CO2").rpartition(" ")
         )
-        typer.echo(f"{label:<16} {'unknown' if total is None else f'{total:,.2f} {unit}'}")
+        echo(f"{label:<16} {'unknown' if total is None else f'{total:,.2f} {unit}'}")
     heading = "verified" if verification.passed else "NOT verified"
-    typer.echo(f"{heading:<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:")
+    echo(f"{heading:<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:")
     answers = {question: f"yes: {answer}" for question, answer in _ANSWERS.items()}
     whole = [check for check in verification.checks if check.name == "complete" and check.checked]
     if not whole:
@@ -185,29 +186,29 @@ def show(verification: Verification, file: Path) -> None:
         if question == "committed" and not any(check.checked for check in verification.checks if check.name in names):
             continue
         failed = sum(len(check.failures) for check in verification.checks if check.name in names)
-        typer.echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
+        echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
     for line in verification.unchecked:
-        typer.echo(f"{'not checked':<16} {line}")
+        echo(f"{'not checked':<16} {line}")
     ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()
     disputed = sorted({row["branch"] for row in ties if row["disputed"]})
     if disputed:
-        typer.echo(f"{'disputed':<16} the meters at both ends of these tie-lines disagree: {', '.join(disputed)}")
+        echo(f"{'disputed':<16} the meters at both ends of these tie-lines disagree: {', '.join(disputed)}")
     suspects = pq.read_table(file.parent / FOLDER / "suspects.parquet", columns=["bus"])["bus"].to_pylist()
     if suspects:
-        typer.echo(f"{'suspects':<16} meters at {len(set(suspects))} buses show too little; the report lists them")
+        echo(f"{'suspects':<16} meters at {len(set(suspects))} buses show too little; the report lists them")
     if ac := read_ac_summary(file.parent):
-        typer.echo(f"{'AC check':<16} {ac['verdict']}:")
+        echo(f"{'AC check':<16} {ac['verdict']}:")
         for line in ac["findings"]:
-            typer.echo(f"  {'found':<14} {line}")
+            echo(f"  {'found':<14} {line}")
         for line in ac["assumptions"]:
-            typer.echo(f"  {'guessed' if line in ac['guesses'] else 'assumed':<14} {line}")
+            echo(f"  {'guessed' if line in ac['guesses'] else 'assumed':<14} {line}")
     failures = list(verification.failures)
     for failure in failures[:_FAILURES_SHOWN]:
-        typer.echo(f"error: {failure}", err=True)
+        echo(f"error: {failure}", err=True)
     if len(failures) > _FAILURES_SHOWN:
-        typer.echo(f"error: and {len(failures) - _FAILURES_SHOWN} more, in {FOLDER}/failures.parquet", err=True)
-    typer.echo(f"{'report':<16} {file}  (open it in a browser)")
-    typer.echo(f"{'tables':<16} {file.parent / FOLDER}  (Parquet, for pandas and others)")
+        echo(f"error: and {len(failures) - _FAILURES_SHOWN} more, in {FOLDER}/failures.parquet", err=True)
+    echo(f"{'report':<16} {file}  (open it in a browser)")
+    echo(f"{'tables':<16} {file.parent / FOLDER}  (Parquet, for pandas and others)")
 
 
 def _last_resorts(run: Path) -> list[str]:

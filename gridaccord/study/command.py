@@ -21,7 +21,7 @@ from gridaccord.study.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
 from gridaccord.study.output import ResultFolder, claim_folder
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
-from gridaccord_base.text import printable_lines
+from gridaccord.terminal import echo
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
@@ -148,7 +148,7 @@ def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False, allo
     documents: list[display.Json] = []
     for path in scenario_folders(case):
         if documents and not as_json:
-            typer.echo()
+            echo()
         _progress(f"reading {path}", quiet)
         content = read_case(path, allow_unread=allow_unread)
         intervals = market_intervals(content, str(path))
@@ -332,7 +332,7 @@ def _run_scenario(
     def show_line(line: str) -> None:
         # With --json these lines only show progress, so they belong on standard error.
         if not quiet:
-            typer.echo(printable_lines(line), err=as_json)
+            echo(line, err=as_json)
 
     if settings.commitment:
         show_line(_COMMITTING)
@@ -417,8 +417,8 @@ def _plans(plan: bool | None, settings: Settings) -> bool:
 
 def _progress(line: str, quiet: bool) -> None:
     if not quiet:
-        typer.echo(printable_lines(line), err=True)
+        echo(line, err=True)
 
 
 def _print_json(document: display.Json) -> None:
-    typer.echo(json.dumps(document, indent=2, allow_nan=False))
+    echo(json.dumps(document, indent=2, allow_nan=False))

@@ -8,11 +8,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from typing import Any
 
 from rich.console import Console
 from rich.table import Table
-from rich.text import Text
 
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.study.coupled import BranchFlow, CentralReference, IntervalResult, LimitFlow, NamedPower, OutageFlow
@@ -21,8 +19,8 @@ from gridaccord.study.output import records
 from gridaccord.study.saved import SavedReport
 from gridaccord.study.study import Settings
 from gridaccord.study.summary import RunSummary, commitment_note
+from gridaccord.terminal import table_console
 from gridaccord_base.release import release
-from gridaccord_base.text import printable_lines
 from topology.account import Entry, Use
 from topology.grid import INSIDE, Case, Grid, Measure
 from topology.validation import counted
@@ -491,17 +489,10 @@ def _money(value: float | None, digits: int = 2) -> str:
     return "-" if value is None else f"{round(value, digits) + 0.0:.{digits}f}"
 
 
-class _SafeConsole(Console):
-    """Lets no control character of a name reach the terminal, neither in a line nor in a table."""
-
-    def render_str(self, text: str, **options: Any) -> Text:
-        return super().render_str(printable_lines(text), **options)
-
-
 def _console() -> Console:
     """Return a console for standard output. Files and pipes have no width, so they get a fixed one."""
     width = None if sys.stdout.isatty() else _WIDTH_OF_FILES
-    return _SafeConsole(highlight=False, markup=False, emoji=False, width=width)
+    return table_console(width, highlight=False)
 
 
 def _table(first: str, *numbers: str) -> Table:

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from gridaccord.terminal import echo
+
 if TYPE_CHECKING:
     from gridaccord.sweep.combinations import Sweep
     from gridaccord.sweep.sweeping import Finished
@@ -57,7 +59,7 @@ def sweep(
                 plan, folder, address=address, resume=resume, listener=progress.finished, notice=progress.say
             )
     except KeyboardInterrupt:
-        typer.echo(f"interrupted; continue with: gridaccord sweep {file} --resume -o {folder}", err=True)
+        echo(f"interrupted; continue with: gridaccord sweep {file} --resume -o {folder}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
     summary = {
         "sweep": plan.name,
@@ -71,18 +73,18 @@ def sweep(
         "table": str(folder / "results.parquet"),
     }
     if as_json:
-        typer.echo(json.dumps(summary, indent=2, allow_nan=False))
+        echo(json.dumps(summary, indent=2, allow_nan=False))
     else:
         _show(summary)
-        typer.echo("\n".join(["", *comparison(plan.keys, table.to_pylist())]))
+        echo("\n".join(["", *comparison(plan.keys, table.to_pylist())]))
     if progress.failed or progress.worst_gap > GAP_MOST:
-        typer.echo("error: " + _problem(progress), err=True)
+        echo("error: " + _problem(progress), err=True)
         raise typer.Exit(1)
 
 
 def _show(summary: dict[str, object]) -> None:
     for name in ("sweep", "combinations", "kept", "failed", "worst_coupled_gap", "commitment", "seconds", "table"):
-        typer.echo(f"{name.replace('_', ' '):<18} {summary[name]}")
+        echo(f"{name.replace('_', ' '):<18} {summary[name]}")
 
 
 def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
@@ -123,7 +125,7 @@ class _Progress:
     def say(self, line: str) -> None:
         """Print a line, unless `quiet` is set."""
         if not self._quiet:
-            typer.echo(line, err=True)
+            echo(line, err=True)
 
     def finished(self, one: Finished) -> None:
         """Count and print a finished combination."""

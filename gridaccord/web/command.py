@@ -18,6 +18,7 @@ from coordinator.ledger.storage.files import create_private
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.serving.server import HttpServer, listening_address
 from gridaccord.serving.tls import renewing_context
+from gridaccord.terminal import echo
 from gridaccord.web.application import LIMITS, Site
 from gridaccord.web.ledgers import Folder
 
@@ -50,8 +51,8 @@ def web(
     token = secrets.token_urlsafe(24) if token_file is None else _stored_token(token_file)
     with opened_server(folder, listen, token, context, name or ()) as server:
         url = f"{'https' if tls else 'http'}://{listen.rpartition(':')[0]}:{server.server_address[1]}"
-        typer.echo(f"everybody  {url}/\ncustomers  {url}/customer")
-        typer.echo(f"operator   {url}/operator" + (f" (token in {token_file})" if token_file else f"#{token}"))
+        echo(f"everybody  {url}/\ncustomers  {url}/customer")
+        echo(f"operator   {url}/operator" + (f" (token in {token_file})" if token_file else f"#{token}"))
         os.nice(_NICENESS)  # On a busy machine, the node comes first.
         try:
             server.serve_forever()

@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from coordinator.economy.contracts.books import RegionContracts
@@ -27,6 +26,7 @@ from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, r
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import read_ledger, region_ledgers, scores_of
+from gridaccord.terminal import echo, table_console
 
 _W_PER_MW = 1_000_000
 _ENERGY, _CONTRACT = "energy", "contract"
@@ -84,11 +84,11 @@ def bills(
         problem = f"no region of this node has a schedule for {owner}"
         raise RunError(f"{home}: {problem}; check --owner, or wait for the first interval")
     if as_json:
-        typer.echo(json.dumps([asdict(row) for row in rows if with_contracts or row.kind != _CONTRACT], indent=2))
+        echo(json.dumps([asdict(row) for row in rows if with_contracts or row.kind != _CONTRACT], indent=2))
     else:
         _show(rows)
         for region, score in scores.items():
-            typer.echo(f"score of {owner} in {region}: {score} of {BEST}")
+            echo(f"score of {owner} in {region}: {score} of {BEST}")
 
 
 def _rows(view: View, region: str, owner: str, last: int, *, is_excerpt: bool = False) -> list[Row]:
@@ -157,8 +157,8 @@ def _show(rows: list[Row]) -> None:
         place = (row.interval.removesuffix("+00:00"), row.region, row.resource)
         energy = f"{row.scheduled_mw * factor:,.3f}", f"{row.price_per_mwh:,.2f}", metered
         table.add_row(*place, *(energy if row.kind == _ENERGY else ("",) * 3), paid)
-    Console(width=140, markup=False, emoji=False).print(table)
+    table_console(140).print(table)
     billed = sum(row.paid or 0.0 for row in rows if row.kind != _CONTRACT)
-    typer.echo(f"sum of the bills: {billed:,.2f}; negative if the owner pays")
+    echo(f"sum of the bills: {billed:,.2f}; negative if the owner pays")
     if any(row.kind == _CONTRACT for row in rows):
-        typer.echo(f"sum with contracts: {sum(row.paid or 0.0 for row in rows):,.2f}")
+        echo(f"sum with contracts: {sum(row.paid or 0.0 for row in rows):,.2f}")

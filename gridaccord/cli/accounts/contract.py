@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from coordinator.economy.baseline import baseline_wh
@@ -52,6 +51,7 @@ from gridaccord.cli.consortium.serve import (
 from gridaccord.report.plot import plot_payments
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import region_files
+from gridaccord.terminal import echo, table_console
 from gridaccord_base.text import printable
 from topology.errors import suggestion
 from topology.units import W_PER_MW
@@ -80,7 +80,7 @@ def new(
     """Print a template for a common kind of contract, for you to fill in."""
     if not template:
         for name, one in TEMPLATES.items():
-            typer.echo(f"{name:<22} {one.purpose}")
+            echo(f"{name:<22} {one.purpose}")
         return
     if template not in TEMPLATES:
         raise ConfigurationError(f"there is no template {template}{suggestion(template, TEMPLATES)}")
@@ -97,10 +97,10 @@ def new(
         "covers_percent": found.covers_ppm * 100 // PPM,
         "formula": f">-\n      {found.formula}",
     }
-    typer.echo(f"# {found.purpose}\n# Money and prices are in micro-units: 30 EUR/MWh is 30000000.")
-    typer.echo(f"contracts:\n  - name: {template}")
-    typer.echo("".join(f"    {key}: {text}\n" for key, text in keys.items()) + "    values:")
-    typer.echo("\n".join(f"      {name}: {value}" for name, value in found.values.items()))
+    echo(f"# {found.purpose}\n# Money and prices are in micro-units: 30 EUR/MWh is 30000000.")
+    echo(f"contracts:\n  - name: {template}")
+    echo("".join(f"    {key}: {text}\n" for key, text in keys.items()) + "    values:")
+    echo("\n".join(f"      {name}: {value}" for name, value in found.values.items()))
 
 
 @commands.command(name="try")
@@ -124,7 +124,7 @@ def try_(
     if plot is not None:
         plot.write_text(plot_payments(charts), encoding="utf-8")
     if as_json:
-        typer.echo(json.dumps(document, indent=2))
+        echo(json.dumps(document, indent=2))
 
 
 def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Interval, int]]]:
@@ -192,9 +192,9 @@ def _propose(path: Path, address: str, chain: str, kind: str, parties: Collectio
     agreement = Agreement(tuple(sorted(parties)), until_ms, kind, content.encode())
     _submit(path, address, chain, PROPOSE, agreement.encode())
     others, number = sorted({*parties} - {Home(path).settings.organization}), _ids(agreement)[0].hex()
-    typer.echo(number)
+    echo(number)
     if others:
-        typer.echo(f"{', '.join(others)} must accept it: gridaccord contract accept HOME {number[:12]}")
+        echo(f"{', '.join(others)} must accept it: gridaccord contract accept HOME {number[:12]}")
 
 
 def _ids(agreement: Agreement) -> list[bytes]:
@@ -254,7 +254,7 @@ def accept(home: OwnFolder, wanted: ContractId, chain: ChainName = "", address: 
     view = _read(home, chain, address)
     found = _one(wanted, _proposed_ids(view))
     _submit(home, address, chain, ACCEPT, Accepted(_proposal(found, view).id).encode())
-    typer.echo(f"accepted {found.hex()}")
+    echo(f"accepted {found.hex()}")
 
 
 @commands.command(name="list")
@@ -275,7 +275,7 @@ def list_(home: OwnFolder, chain: ChainName = "", as_json: AsJson = False, addre
                 proposed = _row(id_of(terms), Contract(terms, terms.until_s, 0), now_s)
                 rows.append({**proposed, "state": f"waits for {', '.join(missing)}"})
     if as_json:
-        typer.echo(json.dumps(rows, indent=2))
+        echo(json.dumps(rows, indent=2))
         return
     table = Table(box=None, pad_edge=False)
     for name in ("id", "name", "payer", "payee", "meter", "ends", "state"):
@@ -283,7 +283,7 @@ def list_(home: OwnFolder, chain: ChainName = "", as_json: AsJson = False, addre
     for row in rows:
         texts = (row[name] for name in ("name", "payer", "payee", "meter", "ends", "state"))
         table.add_row(row["id"][:12], *map(printable, texts))
-    Console(width=160, markup=False, emoji=False).print(table)
+    table_console(160).print(table)
 
 
 @commands.command()
@@ -296,15 +296,15 @@ def show(
     number = _one(wanted, {*books.all(), *_proposed_ids(view)})
     if books.find(number) is None:
         text = _proposed(_proposal(number, view))
-        typer.echo(json.dumps({"id": number.hex(), "proposal": text}, indent=2) if as_json else text)
+        echo(json.dumps({"id": number.hex(), "proposal": text}, indent=2) if as_json else text)
         return
     found, now_s = books.find(number), RegionIntervals.of(view).first_open_s
     assert found is not None, "its id was listed"
     rows = books.payments(number)
     if as_json:
-        typer.echo(json.dumps({**_row(number, found, now_s), "payments": _values(rows)}, indent=2))
+        echo(json.dumps({**_row(number, found, now_s), "payments": _values(rows)}, indent=2))
         return
-    typer.echo(described(found.terms))
+    echo(described(found.terms))
     # The chain deletes its record of a payment once late readings can no longer change the amount.
     kept = [*RegionIntervals.of(view).scheduled(), *dict(rows)]
     since = f" since {_time(min(kept))}" if kept else ""
@@ -323,7 +323,7 @@ def end(
     """End a contract early, observing the notice period in its terms."""
     number = _one(wanted, list(RegionContracts.of(_read(home, chain, address)).all()))
     _submit(home, address, chain, END, End(number, int(at.replace(tzinfo=UTC).timestamp())).encode())
-    typer.echo(f"ends at {at.isoformat()}")
+    echo(f"ends at {at.isoformat()}")
 
 
 def _all_regions(home: Home) -> list[str]:
@@ -470,9 +470,9 @@ def _time(interval: Interval) -> str:
 
 def _show(title: str, rows: list[tuple[Interval, int]]) -> None:
     """Print the payments as a bar chart."""
-    typer.echo(title)
+    echo(title)
     largest = max((abs(amount) for _, amount in rows), default=0) or 1
     places = 4 if largest < MICRO else 2
     for interval, amount in rows:
         bar = ("+" if amount > 0 else "-") * round(_BAR * abs(amount) / largest)
-        typer.echo(f"  {_time(interval)}  {amount / MICRO:>14,.{places}f}  {bar}")
+        echo(f"  {_time(interval)}  {amount / MICRO:>14,.{places}f}  {bar}")

@@ -15,6 +15,7 @@ import typer
 from gridaccord.invoices.customers import CUSTOMERS
 from gridaccord.invoices.ledger import InvoiceError, Ledger, ledger_path, open_ledger
 from gridaccord.invoices.tariffs import read_tariffs
+from gridaccord.terminal import echo
 from gridaccord.web.documents.erasing import erase_customer, files_of
 from gridaccord.web.documents.links import Tokens, customer_link
 from gridaccord.web.documents.writing import TABLE
@@ -62,11 +63,11 @@ def link(
             return await tokens.current(wanted)
 
     for one, token in asyncio.run(current()).items():
-        typer.echo(f"{one}\t" * everybody + customer_link(address, token))
+        echo(f"{one}\t" * everybody + customer_link(address, token))
         if code:
             segno.make_qr(customer_link(address, token), error="m").save(str(code), scale=8)
     if replace:
-        typer.echo("the old link opens nothing now, and all permissions are revoked", err=True)
+        echo("the old link opens nothing now, and all permissions are revoked", err=True)
 
 
 @commands.command()
@@ -83,7 +84,7 @@ def erase(
                 raise InvoiceError(f"{name} is still supplied; set `until` in {CUSTOMERS}, and make the last invoice")
             prices, files = ledger.books.price_list(ledger.supplier), files_of(folder, ledger, name)
             if prices and (owed := ledger.books.account(ledger.supplier, name).owed):
-                typer.echo(f"warning: the account of {name} is open by {money(owed, prices.currency)}", err=True)
+                echo(f"warning: the account of {name} is open by {money(owed, prices.currency)}", err=True)
             if yes:
                 await erase_customer(folder, ledger, name)
             parts = (
@@ -93,8 +94,8 @@ def erase(
                 "the link, and all permissions",
             )
             for part in parts:
-                typer.echo(f"{'erased' if yes else 'would erase'} {part}")
-            typer.echo(_STAYS if yes else f"{_STAYS}\nnothing was erased; add --yes")
+                echo(f"{'erased' if yes else 'would erase'} {part}")
+            echo(_STAYS if yes else f"{_STAYS}\nnothing was erased; add --yes")
 
     asyncio.run(work())
 

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
 from rich.table import Table
 
 from gridaccord.api import invoicing
+from gridaccord.terminal import echo, table_console
 from gridaccord.web.documents.writing import INVOICES
 
 _LINES_SHOWN = 20
@@ -37,17 +37,17 @@ def invoice(
 
     def progress(text: str) -> None:
         if not quiet:
-            typer.echo(text, err=True)
+            echo(text, err=True)
 
     result = invoicing.invoice(
         folder, month, preview=preview, estimate=estimate, reprice=reprice, node=node, chain=chain, progress=progress
     )
     for warning in result["warnings"][:_LINES_SHOWN]:
-        typer.echo(f"warning: {warning}", err=True)
+        echo(f"warning: {warning}", err=True)
     if more := len(result["warnings"][_LINES_SHOWN:]):
-        typer.echo(f"and {more:,} more warnings; --json lists all", err=True)
+        echo(f"and {more:,} more warnings; --json lists all", err=True)
     if as_json:
-        typer.echo(json.dumps(result, indent=1))
+        echo(json.dumps(result, indent=1))
     else:
         _show(result, folder)
 
@@ -65,8 +65,8 @@ def _show(result: Mapping[str, Any], folder: Path) -> None:
         remark = ", ".join([*remarks, *["estimated"] * one["estimated"]])
         cells = *(f"{kwh:,.1f}" for kwh in energies), f"{one['total']:,.2f}"
         table.add_row(str(one["number"]), one["customer"], *cells, remark)
-    Console(width=160, markup=False, emoji=False).print(table)
+    table_console(160).print(table)
     if more := len(shown[_LINES_SHOWN:]):
-        typer.echo(f"and {more:,} more; --json lists all")
+        echo(f"and {more:,} more; --json lists all")
     where = f"see {folder / INVOICES}" if result["final"] else "this preview has issued none"
-    typer.echo(f"{result['month']}: new invoices: {len(invoices):,}, new credit notes: {len(notes):,}; {where}")
+    echo(f"{result['month']}: new invoices: {len(invoices):,}, new credit notes: {len(notes):,}; {where}")

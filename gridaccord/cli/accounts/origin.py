@@ -18,6 +18,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import AsJson, HomePath
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import LEDGER, read_ledger
+from gridaccord.terminal import echo
 
 _WH_PER_MWH = 1_000_000
 
@@ -54,13 +55,13 @@ def origin(
     used, covered = (sum(getattr(row, name) for row in rows) for name in ("used_mwh", "covered_mwh"))
     score = covered / used if used else 0.0
     if as_json:
-        typer.echo(json.dumps({"score": score, "intervals": [asdict(row) for row in rows]}, indent=2))
+        echo(json.dumps({"score": score, "intervals": [asdict(row) for row in rows]}, indent=2))
         return
-    typer.echo(f"{'interval (UTC)':<20} {'region':<10} {'held MWh':>10} {'used MWh':>10} {'covered':>8}")
+    echo(f"{'interval (UTC)':<20} {'region':<10} {'held MWh':>10} {'used MWh':>10} {'covered':>8}")
     for row in rows:
         share = f"{row.covered_mwh / row.used_mwh:.0%}" if row.used_mwh else ""
-        typer.echo(f"{row.interval:<20} {row.region:<10} {row.held_mwh:>10,.3f} {row.used_mwh:>10,.3f} {share:>8}")
-    typer.echo(f"{score:.1%} of the energy is covered by renewable energy of the same hour")
+        echo(f"{row.interval:<20} {row.region:<10} {row.held_mwh:>10,.3f} {row.used_mwh:>10,.3f} {share:>8}")
+    echo(f"{score:.1%} of the energy is covered by renewable energy of the same hour")
 
 
 def _rows(view: View, region: str, owner: str, last: int) -> Iterator[Row]:

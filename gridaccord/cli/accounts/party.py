@@ -25,6 +25,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home, is_address, read_settings
 from coordinator.node.setup.members import write_settings
 from gridaccord.cli.consortium.serve import ChainName, HomePath, view_of
+from gridaccord.terminal import echo
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 
@@ -56,7 +57,7 @@ def card(
     write_settings(
         output, Card(chain=genesis.name, chain_id=genesis.chain_id.hex(), nodes=(node,), authority=authority)
     )
-    typer.echo(f"{output}: parties of {genesis.name} call {address}")
+    echo(f"{output}: parties of {genesis.name} call {address}")
 
 
 @commands.command()
@@ -79,8 +80,8 @@ def new(
     possession = prove_possession(signer, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
     registration = pb.NewParticipant(participant=name, public_key=signer.public_key, possession=possession)
     (folder / _REGISTRATION).write_text(MessageToJson(registration, preserving_proto_field_name=True), "utf-8")
-    typer.echo(name)
-    typer.echo(f"to register this key, send {folder / _REGISTRATION} to a validator of {region.chain}", err=True)
+    echo(name)
+    echo(f"to register this key, send {folder / _REGISTRATION} to a validator of {region.chain}", err=True)
 
 
 def own_region(home: Home, chain: str) -> str:
@@ -124,7 +125,5 @@ def read_excerpt(region: RemoteRegion, last: int = 0) -> Excerpt:
     """Read a party's entries, and say on standard error how recent they are."""
     excerpt = asyncio.run(region.read(last))
     when = f"{datetime.fromtimestamp(excerpt.header.time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
-    typer.echo(
-        f"each entry is proven for {excerpt.whole.chain.name} at height {excerpt.header.height}, {when}", err=True
-    )
+    echo(f"each entry is proven for {excerpt.whole.chain.name} at height {excerpt.header.height}, {when}", err=True)
     return excerpt

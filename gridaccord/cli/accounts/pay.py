@@ -21,6 +21,7 @@ from gridaccord.cli.consortium.serve import (
     submit_once,
     with_client,
 )
+from gridaccord.terminal import echo
 
 if TYPE_CHECKING:
     from coordinator.escrow.protocol.types import SettlementId
@@ -159,6 +160,6 @@ def _show_settlement(sid: SettlementId, reply: pb.SettlementReply, as_json: bool
     from coordinator.node.between.paying import refusal
 
     document = {"sid": str(sid), "state": reply.state, "reason": reply.reason, "deadline": reply.deadline_height}
-    typer.echo(json.dumps(document) if as_json else f"{sid}  {reply.state}")
+    echo(json.dumps(document) if as_json else f"{sid}  {reply.state}")
     if reply.state == "abort":
         raise CallFailed(f"not paid: {refusal(reply)}")

@@ -13,6 +13,7 @@ from coordinator.node.setup import certificates
 from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.members import Member, certify_member
 from gridaccord.cli.consortium.serve import HomePath
+from gridaccord.terminal import echo
 
 ConsortiumFolder = Annotated[
     Path, typer.Argument(metavar="DIR", help="The folder that `gridaccord init` created. It contains `authority`.")
@@ -36,7 +37,7 @@ def renew(
 ) -> None:
     """Create new TLS keys and certificates for an organization. A running node loads them automatically."""
     certificates.renew(folder, organization, datetime.datetime.now(datetime.UTC), days)
-    typer.echo(f"{folder / organization / 'tls'}: renewed for {days} days")
+    echo(f"{folder / organization / 'tls'}: renewed for {days} days")
 
 
 @commands.command()
@@ -52,14 +53,14 @@ def revoke(
 ) -> None:
     """Revoke certificates. Then copy the revocation list, `revoked.pem`, to every node's `tls` folder."""
     revoked = certificates.revoke(folder, file, datetime.datetime.now(datetime.UTC))
-    typer.echo(f"{revoked}: copy it to the folder tls of every node")
+    echo(f"{revoked}: copy it to the folder tls of every node")
 
 
 @commands.command()
 def extend(folder: ConsortiumFolder, days: Days = certificates.AUTHORITY_DAYS) -> None:
     """Renew the certificate authority's own certificate. Then copy `authority.pem` to every node's `tls` folder."""
     path = certificates.extend(folder, datetime.datetime.now(datetime.UTC), days)
-    typer.echo(f"{path}: valid for {days} days; copy it to the folder tls of every node")
+    echo(f"{path}: valid for {days} days; copy it to the folder tls of every node")
 
 
 @commands.command()
@@ -69,7 +70,7 @@ def request(home: HomePath, output: Output = Path("requests.pem")) -> None:
     The file contains no secrets. Send it to the organization that has the certificate authority's key.
     """
     replace_file(output, certificates.request_all(Home(home)))
-    typer.echo(f"{output}: send it to the certificate authority")
+    echo(f"{output}: send it to the certificate authority")
 
 
 @commands.command()
@@ -103,7 +104,7 @@ def certify(
         )
         names = [identity.name for identity in identities]
     replace_file(output, signed)
-    typer.echo(f"{output}: certificates of {', '.join(names)}, valid for {days} days; send the file back")
+    echo(f"{output}: certificates of {', '.join(names)}, valid for {days} days; send the file back")
 
 
 @commands.command()
@@ -113,4 +114,4 @@ def install(
 ) -> None:
     """Install new certificates in a node's folder. A running node loads them automatically."""
     holders = certificates.install(Home(home), file.read_bytes())
-    typer.echo(f"{home / 'tls'}: new certificates for {', '.join(holders)}")
+    echo(f"{home / 'tls'}: new certificates for {', '.join(holders)}")

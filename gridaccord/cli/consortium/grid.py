@@ -24,6 +24,7 @@ from coordinator.node.setup.home import GRID, Home, read_settings
 from coordinator.node.setup.interval_files import read_public
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
+from gridaccord.terminal import echo
 from topology.dc import UNLIMITED_W
 from topology.errors import suggestion
 from topology.region_files import read_region
@@ -64,9 +65,9 @@ def change(
         raise ConfigurationError(f"{file}: {error}") from None
     if not check:
         region.announce(wanted, address)
-    typer.echo("\n".join(_described(wanted)))
+    echo("\n".join(_described(wanted)))
     for warning in warnings:
-        typer.echo(f"warning: {warning}", err=True)
+        echo(f"warning: {warning}", err=True)
 
 
 @commands.command()
@@ -83,9 +84,9 @@ def withdraw(
     nothing = GridChange(name, region.open_s)
     warnings = region.check(nothing)
     region.announce(nothing, address)
-    typer.echo(f"{name}: withdrawn from {_time(nothing.from_s)}")
+    echo(f"{name}: withdrawn from {_time(nothing.from_s)}")
     for warning in warnings:
-        typer.echo(f"warning: {warning}", err=True)
+        echo(f"warning: {warning}", err=True)
 
 
 @commands.command()
@@ -98,11 +99,11 @@ def show(home: HomePath, chain: RegionName = "", as_json: AsJson = False) -> Non
     )
     if as_json:
         rows = [asdict(one) | {"until_s": None if one.until_s == FOREVER_S else one.until_s} for one in changes]
-        typer.echo(json.dumps({"region": region.name, "open_s": region.open_s, "changes": rows, "skipped": skipped}))
+        echo(json.dumps({"region": region.name, "open_s": region.open_s, "changes": rows, "skipped": skipped}))
         return
     lines = [f"region {region.name}: the first open interval starts at {_time(region.open_s)}"]
     lines += [line for one in changes for line in _described(one)] or ["no changes"]
-    typer.echo("\n".join((*lines, *(f"skipped: {reason}" for reason in skipped))))
+    echo("\n".join((*lines, *(f"skipped: {reason}" for reason in skipped))))
 
 
 class _Region:
@@ -218,7 +219,7 @@ class _Region:
         planned = RegionIntervals.of(view_of(self._home, self.name)).grids.planned()
         open_s = max((one.announced.open_s for one in planned if one.change == wanted), default=0)
         if open_s > wanted.from_s:
-            typer.echo(f"warning: a gate has closed meanwhile; nothing changes before {_time(open_s)}", err=True)
+            echo(f"warning: a gate has closed meanwhile; nothing changes before {_time(open_s)}", err=True)
 
 
 def _regions(home: Home) -> list[str]:

@@ -55,6 +55,7 @@ from gridaccord.cli.consortium.serve import (
     view_of,
     with_client,
 )
+from gridaccord.terminal import echo
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from protos.gridaccord.v1 import service_pb2 as service_pb
 
@@ -92,7 +93,7 @@ def keys(
         remedy = "; rename the folder" if error.errors()[0]["loc"] == ("name",) else ""
         raise ConfigurationError(f"{home}: {explain(error, Organization, given)}{remedy}") from None
     create_member(home, organization)
-    typer.echo(f"{home / MEMBER}: send this file to the other organizations")
+    echo(f"{home / MEMBER}: send this file to the other organizations")
 
 
 @commands.command()
@@ -131,13 +132,13 @@ def admit(
         if unknown := sorted({*chains} - known):
             raise ConfigurationError(f"--chain: there is no chain {unknown[0]}; use {', '.join(sorted(known))}")
         if add_peer(opened, new):
-            typer.echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
+            echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
         # Even without a seat on a chain, the member needs registered keys there to hold money and to relay to the hub.
         for name in own:
             await _register(client, opened, name, new)
         for name in chains:
             if name not in own:
-                typer.echo(f"{name}: not signalled, because this node votes only on {', '.join(own)}")
+                echo(f"{name}: not signalled, because this node votes only on {', '.join(own)}")
                 continue
             seated, voter = _next_seats(opened, name), validator_of(new.name)
             await _signal_seats(client, opened, name, seated if voter in seated else (*seated, voter), new)
@@ -147,8 +148,8 @@ def admit(
     if output is not None:
         write_first_files(opened, new, chains, output)
         for line in add_snapshots(opened, output) if snapshot else ():
-            typer.echo(line)
-        typer.echo(f"{output}: send this folder to {new.name}")
+            echo(line)
+        echo(f"{output}: send this folder to {new.name}")
 
 
 @commands.command()
@@ -163,10 +164,10 @@ def join(
     """
     settings = merge_first_files(home, folders)
     for line in install_snapshots(Home(home), folders, audit_progress(quiet=quiet)):
-        typer.echo(line)
+        echo(line)
     for verb, chains in (("validates", settings.chains), ("follows", settings.follows)):
         if chains:
-            typer.echo(f"{settings.name} {verb} {', '.join(chain.name for chain in chains)}")
+            echo(f"{settings.name} {verb} {', '.join(chain.name for chain in chains)}")
 
 
 @commands.command()
@@ -183,11 +184,11 @@ def rotate(home: HomePath, address: Address = "") -> None:
         for name, (chain_id, at) in validators.items():
             try:
                 async with Client(at, opened.credentials("gateway")) as validator:
-                    typer.echo(f"{name}: {await _rotate_on(validator, opened, chain_id, new)}")
+                    echo(f"{name}: {await _rotate_on(validator, opened, chain_id, new)}")
             except CallFailed as error:
                 raise CallFailed(f"chain {name}: {error}; repeat the command to finish the rotation") from None
         finish_rotation(opened)
-        typer.echo(f"{home / MEMBER}: send this file to the certificate authority")
+        echo(f"{home / MEMBER}: send this file to the certificate authority")
 
     with_client(home, address, "gateway", work)
 
@@ -211,7 +212,7 @@ async def _find_validator(client: Client, home: Home, chain: str) -> tuple[bytes
             async with Client(peer.address, home.credentials("gateway")) as other:
                 status = await other.call("GetStatus", service_pb.StatusRequest())
         except CallFailed as error:
-            typer.echo(f"skipped {error}", err=True)
+            echo(f"skipped {error}", err=True)
             continue
         if any(one.chain_id == chain_id and one.healthy for one in status.chains):
             return chain_id, peer.address
@@ -338,7 +339,7 @@ async def _register(client: Client, home: Home, chain: str, new: Member) -> None
         elif known.public_key != public_key:
             replaced.append(message)
     if replaced:
-        typer.echo(f"{chain}: this replaces the current keys of {new.name}")
+        echo(f"{chain}: this replaces the current keys of {new.name}")
         await _signal_change(client, home, chain, "participants", pb.Participants(participants=replaced))
 
 
@@ -355,10 +356,10 @@ async def _signal_seats(
     known = [registry.participant_of(view, name) for name in (new.keys if new else ())]
     has_keys = new is None or [one and one.public_key for one in known] == [key for key, _ in new.keys.values()]
     if has_keys and registry.committee(view, registry.PENDING).names == names:
-        typer.echo(f"{chain}: a quorum agrees; after the next epoch, {len(names)} organizations vote")
+        echo(f"{chain}: a quorum agrees; after the next epoch, {len(names)} organizations vote")
     else:
         quorum = registry.committee(view, registry.CURRENT).quorum
-        typer.echo(f"{chain}: signalled; it takes effect if {quorum} organizations signal the same change")
+        echo(f"{chain}: signalled; it takes effect if {quorum} organizations signal the same change")
 
 
 async def _signal_version(client: Client, home: Home, chains: list[str], encoded: bytes) -> None:
@@ -372,7 +373,7 @@ async def _signal_version(client: Client, home: Home, chains: list[str], encoded
         if not is_chosen(chain):
             await carry_out(client, home, chain, SIGNAL, encoded)
         state = ", which is in force" if in_force(view_of(home, chain), version) else ""
-        typer.echo(f"{chain}: {'a quorum agrees on' if is_chosen(chain) else 'signalled'} version {version}{state}")
+        echo(f"{chain}: {'a quorum agrees on' if is_chosen(chain) else 'signalled'} version {version}{state}")
 
 
 async def _signal_change(client: Client, home: Home, chain: str, kind: str, message: Message) -> None:

@@ -24,6 +24,7 @@ from coordinator.node.setup.members import describe_member
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.consortium.serve import AsJson, Output
 from gridaccord.results.run_ledgers import CONSORTIUM, LEDGER, chain_file
+from gridaccord.terminal import echo
 
 _GENESIS = "genesis.json"
 _OF_THE_OLD_CHAINS = shutil.ignore_patterns("*.sqlite*", "consensus.journal*", "sign.guard*", _GENESIS)
@@ -54,7 +55,7 @@ def migrate(
         chains = {}
         for name in sorted({path.parent.name for path in own}):
             if not quiet:
-                typer.echo(f"auditing chain {name}", err=True)
+                echo(f"auditing chain {name}", err=True)
             chains[name] = _longest([path for path in copies if path.parent.name == name], stack)
         successors = _successors(chains)
     missing = _write(folder, output, successors)
@@ -143,14 +144,14 @@ def _print_json(output: Path, successors: Mapping[str, Successor], missing: Sequ
         }
         for name, one in successors.items()
     }
-    typer.echo(json.dumps({"folder": str(output), "chains": chains, "missing": [*map(str, missing)]}, indent=2))
+    echo(json.dumps({"folder": str(output), "chains": chains, "missing": [*map(str, missing)]}, indent=2))
 
 
 def _show(output: Path, successors: Mapping[str, Successor], missing: Sequence[Path]) -> None:
     for name, one in successors.items():
-        typer.echo(f"chain {name}  {one.genesis.chain_id.hex()}  follows block {one.old.state.header.height}")
+        echo(f"chain {name}  {one.genesis.chain_id.hex()}  follows block {one.old.state.header.height}")
         for note in one.notes:
-            typer.echo(f"  {note}")
+            echo(f"  {note}")
     for path in missing:
-        typer.echo(f"{path} is missing; copy it from a validator of this region, once that has migrated")
-    typer.echo(f"All organizations must have these ids. Then serve from {output}, and never from the old folder again.")
+        echo(f"{path} is missing; copy it from a validator of this region, once that has migrated")
+    echo(f"All organizations must have these ids. Then serve from {output}, and never from the old folder again.")

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.terminal import echo
 from gridaccord_base.text import printable
 
 if TYPE_CHECKING:
@@ -62,13 +63,13 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     settings = read_settings(consortium, Consortium)
     created = create_consortium(settings, output, datetime.datetime.now(datetime.UTC), consortium.parent)
     for organization in created.organizations:
-        typer.echo(f"{output / organization.name}  listens on {organization.listen or organization.address}")
+        echo(f"{output / organization.name}  listens on {organization.listen or organization.address}")
     for chain in created.chains:
         genesis = Home(output / created.seats(chain)[0]).genesis(chain.name)
-        typer.echo(f"chain {chain.name}  {genesis.chain_id.hex()}")
+        echo(f"chain {chain.name}  {genesis.chain_id.hex()}")
     unused = _unused_parts(settings.intervals, consortium.parent) if settings.intervals else ()
     for warning in (*created.warnings, *unused):
-        typer.echo(f"warning: {warning}", err=True)
+        echo(f"warning: {warning}", err=True)
 
 
 def _unused_parts(intervals: IntervalSettings, base: Path) -> list[str]:
@@ -134,7 +135,7 @@ def status(
             reply = await client.call("GetStatus", pb.StatusRequest())
             scores = scores_of(opened, opened.settings.organization)
             document = {**status_document(reply), "scores": scores}
-            typer.echo(json.dumps(document, indent=None if watch else 2) if as_json else _shown(reply, scores))
+            echo(json.dumps(document, indent=None if watch else 2) if as_json else _shown(reply, scores))
             if not watch:
                 return
             await asyncio.sleep(1.0)
@@ -158,7 +159,7 @@ async def _ready(client: Client, home: Home) -> None:
         if not reason:
             return
         if reason != shown:
-            typer.echo(f"waiting: {reason}", err=True)
+            echo(f"waiting: {reason}", err=True)
             shown = reason
         await asyncio.sleep(0.5)
 
@@ -221,9 +222,9 @@ def show_outcome(reply: pb.SubmitReply, as_json: bool) -> None:
     """Print the outcome of a final transaction. Exit with code 1 if the chain has refused it."""
     shown = {"digest": reply.digest.hex(), "height": reply.height, "code": reply.code, "detail": reply.detail}
     result = "refused" if reply.code else "final"
-    typer.echo(json.dumps(shown) if as_json else f"{reply.digest.hex()}  {result} at height {reply.height}")
+    echo(json.dumps(shown) if as_json else f"{reply.digest.hex()}  {result} at height {reply.height}")
     if reply.code:
-        typer.echo(f"error: not carried out: {reply.code}: {reply.detail}".removesuffix(": "), err=True)
+        echo(f"error: not carried out: {reply.code}: {reply.detail}".removesuffix(": "), err=True)
         raise typer.Exit(1)
 
 
@@ -267,7 +268,7 @@ async def submit_once(
     if key and kept.exists():
         signed, done = await _kept(client, chain_id, known, kept, wanted)
         if done is not None:
-            typer.echo(f"transaction {done.digest.hex()}", err=True)
+            echo(f"transaction {done.digest.hex()}", err=True)
             return done
     was_sent_before = signed is not None
     if signed is None:
@@ -278,7 +279,7 @@ async def submit_once(
             kept.parent.mkdir(exist_ok=True)
             replace_file(kept, wanted + signed.encoded)
     digest = signed.digest(chain_id)
-    typer.echo(f"transaction {digest.hex()}", err=True)
+    echo(f"transaction {digest.hex()}", err=True)
     try:
         request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
         reply: pb.SubmitReply = await client.call("Submit", request, FINAL_WITHIN_S)

@@ -25,6 +25,7 @@ from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.invoices.auditing import wrong_invoice
 from gridaccord.results.run_ledgers import chain_file, is_region
+from gridaccord.terminal import echo
 
 LEDGER_FILE = "ledger.sqlite"
 _CHAIN_ID_DIGITS = 64
@@ -75,12 +76,12 @@ def audit(
     seconds = time.monotonic() - started
     if as_json:
         document = {"valid": report.valid, **asdict(report), "seconds": round(seconds, 3)}
-        typer.echo(json.dumps(document, indent=2, allow_nan=False))
+        echo(json.dumps(document, indent=2, allow_nan=False))
     else:
         _show(report, seconds, trusted=chain_id is not None or trusted is not None)
     if report.finding is not None:
         if not as_json:
-            typer.echo(f"error: {report.finding}", err=True)
+            echo(f"error: {report.finding}", err=True)
         raise typer.Exit(1)
 
 
@@ -136,10 +137,10 @@ def _show(report: AuditReport, seconds: float, *, trusted: bool) -> None:
         "result": "valid" if report.valid else "NOT valid",
     }
     for name, value in pairs.items():
-        typer.echo(f"{name:<12}  {value}")
+        echo(f"{name:<12}  {value}")
     if report.disputed:
-        typer.echo(f"{'disputed':<12}  {report.readings_disputed:,} readings lack their device's signature:")
-        typer.echo("\n".join(f"  {line}" for line in report.disputed))
+        echo(f"{'disputed':<12}  {report.readings_disputed:,} readings lack their device's signature:")
+        echo("\n".join(f"  {line}" for line in report.disputed))
 
 
 def _rate(number: int, unit: str, seconds: float) -> str:

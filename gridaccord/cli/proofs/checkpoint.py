@@ -14,6 +14,7 @@ from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.cli.proofs.provable import read_proofs, sentence_of
 from gridaccord.results.run_ledgers import ChainFile, chain_files
+from gridaccord.terminal import echo
 
 NodeFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node, also in a run.")]
 
@@ -29,7 +30,7 @@ def checkpoint(
         raise ConfigurationError(f"{home}: choose a chain with --chain; the node has {', '.join(files)}")
     with Store.open(files[chain or next(iter(files))].path, read_only=True) as store:
         text = TrustedCheckpoint.of(store).text
-    typer.echo(text, nl=False)
+    echo(text, nl=False)
     if output is not None:
         output.write_text(text, encoding="utf-8")
 
@@ -48,7 +49,7 @@ def recertify(
         raise ConfigurationError(f"{home}: has no ledger of the proof's chain; ask one of that chain's validators")
     with Store.open(ledger.path, read_only=True) as store:
         proof = recertified(store, proof)
-    typer.echo(sentence_of(proof, Ed25519Scheme()))
+    echo(sentence_of(proof, Ed25519Scheme()))
     output.write_text(proof.to_json(), encoding="utf-8")
 
 

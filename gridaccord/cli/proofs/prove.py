@@ -20,6 +20,7 @@ from gridaccord.cli.proofs.audit import ChainId, CheckpointFile, read_chain_id
 from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own, read_proofs, sentence_of
 from gridaccord.cli.proofs.short_form import is_short_form, prove_short
 from gridaccord.results.run_ledgers import chain_files
+from gridaccord.terminal import echo
 from topology.errors import suggestion
 
 _FORMS = [f"{name} {' '.join(kind.arguments)}" for name, kind in KINDS.items()]
@@ -48,7 +49,7 @@ def prove(
     if len(subject) != len(KINDS[kind].arguments):
         raise ConfigurationError(f"write: gridaccord prove {home} {kind} {' '.join(KINDS[kind].arguments)}")
     proof = _prove(home, kind, subject, chain, address)
-    typer.echo(proof.to_json().rstrip() if as_json else proof.statement)
+    echo(proof.to_json().rstrip() if as_json else proof.statement)
     if output is not None:
         output.write_text(proof.to_json(), encoding="utf-8")
 
@@ -89,10 +90,10 @@ def verify(
     for proof in read_proofs(file):
         if expected not in (None, found := proof.chain.chain_id):
             raise InvalidProof(f"chain: the proof is for chain {found.hex()}, but another one was expected")
-        typer.echo(sentence_of(proof, Ed25519Scheme(), trusted))
+        echo(sentence_of(proof, Ed25519Scheme(), trusted))
     if trusted is not None:
-        typer.echo(f"valid: signed by the validators of the checkpoint of {trusted.time}, or by their successors")
+        echo(f"valid: signed by the validators of the checkpoint of {trusted.time}, or by their successors")
     elif expected is None:
-        typer.echo("valid for the chain that the file names; use --chain-id to check that it is the right one")
+        echo("valid for the chain that the file names; use --chain-id to check that it is the right one")
     else:
-        typer.echo("valid on the chain with the expected id")
+        echo("valid on the chain with the expected id")

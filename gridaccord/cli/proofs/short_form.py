@@ -8,8 +8,6 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-import typer
-
 from coordinator.consensus.header import Header, decode_header
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.formats.receipt import Receipt
@@ -22,6 +20,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import chain_of, with_client
 from gridaccord.cli.proofs.provable import prove_from
 from gridaccord.results.run_ledgers import chain_files
+from gridaccord.terminal import echo
 from protos.gridaccord.v1 import service_pb2 as pb
 
 
@@ -68,4 +67,4 @@ def _show(words: Sequence[str], header: Header, fact: Account | Receipt, as_json
         proven = {"transaction": words[0], "place": fact.place, "code": fact.code}
     proven |= {"height": header.height, "block": header.digest.hex(), "chain_id": header.chain_id.hex()}
     lines = (f"{name:<12}  {value}" for name, value in {**proven, "result": "proven from genesis"}.items())
-    typer.echo(json.dumps(proven, indent=2) if as_json else "\n".join(lines))
+    echo(json.dumps(proven, indent=2) if as_json else "\n".join(lines))

@@ -38,6 +38,7 @@ from gridaccord.cli.proofs.provable import decimal, during, money, seconds_of, s
 from gridaccord.results.errors import RunError
 from gridaccord.results.ledger_blocks import validator_names
 from gridaccord.results.run_ledgers import LEDGER, ChainFile, chain_file, has_module, region_files
+from gridaccord.terminal import echo
 
 _T = TypeVar("_T")
 _STEPS_SHOWN = 4
@@ -79,7 +80,7 @@ def trace(
             links = [*_links(region, center, interval, device, resource, position)]
         title = f"{device} {during(interval)}, region {chain.name}"
         if as_json:
-            typer.echo(json.dumps({"about": title, "links": [asdict(link) for link in links]}, indent=2))
+            echo(json.dumps({"about": title, "links": [asdict(link) for link in links]}, indent=2))
         else:
             _show(title, links)
         return
@@ -95,10 +96,10 @@ def _hub(region: ChainFile) -> ChainFile | None:
 
 
 def _show(title: str, links: Sequence[Link]) -> None:
-    typer.echo(title)
+    echo(title)
     for link in links:
-        typer.echo(f"  {link.step:<12} {link.text}")
-        typer.echo(f"  {'':<12} {link.chain}, block {link.height}, signed by {', '.join(link.signed_by)}")
+        echo(f"  {link.step:<12} {link.text}")
+        echo(f"  {'':<12} {link.chain}, block {link.height}, signed by {', '.join(link.signed_by)}")
 
 
 @dataclass(frozen=True, slots=True)

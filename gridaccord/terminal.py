@@ -1,0 +1,33 @@
+"""The output of all commands. It holds names from files and chains, whose control characters must not act."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any
+
+import typer
+
+from gridaccord_base.text import printable_lines
+
+if TYPE_CHECKING:
+    from rich.console import Console
+    from rich.text import Text
+
+_CONTROLS = re.compile(r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+"""All but tabs and the ends of lines, and those that reverse the direction of text."""
+
+
+def echo(message: object = "", *, err: bool = False, nl: bool = True) -> None:
+    """Print a message. Control characters appear as the escapes of JSON, so JSON keeps its meaning."""
+    typer.echo(_CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", str(message)), err=err, nl=nl)  # noqa: TID251
+
+
+def table_console(width: int | None, *, highlight: bool = True) -> Console:
+    """Return a console for tables on standard output, which takes all text literally."""
+    from rich.console import Console
+
+    class Literal(Console):
+        def render_str(self, text: str, **options: Any) -> Text:
+            return super().render_str(printable_lines(text), **options)
+
+    return Literal(highlight=highlight, markup=False, emoji=False, width=width)
