@@ -68,7 +68,7 @@ def _stepped(day: RegionDay, focus_w: Focus, rules: MarketRules, growth: int) ->
 
 def _offering(day: RegionDay, stepped: _Stepped) -> RegionDay:
     units = tuple(
-        replace(unit, outputs=tuple(one and Output.of(one) for one in stepped[unit.name]))
+        replace(unit, outputs=tuple(Output.of(one) if one else None for one in stepped[unit.name]))
         if unit.name in stepped
         else unit
         for unit in day.assets.units

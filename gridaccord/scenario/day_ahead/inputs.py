@@ -168,7 +168,7 @@ def _units(
     for unit in case.grid.resources:
         if unit.id in planned:
             name, rules = case.grid.resource_names[unit.id], planned[unit.id]
-            own = [offer and Output.of(offer) for offer in running[name]]
+            own = [Output.of(offer) if offer else None for offer in running[name]]
             if unit.bus not in case.grid.bus_position or case.grid.carrier_of[unit.bus] != ELECTRICITY:
                 rules = rules._replace(max_reserve_mw=0.0)
             forced = tuple(number for number, one in enumerate(intervals) if _is_forced(unit.id, one))
