@@ -1,5 +1,6 @@
 """Regions that do not trust each other clear one electricity market.
 
+terminal   the output of all commands
 scenario/  turns a scenario file into a market and a consortium
 simulation/  the market in memory, with pricing rules and for learning agents
 study/     couples the regions of a case, without chains or devices
@@ -18,7 +19,6 @@ openadr/   serves prices to devices, and receives their usage reports
 web/       serves pages for the public, for customers and for operators
 api/       the functions that this package exports
 cli/       the command `gridaccord`
-terminal   the output of all commands
 """
 
 from importlib import import_module
