@@ -23,7 +23,6 @@ from actors.cluster.machines.homes import check_quorum, elsewhere, process_homes
 from actors.cluster.machines.load import FleetId, chain_loads, fleet_groups, gateway_groups, load_of
 from actors.cluster.machines.machine import LOG, Machine, MachineLost
 from actors.cluster.machines.placement import choose_hosts, place_processes, share_machines
-from actors.cluster.machines.prestart import prestarted_workers
 from actors.cluster.machines.processes import Division, ProcessId, reunite
 from actors.cluster.machines.sharing import Tenant
 from actors.cluster.region_actor import RegionActors
@@ -92,14 +91,12 @@ class RayBackend:
         self._is_warm = False
 
     @contextmanager
-    def warming_up(self, organizations: int) -> Iterator[None]:
-        """Start the run's own cluster now, so that its processes load their code before `start` needs them."""
+    def warming_up(self) -> Iterator[None]:
+        """Start the run's own cluster now, before `start` needs it."""
         if not is_own_cluster(self._cluster.address):
             yield
             return
-        shared = (RegionActors, DeviceFleets)
-        with prestarted_workers(organizations + len(shared), [one.__module__ for one in (ValidatorHost, *shared)]):
-            connect(self._cluster.address)
+        connect(self._cluster.address)
         take_back_signals()
         self._is_warm = True
         try:

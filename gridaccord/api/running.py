@@ -150,7 +150,7 @@ def _run_intervals(
             listener.say("the areas first decide which units run")
             if not in_process:
                 # The chains depend on the plans, but the processes that will run them do not.
-                stack.enter_context(on_ray.warming_up(len(scenario.organizations)))
+                stack.enter_context(on_ray.warming_up())
             return lambda line: listener.say(f"  {line}")
 
         prepared = prepare(scenario, folder, resume=resume, begin_planning=begin_planning)

@@ -6,7 +6,6 @@ machine    another machine of the cluster, to which a run lends folders
 load       estimates the work of fleets and regions, and divides it among processes
 sharing    calls one of several objects that share a Ray actor
 ports      finds free ports
-prestart   starts the workers of a new cluster early
 processes  divides an organization's chains among several processes
 placement  chooses a machine for each organization and each of its processes
 """
