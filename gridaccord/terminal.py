@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from rich.text import Text
 
 _CONTROLS = re.compile(r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
-"""All but tabs and the ends of lines, and those that reverse the direction of text."""
+"""Control characters, and marks that reverse the direction of text. Tabs and the ends of lines pass."""
 
 
 def echo(message: object = "", *, err: bool = False, nl: bool = True) -> None:

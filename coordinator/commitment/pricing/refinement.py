@@ -73,10 +73,8 @@ def _offering(day: RegionDay, stepped: _Stepped) -> RegionDay:
         else unit
         for unit in day.assets.units
     )
-    offers = [
-        [(one.id in stepped and stepped[one.id][number]) or one for one in given]
-        for number, given in enumerate(day.offers)
-    ]
+    new = {(name, number): one for name, own in stepped.items() for number, one in enumerate(own) if one}
+    offers = [[new.get((one.id, number), one) for one in given] for number, given in enumerate(day.offers)]
     return replace(day, assets=replace(day.assets, units=units), offers=offers, listed_as=day.listed)
 
 

@@ -46,7 +46,7 @@ from topology.arrays import FloatArray
 
 _EASING_W = 4
 Grid = tuple[Sequence[PrivateRows], Sequence[GridState]]
-"""What a region knows of its networks, and of each interval."""
+"""A region's own rows of each network, and the state of its grid in each interval."""
 
 
 @dataclass(frozen=True, slots=True)
