@@ -1,7 +1,7 @@
 """Protocol versions: which rules are in force on a chain. Old blocks run under their old rules forever.
 
 The version is part of the state. Handlers, validators that draft a statement, and audits therefore all ask
-`in_force`, and get the same answer. A new kind of transaction is listed in `Module.since` instead.
+whether a `Rule` applies, and get the same answer. A new kind of transaction has its rule's version in `Module.since`.
 
 A quorum can raise the version between any two blocks, and each chain does so at its own moment. It follows that:
 
@@ -13,15 +13,56 @@ A quorum can raise the version between any two blocks, and each chain does so at
 
 from __future__ import annotations
 
+from enum import Enum, unique
+
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Record, has_additions
 from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.view import View
 
 VERSION_1, VERSION_2, VERSION_3 = 1, 2, 3
-SUPPORTED_VERSIONS = (VERSION_1, VERSION_2, VERSION_3)
+SUPPORTED_VERSIONS = (1, 2, 3, 4)
 NEWEST_VERSION = SUPPORTED_VERSIONS[-1]
 """The version with which new chains start."""
+
+
+@unique
+class Rule(Enum):
+    """Each rule that chains have gained, with its first protocol version. The manual has the same table."""
+
+    METER_EVENTS = 2, "Each meter has a log of its installation, exchanges, rollovers and corrections."
+    METER_CEILINGS = 2, "A reading must be possible at the meter's connection."
+    GATEWAY_BATCHES = 2, "A chain may let a gateway sign one batch for all its meters."
+    BILLS_COVER_GAPS = 2, "A bill also covers the time without a market before its interval."
+    METERED_FROM_REGISTRATION = 2, "The chain notes the first interval of each new resource."
+    OFFERS_BIND_AT_GATE = 2, "Scores and connections at gate closure decide which sealed offers count."
+    GRID_CHANGES = 2, "An operator can change its grid while the market runs."
+    CLEARING_WITHOUT_HUB = 2, "A region clears alone if the hub makes no progress."
+    DAY_FACTS = 2, "The formula of a contract can use `day_s` and `day_elapsed_s`."
+    SYMMETRIC_LOGIC = 2, 'Either side decides a formula\'s "and" or "or", even if the other divides by zero.'
+    AVAILABILITY_NEEDS_CAPACITY = 2, "A contract pays for `available_wh` only at a limited connection."
+
+    ADDED_FIELDS = 3, "Day-ahead models and plans may have fields that earlier releases lack."
+    EXACT_CLEARING = 3, "Prices belong to the exact limits, equal offers share, and a feeder is one offer curve."
+    VOLTAGES_IN_SCHEDULES = 3, "A schedule can state voltages."
+    CONNECTION_LIMITS = 3, "A region can give each connection limits with its schedule."
+    OPERATOR_METERS = 3, "The grid's operator can meter the resources of others."
+    WITHDRAWAL_BILLED_ALONE = 3, "A point that lacks only its injection is billed for its measured withdrawal."
+    FLOWS_IN_BILLS = 3, "Bills state injection and withdrawal separately for the contracts that need them."
+    SHARES_FOLLOW_CORRECTIONS = 3, "Shared charges have a line for each owner, which follows corrected bills."
+    DAY_AHEAD_MARKET = 3, "A plan can have prices and positions, and longer intervals than real time."
+    PLANS_LOOK_AHEAD = 3, "A plan looks beyond its day, values stored energy, and has a bound on its cost."
+    EASED_FIRST_STATE = 3, "A unit's state from the day before is eased if its model cannot go on from it."
+    INVOICES = 3, "A chain holds price lists, supply contracts and invoices."
+    CONSENT = 3, "Customers grant and withdraw access to their readings."
+
+    def __init__(self, since: int, meaning: str) -> None:
+        self.since = since
+        self.meaning = meaning
+
+    def applies(self, view: View) -> bool:
+        """Return whether the rule applies on a chain: in the block being executed, or else in the next."""
+        return in_force(view, self.since)
 
 
 def in_force(view: View, version: int) -> bool:
@@ -31,5 +72,6 @@ def in_force(view: View, version: int) -> bool:
 
 def refuse_additions(view: View, record: Record) -> None:
     """Raise DecodeError, as earlier releases do, if a record uses added fields before their version is in force."""
-    if not in_force(view, VERSION_3) and has_additions(record):
-        raise DecodeError(f"this {type(record).__name__} needs protocol version {VERSION_3}; raise the chain's version")
+    if not Rule.ADDED_FIELDS.applies(view) and has_additions(record):
+        needed = Rule.ADDED_FIELDS.since
+        raise DecodeError(f"this {type(record).__name__} needs protocol version {needed}; raise the chain's version")
