@@ -20,15 +20,19 @@ from topology.pypsa.reading import is_pypsa
 from topology.region_files import read_region
 
 _FILE = "market.json"
-_FORMAT = Format("market", 2)
-"""Format 2 says that the run read its case with all kinds of records."""
+_FORMAT = Format("market", 3)
+"""Format 2 says that the run read its case with all kinds of records. Format 3 has `Choices.is_before_0_5`."""
 _CHOICES = TypeAdapter(Choices)
 
 
 def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
     """Write the choices that the market of a run rests on."""
     choices = Choices(
-        market.case.grid.convention, market.region_of_site, market.parameters.focus_w, market.parameters.forecast
+        market.case.grid.convention,
+        market.region_of_site,
+        market.parameters.focus_w,
+        market.parameters.forecast,
+        market.is_before_0_5,
     )
     replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())
 

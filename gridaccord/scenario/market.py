@@ -81,6 +81,8 @@ class Choices:
     region_of_site: Mapping[str, str]
     focus_w: Focus | None
     forecast: Forecast | None = None
+    is_before_0_5: bool = True
+    """Whether a release before 0.5.0 began the run. Those did not write this field."""
 
 
 Reshape = Callable[[Grid, Mapping[str, str]], Grid]
@@ -111,6 +113,8 @@ class ScenarioMarket:
     """With two stages: the market that is expected a day ahead. This one then has the intervals of real time."""
     is_priced: bool = False
     """Whether the plans of this market have prices and positions."""
+    is_before_0_5: bool = False
+    """Whether this is a stored run of a release before 0.5.0. It keeps that release's days, actual values and bids."""
     _stored: list[StoredEnergy] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -354,7 +358,7 @@ def _market(
     market = ScenarioMarket(
         case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices), is_saved
     )
-    return replace(market, look_ahead_h=scenario.look_ahead_h)
+    return replace(market, look_ahead_h=scenario.look_ahead_h, is_before_0_5=bool(choices and choices.is_before_0_5))
 
 
 def _with_co2_price(

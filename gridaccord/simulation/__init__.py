@@ -12,8 +12,7 @@ zones        the market of price zones, within capacities or margins
 pricing      the rules that turn a dispatch into payments
 commitment   the costs of starts and the side payments of each planned day
 setting      all that a scenario fixes before the first interval
-operating    the planned units and stores in real time: when they run, and what power they can have
-two_stages   plans and sells each day, starts quick units, and settles positions
+day          plans each day, runs its units in real time, and closes it
 connections  the export and import limits of connections
 simulation   offers, clearing and payments, one interval after another
 result       the data frames of a simulation

@@ -29,11 +29,11 @@ from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
 from gridaccord.simulation.commitment import DayAccounts
 from gridaccord.simulation.connections import Connections
+from gridaccord.simulation.day.market_days import Sold, TwoStages
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.two_stages import Sold, TwoStages
 from gridaccord.simulation.zones import ZonalResult
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork

@@ -15,9 +15,9 @@ from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w
 from gridaccord.scenario.market import relaxes_minimums
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
 from gridaccord.scenario.units import rules_for
+from gridaccord.simulation.day.market_days import TOTALS
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
-from gridaccord.simulation.two_stages import TOTALS
 from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
 from gridaccord.study.day_ahead import COMMITTED, DayAhead, shown_names, sold_rows
 from gridaccord.study.reading import CoupledInterval, read_outcome

@@ -31,7 +31,7 @@ from coordinator.market.offers import Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay
-from gridaccord.simulation.operating import RunningStore, RunningUnit, Trial, loses_by_running, switch_quick_units
+from gridaccord.simulation.day.operating import RunningStore, RunningUnit, Trial, loses_by_running, switch_quick_units
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray
 from topology.units import W_PER_MW
