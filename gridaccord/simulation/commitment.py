@@ -1,16 +1,32 @@
-"""Unit commitment in a simulation: the money that is due when a day ends."""
+"""The money of planned days in a simulation: positions, reserves, the costs of starts, and uplift."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from copy import copy, deepcopy
+from dataclasses import replace
+from typing import NamedTuple
 
 import numpy as np
 
+from coordinator.commitment.costs import (
+    as_operated,
+    day_cost_micro,
+    shares_micro,
+    side_payment_micro,
+    switching_costs_micro,
+)
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Unit, UnitPlan
+from coordinator.commitment.pricing.settlement import Payment, payments
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay
 from gridaccord.scenario.market import ScenarioMarket
-from topology.arrays import FloatArray
+from gridaccord.simulation.book import Book
+from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW
+
+Operated = Sequence[tuple[str, Unit, UnitPlan]]
+"""Each planned unit of a day: its region, its true model in real time, and when and at what power it ran."""
 
 
 def days_of(market: ScenarioMarket) -> list[PlannedDay]:
@@ -18,32 +34,183 @@ def days_of(market: ScenarioMarket) -> list[PlannedDay]:
     return list(market.planned_days())
 
 
-class DayAccounts:
-    """Collects the `results` of planned resources, and settles each day whose intervals have all been cleared."""
+class Sold(NamedTuple):
+    """An interval in both stages. `prices` is by bus, and the other arrays by resource.
 
-    def __init__(self, days: Sequence[PlannedDay], names: Sequence[str]) -> None:
-        """`days` may still grow. `names` are those of all resources."""
-        self._days, self._place = days, {name: place for place, name in enumerate(names)}
+    Money is that of the interval. The costs of starts and stops, and side payments, count when a day ends.
+    """
+
+    prices: FloatArray
+    position_mw: FloatArray
+    up_mw: FloatArray
+    down_mw: FloatArray
+    reserve_prices: Mapping[str, float]
+    day_ahead_payment: FloatArray
+    reserve_payment: FloatArray
+    real_time_payment: FloatArray
+    side_payment: FloatArray
+    switching_cost: FloatArray
+
+    @property
+    def payment(self) -> FloatArray:
+        return self.day_ahead_payment + self.reserve_payment + self.real_time_payment + self.side_payment
+
+
+class RealDay(NamedTuple):
+    """A day that has passed: its plan, and each planned unit with its region and its course in real time."""
+
+    planned: PlannedDay
+    intervals: Sequence[MarketInterval]
+    units: Operated
+    accounts: Sequence[Account]
+
+
+class Due(NamedTuple):
+    """What an interval adds to the bill for its energy, by resource. Only a day with prices has `sold`."""
+
+    switching_cost: FloatArray
+    side_payment: FloatArray
+    sold: Sold | None = None
+
+
+class _Billed(NamedTuple):
+    timed: MarketInterval
+    power_w: IntArray
+    revenue_micro: FloatArray
+
+
+class DayAccounts:
+    """Settles each interval of planned days, and each day whose intervals have all been cleared.
+
+    `passed` has those days, and `totals` the sums of the day-ahead market.
+    """
+
+    def __init__(
+        self,
+        days: Sequence[PlannedDay],
+        names: Sequence[str],
+        sites: Sequence[str] = (),
+        market: ScenarioMarket | None = None,
+    ) -> None:
+        """`days` may still grow. `names` and `sites` are those of all resources."""
+        self._days = days
+        self._place = {name: place for place, name in enumerate(names)}
+        self._regions = np.array([market.region_of_site[site] for site in sites] if market else [])
+        self._buses = tuple(market.case.grid.bus_position) if market else ()
+        self._billed: dict[int, _Billed] = {}
         self.results: dict[int, dict[str, tuple[int, float]]] = {}
-        self.settled: list[Account] = []
-        self._paid_while_idle = np.zeros(len(names))
+        self.passed: list[RealDay] = []
+        self.totals = dict.fromkeys(("day_ahead_payments", "reserve_payments", "reserve_cost"), 0.0)
+
+    def __deepcopy__(self, memo: dict[int, object]) -> DayAccounts:
+        """Return a copy that shares all entries, because they never change."""
+        twin = copy(self)
+        vars(twin).update({name: copy(vars(self)[name]) for name in ("_billed", "results", "passed", "totals")})
+        twin._days = deepcopy(self._days, memo)
+        return twin
+
+    @property
+    def settled(self) -> list[Account]:
+        """The money of each planned unit on each day that has passed."""
+        return [account for day in self.passed for account in day.accounts]
 
     def due(self, timed: MarketInterval, power_w: FloatArray, paid_per_h: FloatArray) -> tuple[FloatArray, FloatArray]:
         """Return each resource's cost of starts and stops, and its side payment. Both are zero until a day ends."""
-        switching_cost, side_payment = np.zeros((2, len(self._place)))
+        return self.close(timed, power_w, np.zeros(len(power_w)), paid_per_h)[:2]
+
+    def close(
+        self,
+        timed: MarketInterval,
+        power_w: FloatArray,
+        price: FloatArray,
+        paid_per_h: FloatArray,
+        book: Book | None = None,
+        operated: Operated | None = None,
+    ) -> Due:
+        """Settle an interval. `price` is by resource, in the unit of schedules, and `book` has the cleared offers.
+
+        If units can leave their plan, give `operated` with the last interval of a day.
+        """
+        due = Due(np.zeros(len(self._place)), np.zeros(len(self._place)))
         if not self._days:
-            return switching_cost, side_payment
-        # A pricing rule may pay more or less than the price, and may even pay a unit that produces nothing.
-        price = np.divide(paid_per_h * W_PER_MW, power_w, out=np.zeros_like(power_w), where=power_w != 0)
-        self._paid_while_idle += np.where(power_w == 0, paid_per_h * timed.hours, 0)
-        day = next(one for one in reversed(self._days) if one.intervals[0].start_s <= timed.start_s)
-        places = ((name, self._place[name]) for name in day.outputs)
-        self.results[timed.start_s] = {name: (round(power_w[at]), float(price[at])) for name, at in places}
-        if timed.start_s == day.intervals[-1].start_s:
-            for account in day.accounts(self.results) if day.is_cleared(self.results) else ():
-                place = self._place[account.unit]
-                paid = max(0.0, account.side_payment - float(self._paid_while_idle[place]))
-                switching_cost[place], side_payment[place] = account.switching_cost, paid
-                self.settled.append(account._replace(side_payment=paid))
-            self._paid_while_idle[:] = 0
-        return switching_cost, side_payment
+            return due
+        day = next(day for day in reversed(self._days) if day.intervals[0].start_s <= timed.start_s)
+        revenue_micro = paid_per_h * timed.duration_s / SECONDS_PER_HOUR * MILLION
+        if day.priced:
+            paid = self._positions_paid(day, timed, price)
+            for name, payment in paid.items():
+                revenue_micro[self._place[name]] += payment.revenue - payment.reserve_cost
+            due = due._replace(sold=self._sold(day, timed, paid, paid_per_h, due))
+        else:
+            mean_price = np.divide(paid_per_h * W_PER_MW, power_w, out=np.zeros_like(power_w), where=power_w != 0)
+            places = ((name, self._place[name]) for name in day.outputs)
+            self.results[timed.start_s] = {name: (round(power_w[at]), float(mean_price[at])) for name, at in places}
+        self._billed[timed.start_s] = _Billed(timed, np.rint(power_w).astype(np.int64), revenue_micro)
+        if timed.end_s == day.intervals[-1].end_s:
+            starts_s = range(day.intervals[0].start_s, timed.end_s, timed.duration_s)
+            if all(start_s in self._billed for start_s in starts_s):
+                self._end_day(day, [self._billed.pop(start_s) for start_s in starts_s], operated, due)
+        return due
+
+    def _positions_paid(self, day: PlannedDay, timed: MarketInterval, price: FloatArray) -> dict[str, Payment]:
+        price_of = dict(zip(self._place, map(round, price.tolist()), strict=True))
+        after_s = timed.start_s - day.intervals[0].start_s
+        paid: dict[str, Payment] = {}
+        for priced in day.priced.values():
+            paid |= payments(priced, after_s, timed.duration_s, lambda position: price_of[position.name])
+        return paid
+
+    def _sold(
+        self, day: PlannedDay, timed: MarketInterval, paid: Mapping[str, Payment], paid_per_h: FloatArray, due: Due
+    ) -> Sold:
+        period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s
+        price_at: dict[str, int] = {}
+        powers_w = np.zeros((3, len(self._place)))
+        money = np.zeros((len(Payment._fields), len(self._place)))
+        for priced in day.priced.values():
+            price_at |= {site: prices[period] for site, prices in priced.prices}
+            for position in (position for position in priced.positions if position.name):
+                place = self._place[position.name]
+                powers_w[:, place] = position.power_w[period], position.up_w[period], position.down_w[period]
+                money[:, place] = paid[position.name]
+        ahead, bought_back, reserve, charge, asked = money * timed.hours * SECONDS_PER_HOUR / timed.duration_s / MILLION
+        self.totals["day_ahead_payments"] += np.maximum(ahead, 0).sum()
+        self.totals["reserve_payments"] += reserve.sum()
+        self.totals["reserve_cost"] += asked.sum()
+        position_mw, up_mw, down_mw = powers_w / W_PER_MW
+        return Sold(
+            np.array([price_at.get(bus, np.nan) for bus in self._buses]) / MILLION,
+            position_mw,
+            up_mw,
+            down_mw,
+            {name: prices[period] / MILLION for name, prices in priced.reserve_prices},
+            ahead,
+            reserve + charge,
+            paid_per_h * timed.hours + bought_back,
+            due.side_payment,
+            due.switching_cost,
+        )
+
+    def _end_day(self, day: PlannedDay, billed: Sequence[_Billed], operated: Operated | None, due: Due) -> None:
+        """Enter the costs of starts and stops, and the side payments, into `due`."""
+        power_w = np.array([interval.power_w for interval in billed]).T
+        duration_s = billed[0].timed.duration_s
+        operated = operated or [
+            (region, unit, replace(plan, power_w=tuple(power_w[self._place[unit.name]].tolist())))
+            for region, unit, plan in day.units
+        ]
+        accounts = []
+        for (region, unit, real), (_, offered, plan) in zip(operated, day.units, strict=True):
+            place = self._place[unit.name]
+            revenue = round(sum(interval.revenue_micro[place] for interval in billed))
+            cost = day_cost_micro(unit, real.on, real.power_w, duration_s)
+            paid = side_payment_micro(*as_operated(offered, plan.on, real.power_w), real.power_w, duration_s, revenue)
+            if day.priced:
+                withdrawn_w = (np.maximum(-power_w, 0).sum(axis=1) * (self._regions == region)).tolist()
+                paid *= any(withdrawn_w)
+                due.side_payment[:] -= np.array(shares_micro(paid, withdrawn_w)) * day.scale
+            money = (cost, sum(switching_costs_micro(unit, real.on)), revenue, paid)
+            accounts.append(account := Account(unit.name, region, *(amount * day.scale for amount in money)))
+            due.switching_cost[place] = account.switching_cost
+            due.side_payment[place] += account.side_payment
+        self.passed.append(RealDay(day, [interval.timed for interval in billed], operated, accounts))
