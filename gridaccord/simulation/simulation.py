@@ -27,9 +27,9 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
-from gridaccord.simulation.commitment import DayAccounts
+from gridaccord.simulation.commitment import DayAccounts, Sold
 from gridaccord.simulation.connections import Connections
-from gridaccord.simulation.day.market_days import Sold, TwoStages
+from gridaccord.simulation.day.market_days import TwoStages
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
@@ -147,7 +147,11 @@ class Simulation:
         self._bidders = Bidders(setting.tables, self._strategic, self.stages.bidders if self.stages else {})
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
-        self.accounts = DayAccounts(setting.plans.reached, setting.tables.names)
+        self.accounts = (
+            self.stages.accounts
+            if self.stages
+            else DayAccounts(setting.plans.reached, setting.tables.names, setting.tables.sites, setting.market)
+        )
         self._money = np.zeros((3, len(setting.resources)))
         self._sums = defaultdict[str, float](float)
         self._overload_w: Counter[str] = Counter()
@@ -189,7 +193,7 @@ class Simulation:
     @property
     def settled(self) -> list[Account]:
         """The money of each planned unit on each day that has passed."""
-        return [one for day in self.stages.passed for one in day.accounts] if self.stages else self.accounts.settled
+        return self.accounts.settled
 
     @property
     def stored_mwh(self) -> FloatArray:
@@ -245,9 +249,8 @@ class Simulation:
         flow_mw = np.zeros(len(network.in_service))
         flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
         is_store, paid_per_h, hours = setting.is_store, price_paid * power_mw + extra, timed.hours
-        sold = self.stages.close(power_w, price) if self.stages else None
-        due = (sold.switching_cost, sold.side_payment) if sold else self.accounts.due(timed, power_w, paid_per_h)
-        switching_cost, side_payment = due
+        operated = self.stages.close(power_w) if self.stages else None
+        switching_cost, side_payment, sold = self.accounts.close(timed, power_w, price, paid_per_h, book, operated)
         outcome = ClearedOutcome(
             lmp=cleared.lmp,
             prices=prices,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 import numpy as np
 
@@ -13,16 +12,12 @@ from actors.fleet.plan import Course, Position
 from actors.fleet.production import operation
 from coordinator.commitment.bands import begun
 from coordinator.commitment.costs import (
-    as_operated,
     day_cost_micro,
-    shares_micro,
-    side_payment_micro,
-    switching_costs_micro,
 )
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit, UnitPlan
+from coordinator.commitment.model import SECONDS_PER_HOUR, Output, Unit
 from coordinator.commitment.pricing.refinement import with_focus
-from coordinator.commitment.pricing.settlement import Payment, amount_micro, payments
+from coordinator.commitment.pricing.settlement import payments
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
@@ -30,11 +25,13 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days
-from gridaccord.scenario.day_ahead.planning import Account, PlannedDay
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.simulation.commitment import DayAccounts, Operated
+from gridaccord.simulation.commitment import RealDay as RealDay
+from gridaccord.simulation.commitment import Sold as Sold
 from gridaccord.simulation.day.operating import RunningStore, RunningUnit, Trial, loses_by_running, switch_quick_units
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray
-from topology.units import W_PER_MW
 
 _QUICK_H = 3.0
 """Unless its rules say otherwise, a unit is quick if neither of its minimum times is longer."""
@@ -47,37 +44,6 @@ TOTALS = (
     "quick_starts",
 )
 _SAME_MICRO_PER_MWH = 2 * HELD_MICRO_PER_MWH
-
-
-class Sold(NamedTuple):
-    """An interval in both stages. `prices` is by bus, and the other arrays by resource.
-
-    Money is that of the interval. The costs of starts and stops, and side payments, count when a day ends.
-    """
-
-    prices: FloatArray
-    position_mw: FloatArray
-    up_mw: FloatArray
-    down_mw: FloatArray
-    reserve_prices: Mapping[str, float]
-    day_ahead_payment: FloatArray
-    reserve_payment: FloatArray
-    real_time_payment: FloatArray
-    side_payment: FloatArray
-    switching_cost: FloatArray
-
-    @property
-    def payment(self) -> FloatArray:
-        return self.day_ahead_payment + self.reserve_payment + self.real_time_payment + self.side_payment
-
-
-class RealDay(NamedTuple):
-    """A day that has passed: its plan, and each planned unit with its region and its course in real time."""
-
-    planned: PlannedDay
-    intervals: Sequence[MarketInterval]
-    units: Sequence[tuple[str, Unit, UnitPlan]]
-    accounts: Sequence[Account]
 
 
 class _Shared(list):  # type: ignore[type-arg]
@@ -115,12 +81,14 @@ class TwoStages:
         self.bidders = {name: Committed(tables.curves[name], Course()) for name in strategic if name in tables.curves}
         self.bidders |= {name: one.bidder for name, one in self._running.items()}
         self.planned: list[PlannedDay] = _Shared()
-        self.passed: list[RealDay] = _Shared()
+        self.accounts = DayAccounts(self.planned, tables.names, tables.sites, market)
         self.asked: dict[str, dict[int, tuple[tuple[Interval, Curve], ...]]] = {}
         self._sums, self._planned_flexed_cost = dict.fromkeys(TOTALS, 0.0), 0.0
         self._numbers, self._opened = range(0), -1
-        self._revenue_micro = dict.fromkeys(self.units, 0)
-        self._withdrawn_w = np.zeros(len(tables.names), dtype=np.int64)
+
+    @property
+    def passed(self) -> list[RealDay]:
+        return self.accounts.passed
 
     def open(self, number: int, strategies: Mapping[str, Strategic], tried: Trial) -> None:
         """Decide what can run in the next interval. If a day begins, plan and sell it first."""
@@ -241,80 +209,22 @@ class TwoStages:
         held = (position.power_w > most_w) - (position.power_w < least_w)
         return replace(position, held=held, held_micro_per_mwh=limited) if held else position
 
-    def close(self, power_w: FloatArray, price: FloatArray) -> Sold:
-        """End the interval, and settle it. `price` is by resource, in the unit of schedules."""
-        market, day = self._setting.market, self.planned[-1]
-        timed, whole_w = market.intervals[self._opened], np.rint(power_w).astype(np.int64)
+    def close(self, power_w: FloatArray) -> Operated | None:
+        """End the interval. If it ends the day, return how the units have run."""
         self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
         for name, running in self._running.items():
-            running.close(int(whole_w[self._place[name]]))
-        self._withdrawn_w -= np.minimum(whole_w, 0)
-        after_s = timed.start_s - day.intervals[0].start_s
-        period, price_at = after_s // day.intervals[0].duration_s, dict[str, int]()
-        powers_w, money = np.zeros((3, len(power_w))), np.zeros((len(Payment._fields), len(power_w)))
-        price_of = dict(zip(self._place, map(round, price.tolist()), strict=True))
-        for priced in day.priced.values():
-            price_at |= {site: prices[period] for site, prices in priced.prices}
-            paid = payments(priced, after_s, timed.duration_s, lambda one: price_of[one.name])
-            for one in (one for one in priced.positions if one.name):
-                place, own = self._place[one.name], paid[one.name]
-                powers_w[:, place], money[:, place] = (one.power_w[period], one.up_w[period], one.down_w[period]), own
-                if one.name in self.units:
-                    bill = amount_micro(int(whole_w[place]) * price_of[one.name], timed.duration_s, PRICE_BITS)
-                    self._revenue_micro[one.name] += own.revenue + bill - own.reserve_cost
-        ahead, bought_back, reserve, charge, asked = money * timed.hours * SECONDS_PER_HOUR / timed.duration_s / MILLION
-        self._sums["day_ahead_payments"] += np.maximum(ahead, 0).sum()
-        self._sums["reserve_payments"] += reserve.sum()
-        self._sums["reserve_cost"] += asked.sum()
-        position_mw, up_mw, down_mw = powers_w / W_PER_MW
-        return Sold(
-            np.array([price_at.get(bus, np.nan) for bus in market.case.grid.bus_position]) / MILLION,
-            position_mw,
-            up_mw,
-            down_mw,
-            {name: prices[period] / MILLION for name, prices in priced.reserve_prices},
-            ahead,
-            reserve + charge,
-            power_w / W_PER_MW * price / (MILLION << PRICE_BITS) * timed.hours + bought_back,
-            *self._end_day(),
-        )
-
-    def _end_day(self) -> tuple[FloatArray, FloatArray]:
-        """Return each resource's side payment, and its cost of starts and stops. Both are zero until a day ends.
-
-        The consumers of a unit's region pay, in proportion to the energy that they withdrew.
-        """
-        switching_cost, side_payment = np.zeros((2, len(self._place)))
+            running.close(round(power_w[self._place[name]]))
         if self._opened != self._numbers[-1]:
-            return side_payment, switching_cost
-        market, day, accounts = self._setting.market, self.planned[-1], []
-        intervals = market.intervals[self._numbers.start : self._numbers.stop]
-        units = [(region, self.units[one.name].model, self.units[one.name].operated) for region, one, _ in day.units]
-        owed_micro = dict.fromkeys(day.inputs, 0)
-        region_of = np.array([market.region_of_site[site] for site in self._setting.tables.sites])
-        withdrawn_w = {region: (self._withdrawn_w * (region_of == region)).tolist() for region in owed_micro}
-        for (region, unit, real), (_, offered, plan) in zip(units, day.units, strict=True):
-            duration_s, revenue = intervals[0].duration_s, self._revenue_micro[unit.name]
-            cost = day_cost_micro(unit, real.on, real.power_w, duration_s)
-            # A chain knows only the costs that were offered a day ahead.
-            paid = side_payment_micro(*as_operated(offered, plan.on, real.power_w), real.power_w, duration_s, revenue)
-            paid *= any(withdrawn_w[region])
-            owed_micro[region] += paid
-            money = (cost, sum(switching_costs_micro(unit, real.on)), revenue, paid)
-            accounts.append(account := Account(unit.name, region, *(one * day.scale for one in money)))
-            switching_cost[self._place[unit.name]] = account.switching_cost
-            side_payment[self._place[unit.name]] = account.side_payment
-        for region, total_micro in owed_micro.items():
-            side_payment -= np.array(shares_micro(total_micro, withdrawn_w[region])) * day.scale
-        self.passed.append(RealDay(day, intervals, units, accounts))
+            return None
         self._sums["planned_cost"] += self._planned_costs[0]
         self._planned_flexed_cost += self._planned_costs[1]
-        self._revenue_micro, self._withdrawn_w[:] = dict.fromkeys(self.units, 0), 0
-        return side_payment, switching_cost
+        units = ((region, self.units[unit.name]) for region, unit, _ in self.planned[-1].units)
+        return [(region, unit.model, unit.operated) for region, unit in units]
 
     def totals(self, real_cost: float) -> dict[str, float]:
         """Return the sums that only two stages have. `real_cost` is that of production and of flexed demand."""
-        return {**self._sums, "forecast_error_cost": real_cost - self._sums["planned_cost"] - self._planned_flexed_cost}
+        error_cost = real_cost - self._sums["planned_cost"] - self._planned_flexed_cost
+        return {**self._sums, **self.accounts.totals, "forecast_error_cost": error_cost}
 
     def offers(self, *, are_stores_fixed: bool = False) -> dict[int, dict[str, Offer]]:
         """Return the offers of planned resources so far, before ramps and positions, by the start of the interval."""
