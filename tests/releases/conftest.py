@@ -21,6 +21,11 @@ def continuable(request, work_in):
     return work_in(request.param)
 
 
+@pytest.fixture(params=RELEASES[3:])
+def since_0_4(request, work_in):
+    return work_in(request.param)
+
+
 @pytest.fixture
 def format_2(work_in):
     return work_in(FORMAT_2)

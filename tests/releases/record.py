@@ -26,6 +26,7 @@ from gridaccord.runner.run_folder import RunFolder
 HERE = Path(__file__).resolve().parent
 LEFT_OUT = ("keys", "tls", "authority", "logs", "report.html")
 ONLY_FOR_NODES = ("consensus.journal", "sign.guard", "batches.sqlite", "index.sqlite", "escrow.sqlite", "region.secret")
+JUNE_HOURS = 30 * 24
 
 
 class Stop(Exception):
@@ -44,7 +45,7 @@ def gridaccord(command):
     return ran.stdout
 
 
-def make_data():
+def interrupt(scenario, output):
     save = RunFolder.save_interval
 
     def stop_after_two(folder, number, *rest):
@@ -52,12 +53,40 @@ def make_data():
         if number == 1:
             raise Stop
 
+    with patch.object(RunFolder, "save_interval", stop_after_two), suppress(Stop):
+        gridaccord(f"run inputs/{scenario}.yaml -o {output} --in-process")
+
+
+def make_runs_with_stores():
+    for scenario in ("plain", "commitment", "day_ahead"):
+        interrupt(scenario, scenario)
+        with TemporaryDirectory() as folder:
+            gridaccord(f"run inputs/{scenario}.yaml -o {folder}/run --in-process")
+            shutil.copytree(f"{folder}/run/tables", f"finished/{scenario}/tables")
+
+
+def make_invoices():
+    """Invoice June, before July's readings exist. Return what the release prints for July, in a copy of the folder."""
+    shutil.copytree("inputs/street", "street")
+    for file in Path("street/meters").iterdir():
+        lines = file.read_text().splitlines(keepends=True)
+        file.write_text("".join(lines[: 1 + JUNE_HOURS]))
+    gridaccord("invoice street --month 2025-06")
+    shutil.copytree("street", "july")
+    shutil.copytree("inputs/street", "july", dirs_exist_ok=True)
+    printed = json.loads(gridaccord("invoice july --month 2025-07 --json"))
+    shutil.rmtree("july")
+    return printed
+
+
+def make_data():
     gridaccord("sweep inputs/sweep.yaml -o sweep")
     with patch("coordinator.node.setup.members.create_key", known_key):
-        printed = json.loads(gridaccord("run inputs/run.yaml -o run --in-process --json"))
-        with patch.object(RunFolder, "save_interval", stop_after_two), suppress(Stop):
-            gridaccord("run inputs/run.yaml -o interrupted --in-process")
-    Path("printed.json").write_text(json.dumps({"run": printed}, indent=1).replace(f"{Path.cwd()}/", ""))
+        printed = {"run": json.loads(gridaccord("run inputs/run.yaml -o run --in-process --json"))}
+        interrupt("run", "interrupted")
+        make_runs_with_stores()
+        printed["invoice"] = make_invoices()
+    Path("printed.json").write_text(json.dumps(printed, indent=1).replace(f"{Path.cwd()}/", ""))
     gridaccord("prove run/consortium/alpha bill unit-coal 2024-03-01T07:00Z -o proof.json")
     for name in ("charlie", "delta"):
         shutil.rmtree(f"run/consortium/{name}")

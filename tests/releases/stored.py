@@ -5,10 +5,15 @@ sweep/         a finished sweep
 interrupted/   (not d7f4712) the same run, stopped after two intervals
 consortium/    (d7f4712) the nodes of the run, served for one more interval. They stopped with an unbilled schedule,
                offers for the next interval, a tie-line out of service, and an undecided payment
+plain/, commitment/, day_ahead/
+               (from 0.4.0) runs with a store of the case and a battery, stopped after two intervals. They begin at
+               noon, and those with plans have a second day
+finished/      (from 0.4.0) the tables of these three runs without an interruption
+street/        (from 0.4.0) an invoice folder after June. July's readings are in `inputs/street/`
 keys.json      see `json_keys.py`
-printed.json   what `--json` printed for commands that need running nodes
+printed.json   what `--json` printed for commands that need running nodes, and for the invoices of July
 
-`record.py` makes an archive. The archives have no private keys.
+`record.py` makes an archive. The archives have no signing keys.
 Each key was the SHA-256 of `ORGANIZATION/FILE`, so `equip` can write it again.
 """
 
@@ -25,7 +30,7 @@ from coordinator.node.setup.certificates import renew, write_private
 from coordinator.node.setup.identity import certificate_pem, key_pem, make_authority
 
 HERE = Path(__file__).parent
-RELEASES = FORMAT_2, FORMAT_3, FORMAT_4 = ("d7f4712", "70d8284", "2d7e417")
+RELEASES = FORMAT_2, FORMAT_3, FORMAT_4, RELEASE_0_4 = ("d7f4712", "70d8284", "2d7e417", "85eaed7")
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 
 
@@ -43,6 +48,12 @@ def contents(folder):
     return {path: path.read_bytes() for path in Path(folder).rglob("*") if path.is_file()}
 
 
+def restore_keys(home):
+    (home / "keys").mkdir()
+    for key in ("validator.key", "participant.key"):
+        write_private(home / "keys" / key, hashlib.sha256(f"{home.name}/{key}".encode()).hexdigest().encode())
+
+
 def equip(consortium):
     """Give the nodes their keys, new TLS certificates and free ports."""
     now = datetime.now(UTC)
@@ -53,10 +64,8 @@ def equip(consortium):
     addresses = {name: f"127.0.0.1:{port}" for name, port in zip(MEMBERS, free_ports(len(MEMBERS)), strict=True)}
     for name in MEMBERS:
         home = consortium / name
-        for folder in ("keys", "tls"):
-            (home / folder).mkdir()
-        for key in ("validator.key", "participant.key"):
-            write_private(home / "keys" / key, hashlib.sha256(f"{name}/{key}".encode()).hexdigest().encode())
+        restore_keys(home)
+        (home / "tls").mkdir()
         renew(consortium, name, now, 30)
         settings = yaml.safe_load((home / "node.yaml").read_text())
         peers = [{**peer, "address": addresses[peer["name"]]} for peer in settings["peers"]]

@@ -1,13 +1,13 @@
 """The surface of a release: everything that a user's program may name. Each line describes one thing.
 
 To record a release, run this file with that release's Python: `python surface.py COMMIT.surface.xz`.
-Only import paths that all releases have are used here.
+The records before 0.4.0 have every Python name, because those releases did not say which were public.
 """
 
-import ast
 import inspect
 import lzma
 import pkgutil
+import re
 import sys
 from enum import Enum
 from functools import cache, reduce
@@ -39,22 +39,29 @@ def definitions():
                 yield f"{module.__name__}:{name}", value
 
 
-def constants():
-    """Yield the places of the public values that modules assign, such as limits and type aliases."""
-    for module in modules():
-        for node in ast.parse(Path(module.__file__).read_bytes()).body:
-            for target in node.targets if isinstance(node, ast.Assign) else [getattr(node, "target", None)]:
-                names = [one.id for one in getattr(target, "elts", [target]) if isinstance(one, ast.Name)]
-                yield from (f"{module.__name__}:{name}" for name in names if name[0] != "_" and hasattr(module, name))
+def public_names():
+    """Yield the places of the names that the release exports, or lists on its page of public names."""
+    package = import_module("gridaccord")
+    yield from (f"gridaccord:{name}" for name in package.__all__)
+    page = (Path(package.__file__).parents[1] / "docs/reference/public.md").read_text(encoding="utf-8")
+    for module, cell in re.findall(r"^\| `([\w.]+)` \| (`.*?) \|", page, re.MULTILINE):
+        yield from (f"{module}:{name}" for name in re.findall(r"`(\w+)`", cell))
+
+
+def _members(value):
+    """Return the names that a module defines, or that a class and its bases in this project define."""
+    if inspect.ismodule(value):
+        return [name for name, member in vars(value).items() if getattr(member, "__module__", "") == value.__name__]
+    bases = value.__mro__ if inspect.isclass(value) else ()
+    return [name for base in bases if base.__module__.startswith(PACKAGES) for name in vars(base)]
 
 
 def python_lines():
     """Yield `python PLACE`, followed by the parameters if the thing can be called."""
-    yield from (f"python {module.__name__}" for module in modules())
-    yield from (f"python {place}" for place in constants())
-    for place, value in definitions():
+    for place in public_names():
+        value = pkgutil.resolve_name(place)
         yield f"python {place}{_signature(value)}"
-        for name in vars(value) if inspect.isclass(value) else ():
+        for name in _members(value):
             if name[0] != "_":
                 yield f"python {place}.{name}{_signature(getattr(value, name))}"
 
@@ -181,4 +188,4 @@ def problem(line):
 
 if __name__ == "__main__":
     with lzma.open(sys.argv[1], "wt", encoding="utf-8") as record:
-        print(*sorted({*python_lines(), *listed()}), sep="\n", file=record)
+        print(*sorted({*listed(), *python_lines()}), sep="\n", file=record)

@@ -19,9 +19,10 @@ from gridaccord.sweep.columns import row_of
 from gridaccord.sweep.combinations import read_sweep
 from gridaccord.sweep.market_day import run_day
 from gridaccord_base.release import release
+from tests.gridaccord.invoices.support import assert_books_add_up, invoice
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
-from tests.releases.stored import MEMBERS, contents, equip, read_json
+from tests.releases.stored import MEMBERS, contents, equip, read_json, restore_keys
 
 OWNERS = {"north": "alpha", "lake": "bravo", "south": "charlie"}
 OFFERED_S = 1_709_294_400
@@ -61,8 +62,8 @@ def test_a_released_proof_verifies(continuable):
     assert gridaccord("verify", "proof.json").out.startswith(read_json("proof.json")["statement"])
 
 
-def resume(folder):
-    command = ["run", "inputs/run.yaml", "--resume", "-o", folder, "--in-process", "--json"]
+def resume(folder, scenario="run"):
+    command = ["run", f"inputs/{scenario}.yaml", "--resume", "-o", folder, "--in-process", "--json"]
     return json.loads(subprocess.check_output([sys.executable, "-m", "gridaccord.cli", *command], env=environment()))
 
 
@@ -72,11 +73,38 @@ def test_an_interrupted_run_ends_as_its_release_would_have(continuable):
     printed, released = resume("interrupted"), read_json("printed.json")["run"]
     assert keys(printed) >= keys(released)
     assert printed["verified"]
-    assert read_json("interrupted/manifest.json")["releases"] == ["0.1.0", release()]
+    earlier = read_json("run/manifest.json")["gridaccord"]
+    assert read_json("interrupted/manifest.json")["releases"] == [earlier, release()]
     compared = gridaccord("compare", "run", "interrupted").err
-    assert f"interrupted was made by GridAccord 0.1.0 and then {release()}, but run by 0.1.0" in compared
+    assert f"interrupted was made by GridAccord {earlier} and then {release()}, but run by {earlier}" in compared
     stored = tables("run")
     assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("interrupted"))
+
+
+@pytest.mark.parametrize("scenario", ["plain", "commitment", "day_ahead"])
+def test_a_run_with_stores_resumes_under_its_own_rules(since_0_4, scenario):
+    equip(since_0_4 / scenario / "consortium")
+    Path(scenario, "logs").mkdir()
+    assert resume(scenario, scenario)["verified"]
+    stored = tables(f"finished/{scenario}")
+    assert scenario == "plain" or max(stored["side_payments"]["amount_micro"]) > 0
+    compared = ("forecasts", "commitment", "positions", "prices", "dispatch", "side_payments")
+    assert_same({name: stored[name] for name in compared if name in stored}, tables(scenario))
+
+
+def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4):
+    folder = since_0_4 / "street"
+    restore_keys(folder / "ledger/supplier")
+    june = contents(folder / "invoices/2025-06")
+    shutil.copytree("inputs/street", folder, dirs_exist_ok=True)
+    printed = invoice(folder, "2025-07").json
+    released = read_json("printed.json")["invoice"]
+    assert keys(printed) >= keys(released)
+    for key in ("number", "customer", "lines", "total"):
+        assert [row[key] for row in printed["invoices"]] == [row[key] for row in released["invoices"]]
+    assert [row["number"] for row in printed["invoices"]] == [7, 8, 9, 10, 11]
+    assert contents(folder / "invoices/2025-06") == june
+    assert_books_add_up(folder)
 
 
 def test_a_run_of_format_2_resumes_and_keeps_its_ledgers(format_2):
