@@ -23,6 +23,7 @@ from topology.varying import COSTS, check_series, series_warnings
 ROUNDING_PER_H = 0.01
 """The largest deviation from a convex cost curve that is repaired as a rounding error, in money per hour."""
 _SMALLEST_MONEY = 1e-6
+_UNSERVED = "; the rest is not served"
 _FAR = 100
 """A power that is too high or too low by this factor is probably in another unit, such as kW."""
 _WITHOUT_FUEL = ("wind", "solar", "pv", "csp", "hydro", "ror")
@@ -46,7 +47,8 @@ def check_plausibility(case: Case, source: str) -> Case:
             repaired.append(f"unit {cost.resource} by {error_per_h:.6f} per hour")
     warnings = [counted("costs repaired, because a rounding error made them non-convex", repaired)] if repaired else []
     warnings += [
-        *_demand_warnings(case, source),
+        *_unserved_warnings(case, source),
+        *_demand_warnings(case),
         *_available_warnings(case),
         *_cost_warnings(case),
         *series_warnings(case.table),
@@ -131,20 +133,38 @@ def _repaired(cost: CostRow) -> tuple[tuple[Point, ...], float]:
     return (tuple(envelope), error_per_h) if 0 < error_per_h <= ROUNDING_PER_H else (cost.points, 0.0)
 
 
-def _demand_warnings(case: Case, source: str) -> Iterator[str]:
-    """Compare the highest demand with the capacity of all units, and with the sum of the demands in `Grid.buses`."""
+def warnings_with_stores(case: Case, added_mw: float) -> Iterator[str]:
+    """Yield the warnings of a case to which a scenario adds stores that can inject this power."""
+    for warning in case.warnings:
+        if _UNSERVED in warning and added_mw:
+            yield from _unserved_warnings(case, case.grid.name, added_mw)
+        else:
+            yield warning
+
+
+def _unserved_warnings(case: Case, source: str, added_mw: float = 0.0) -> Iterator[str]:
+    """Compare the highest demand with the power of all units and stores."""
     yields = {one.id: math.fsum(max(output.efficiency, 0) for output in one.outputs) for one in case.grid.converters}
     units = [unit for unit in case.grid.resources if unit.in_service and unit.carrier != INSIDE]
     units = [unit for unit in units if unit.kind != LINK_LOSSES]
-    capacity_mw = math.fsum(max(unit.max_mw, 0.0) * yields.get(unit.bus, 1.0) for unit in units)
-    static_mw = math.fsum(bus.demand_mw for bus in case.grid.buses)
+    varying_mw = case.table.of_element("discharge_mw")
+    stores_mw = added_mw + math.fsum(np.nanmax(varying_mw.get(store.id, store.discharge_mw)) for store in case.stores)
+    units_mw = math.fsum(max(unit.max_mw, 0.0) * yields.get(unit.bus, 1.0) for unit in units)
+    capacity_mw = units_mw + stores_mw
     peak_mw, time = _peak_demand(case)
     where = f"at {time}" if time else "of all buses"
     if capacity_mw and peak_mw > capacity_mw:
-        problem = f"demand {where} is {peak_mw:,.0f} MW, and all units in service produce {capacity_mw:,.0f} MW at most"
-        if peak_mw > _FAR * capacity_mw:
+        sources = "all units in service and all stores" if stores_mw else "all units in service"
+        problem = f"demand {where} is {peak_mw:,.0f} MW, and {sources} produce {capacity_mw:,.0f} MW at most"
+        if units_mw and peak_mw > _FAR * capacity_mw:
             raise GridError(source, "series.csv" if time else "", problem, "give MW; these values look like kW")
-        yield f"{problem}; the rest is not served{': are some values in kW?' if peak_mw > 2 * capacity_mw else ''}"
+        yield f"{problem}{_UNSERVED}{': are some values in kW?' if peak_mw > 2 * capacity_mw else ''}"
+
+
+def _demand_warnings(case: Case) -> Iterator[str]:
+    """Compare the highest demand with the sum of the demands in `Grid.buses`."""
+    static_mw = math.fsum(bus.demand_mw for bus in case.grid.buses)
+    peak_mw, time = _peak_demand(case)
     if time and 0 < peak_mw < static_mw / _FAR:
         peak = f"demand in series.csv is {peak_mw:,.3f} MW at most"
         yield f"{peak}, but the demand of the buses is {static_mw:,.0f} MW; is the file in GW?"

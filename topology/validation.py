@@ -362,7 +362,7 @@ def _unserved_islands(grid: Grid) -> Iterator[str]:
             size = "1 bus" if len(island) == 1 else f"{len(island)} buses"
             yield (
                 f"the island that contains bus {first} ({size}) has {total_mw:g} MW of demand, but "
-                "no unit in service and no link: its load is not served"
+                "no unit in service and no link: only a store can serve its load"
             )
 
 

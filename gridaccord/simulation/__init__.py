@@ -13,6 +13,7 @@ pricing      the rules that turn a dispatch into payments
 commitment   the costs of starts and the side payments of each planned day
 setting      all that a scenario fixes before the first interval
 day/         plans each day, runs its units in real time, and closes it
+incidents/   warns of shed energy, broken limits and extreme prices, with their causes
 connections  the export and import limits of connections
 simulation   offers, clearing and payments, one interval after another
 result       the data frames of a simulation

@@ -172,7 +172,7 @@ def test_an_island_with_demand_and_no_supply_gives_a_warning() -> None:
     grid = replace(GRID, buses=buses, branches=(*GRID.branches, Branch("c", "7", "8", 0, 0.1, ratings=RATED)))
     warning = (
         "the island that contains bus 7 (2 buses) has 3.5 MW of demand, but "
-        "no unit in service and no link: its load is not served"
+        "no unit in service and no link: only a store can serve its load"
     )
     assert validate(grid) == (warning,)
     off = Resource("off", "8", 0.0, 9.0, in_service=False)

@@ -1,0 +1,83 @@
+"""The inputs of the monitor. A simulation has all of them; the ledgers of a consortium lack the case and the stores."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from actors.fleet.plan import LOAD, STORES, PlannedStore
+from coordinator.market.limits import LimitResult
+from coordinator.market.offers import MarketRules
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.simulation.book import Book
+from topology.arrays import FloatArray, IntArray
+from topology.dc import DcNetwork
+from topology.grid import LINK_LOSSES, MINIMUM, Case
+from topology.units import watts
+from topology.varying import is_off
+
+ROUNDING_W = 10
+"""A limit that is missed by no more than this power counts as kept."""
+
+
+class Barrier(NamedTuple):
+    """Something that may keep power from flowing between two buses, as a phrase and the name that fills its gap."""
+
+    phrase: str
+    name: str
+    from_bus: str
+    to_bus: str
+
+
+class ClearedInterval(NamedTuple):
+    """An interval after its clearing. `site` and `power_w` are by resource, and `lmp` is by bus.
+
+    `honest` has the offers without strategies. `stored_mwh` has the final level of each of the roster's stores.
+    `barriers` are those that neither the network nor the case shows.
+    """
+
+    number: int
+    interval: MarketInterval
+    network: DcNetwork
+    site: IntArray
+    offers: Book
+    honest: Book
+    power_w: FloatArray
+    lmp: FloatArray
+    limits: Sequence[LimitResult]
+    stored_mwh: FloatArray
+    barriers: Sequence[Barrier] = ()
+
+
+class Roster:
+    """The resources of a market. `units` and `stores` are keyed by their places, and `shown` has the users' names."""
+
+    def __init__(
+        self, names: Sequence[str], rules: MarketRules, stores: Iterable[PlannedStore], case: Case | None
+    ) -> None:
+        self.names = names
+        self.rules = rules
+        self.case = case
+        self.place = {name: place for place, name in enumerate(names)}
+        self.stores = {self.place[store.name]: store for store in stores}
+        name_of: Mapping[str, str] = case.grid.resource_names if case else {}
+        self.units = {
+            self.place[name_of[unit.id]]: unit
+            for unit in (case.grid.resources if case else ())
+            if name_of[unit.id] in self.place and unit.kind != LINK_LOSSES
+        }
+        self.shown = [self.units[place].id if place in self.units else name for place, name in enumerate(names)]
+
+    def __deepcopy__(self, memo: object) -> Roster:
+        return self
+
+    def is_unit(self, place: int) -> bool:
+        return place in self.units if self.case else not self.names[place].startswith((LOAD, *STORES))
+
+    def range_w(self, place: int, interval: MarketInterval) -> tuple[int, int]:
+        """Return the lowest and the highest power that the case allows one of the `units` while it runs."""
+        unit = self.units[place]
+        if is_off(unit.id, interval.changes):
+            return 0, 0
+        least_mw = interval.must_take_mw.get(unit.id) or interval.day_ahead.get((MINIMUM, unit.id), unit.min_mw)
+        return watts(least_mw), watts(min(unit.max_mw, interval.available_mw.get(unit.id, unit.max_mw)))

@@ -1,0 +1,111 @@
+"""Adds up incidents by their kind and their causes, so that a year of intervals gives only a few warnings."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import NamedTuple
+
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord_base.text import printable
+
+_LINES_OF_KIND = 3
+_NAMES_SHOWN = 3
+
+Causes = Mapping[str, Sequence[str]]
+"""Phrases such as `outage of {}`, each with the names that fill its gap. The most important names come first."""
+
+
+class Kind(Enum):
+    """A kind of incident, with the first words of its warning. They show the `total` or the `peak` of its sizes."""
+
+    SHED = "{total} MWh of demand are shed ({names})"
+    MISSING = "stores lack {total} MWh ({names})"
+    MINIMUM = "units run below their minimum or must-take power, by up to {peak} MW ({names})"
+    RAMP = "units exceed their ramps, by up to {peak} MW ({names})"
+    MINIMUM_TIME = "units cut their minimum up or down time, by up to {peak} h ({names})"
+    OVERLOAD = "limits are overloaded, by up to {peak} MW ({names})"
+    PRICE_CAP = "prices reach the cap, with up to {peak} per MWh (bus {names})"
+    PRICE_FLOOR = "prices reach the floor, with down to -{peak} per MWh (bus {names})"
+
+
+class Notice(NamedTuple):
+    """One warning, with the starts of the first and the last interval that it covers."""
+
+    kind: str
+    first_s: int
+    last_s: int
+    intervals: int
+    text: str
+
+
+@dataclass
+class _Group:
+    """Incidents of one kind. `times` has the time of each interval as text, by its start in seconds."""
+
+    times: dict[int, str] = field(default_factory=dict)
+    sizes: dict[str, float] = field(default_factory=dict)
+    peak: float = 0.0
+    causes: dict[str, Counter[str]] = field(default_factory=dict)
+
+    def merge(self, other: _Group) -> None:
+        self.times |= other.times
+        self.peak = max(self.peak, other.peak)
+        for name, size in other.sizes.items():
+            self.sizes[name] = self.sizes.get(name, 0.0) + size
+        for phrase, names in other.causes.items():
+            self.causes.setdefault(phrase, Counter()).update(names)
+
+    def notice(self, kind: Kind, label: str = "Cause") -> Notice:
+        names = sorted(self.sizes, key=lambda name: (-round(self.sizes[name], 4), name))
+        what = kind.value.format(total=_number(sum(self.sizes.values())), peak=_number(self.peak), names=_few(names))
+        first_s = min(self.times)
+        last_s = max(self.times)
+        when = f" at {self.times[first_s]}" if self.times[first_s] else ""
+        if first_s != last_s:
+            when = f" in {len(self.times):,} intervals from {self.times[first_s]} to {self.times[last_s]}"
+        why = (phrase.format(_few([name for name, _ in named.most_common()])) for phrase, named in self.causes.items())
+        text = printable(f"{what}{when}. {label}: {'; '.join(why)}")
+        return Notice(kind.name.lower(), first_s, last_s, len(self.times), text)
+
+
+class IncidentLog:
+    """The incidents so far. Each kind gets a warning for each set of causes; the smallest sets share one."""
+
+    def __init__(self) -> None:
+        self._groups: dict[Kind, dict[frozenset[str], _Group]] = {}
+
+    @property
+    def kinds(self) -> set[str]:
+        """The kinds that have occurred, as a `Notice` names them."""
+        return {kind.name.lower() for kind in self._groups}
+
+    def add(self, kind: Kind, interval: MarketInterval, sizes: dict[str, float], causes: Causes) -> None:
+        """Note an incident, unless `sizes` is empty. It has a positive number for each resource, bus or limit."""
+        if sizes:
+            named = {phrase: Counter(names) for phrase, names in causes.items()}
+            incident = _Group({interval.start_s: interval.time}, sizes, max(sizes.values()), named)
+            self._groups.setdefault(kind, {}).setdefault(frozenset(causes), _Group()).merge(incident)
+
+    def notices(self) -> Iterator[Notice]:
+        """Yield the warnings in the order of their kinds, and the largest of each kind first."""
+        for kind in Kind:
+            groups = sorted(self._groups.get(kind, {}).values(), key=lambda group: -round(sum(group.sizes.values()), 4))
+            separate = len(groups) if len(groups) <= _LINES_OF_KIND else _LINES_OF_KIND - 1
+            yield from (group.notice(kind) for group in groups[:separate])
+            rest = _Group()
+            for group in groups[separate:]:
+                rest.merge(group)
+            if rest.times:
+                yield rest.notice(kind, "Causes at different times")
+
+
+def _few(names: Sequence[str]) -> str:
+    more = len(names) - _NAMES_SHOWN
+    return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more:,} more" if more > 0 else "")
+
+
+def _number(value: float) -> str:
+    return f"{value:,.{2 if value >= 1 else 6}f}".rstrip("0").rstrip(".")

@@ -1,0 +1,170 @@
+"""Checks each cleared interval for incidents. Causes are sought only in the few intervals that have one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import numpy as np
+
+from coordinator.commitment.model import Assets
+from coordinator.market.offers import MICRO
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.simulation.incidents.causes import SAME_PER_MWH, SCARCITY, SURPLUS, Diagnosis
+from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval, Roster
+from gridaccord.simulation.incidents.log import Causes, IncidentLog, Kind
+from gridaccord.simulation.incidents.shortfall import Shortfall
+from gridaccord.simulation.incidents.units import WatchedUnit
+from topology.arrays import BoolArray, FloatArray
+from topology.grid import INSIDE
+from topology.units import W_PER_MW
+
+DAY_AHEAD_MARKET = "the day-ahead market had no other offer left for energy or reserve"
+ZONAL_MARKET = "the zonal market had no other offer left within its limits of trade"
+
+
+class Monitor:
+    """The incidents of one market. `missing_mwh` is the weighted total, and `lacking_mwh` that of the last interval."""
+
+    def __init__(self, roster: Roster) -> None:
+        self._roster = roster
+        self._cap = roster.rules.price_cap_micro_per_mwh / MICRO - SAME_PER_MWH
+        self._floor = roster.rules.price_floor_micro_per_mwh / MICRO + SAME_PER_MWH
+        self._planned: dict[int, WatchedUnit] = {}
+        self._day_s: int | None = None
+        self._previous: MarketInterval | None = None
+        self._shortfalls = {place: Shortfall() for place in roster.stores}
+        self._hindered: dict[int, Causes] = {}
+        """Why the market last curtailed a unit, or kept a store from charging. The harm may show only later."""
+        self.log = IncidentLog()
+        self.missing_mwh = 0.0
+        self.lacking_mwh: dict[str, float] = {}
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        return tuple(notice.text for notice in self.log.notices())
+
+    def follow_plan(self, day_s: int, regions: Iterable[Assets]) -> None:
+        """Watch the units of the plan that begins at `day_s`, from the next interval on. Repeated calls do nothing."""
+        if day_s == self._day_s:
+            return
+        roster = self._roster
+        rules_of = {rules.id: rules for rules in roster.case.commitment.units} if roster.case else {}
+        before = self._planned
+        self._day_s = day_s
+        self._planned = {}
+        for assets in regions:
+            for model in assets.units:
+                place = roster.place[model.name]
+                unit = WatchedUnit(roster, place, model, rules_of.get(roster.shown[place]), day_s, assets.duration_s)
+                if earlier := before.get(place):
+                    unit.last_w = earlier.last_w
+                    unit.is_on = earlier.is_on
+                    unit.switched_s = earlier.switched_s
+                self._planned[place] = unit
+
+    def check(self, cleared: ClearedInterval, *, has_shed: bool) -> None:
+        """Note the incidents of the next interval."""
+        diagnosis = None
+        is_curtailed = np.count_nonzero(cleared.power_w < cleared.offers.fixed_w)
+        if has_shed or is_curtailed or self._is_extreme(cleared.lmp):
+            diagnosis = Diagnosis(self._roster, self._planned, cleared)
+            self._check_balance(cleared, diagnosis)
+        for limit in cleared.limits:
+            if limit.overload_w:
+                cause = "no offer could relieve {} for less than the penalty"
+                sizes = {limit.name: limit.overload_w / W_PER_MW}
+                self.log.add(Kind.OVERLOAD, cleared.interval, sizes, {cause: [limit.name]})
+        if self._shortfalls:
+            self._check_stores(cleared, diagnosis)
+        if self._planned:
+            self._check_units(cleared, diagnosis)
+        self._previous = cleared.interval
+
+    def check_earlier_prices(self, cleared: ClearedInterval, prices: FloatArray, cause: str) -> None:
+        """Note the extreme prices by bus of a market before the dispatch, where the LMPs do not show them too."""
+        prices = np.where(np.isnan(prices), 0.0, prices)
+        if self._is_extreme(prices):
+            for kind, sign in ((Kind.PRICE_CAP, SCARCITY), (Kind.PRICE_FLOOR, SURPLUS)):
+                buses = _traded(cleared, self._is_beyond(sign, prices) & ~self._is_beyond(sign, cleared.lmp))
+                sizes = {cleared.network.bus_ids[bus]: abs(prices[bus]) for bus in buses}
+                self.log.add(kind, cleared.interval, sizes, {cause: []})
+
+    def _is_extreme(self, prices: FloatArray) -> bool:
+        # On short arrays, `argmax` takes a fraction of the time of `max`.
+        return bool(prices[prices.argmax()] >= self._cap or prices[prices.argmin()] <= self._floor)
+
+    def _is_beyond(self, sign: int, prices: FloatArray) -> BoolArray:
+        return prices >= self._cap if sign == SCARCITY else prices <= self._floor
+
+    def _check_balance(self, cleared: ClearedInterval, diagnosis: Diagnosis) -> None:
+        """Note shed demand, extreme prices, and the curtailed units that have no plan."""
+        roster = self._roster
+
+        def note(kind: Kind, sign: int, rows: Iterable[tuple[int, str, float]]) -> None:
+            by_system: dict[int, tuple[int, dict[str, float]]] = {}
+            for site, name, size in rows:
+                by_system.setdefault(diagnosis.system[site], (site, {}))[1][name] = float(size)
+            for site, sizes in by_system.values():
+                self.log.add(kind, cleared.interval, sizes, diagnosis.causes(sign, site))
+
+        shed = [place for place in np.flatnonzero(diagnosis.shed_w).tolist() if place not in roster.stores]
+        if diagnosis.shed_w[shed].sum() > ROUNDING_W:
+            shed_mwh = diagnosis.shed_w * cleared.interval.hours / W_PER_MW
+            note(Kind.SHED, SCARCITY, ((cleared.site[place], roster.shown[place], shed_mwh[place]) for place in shed))
+        below_w = cleared.offers.fixed_w - cleared.power_w
+        curtailed = (
+            (cleared.site[place], roster.shown[place], below_w[place] / W_PER_MW)
+            for place in np.flatnonzero(below_w > ROUNDING_W).tolist()
+            if roster.is_unit(place) and place not in self._planned
+        )
+        note(Kind.MINIMUM, SURPLUS, curtailed)
+        for kind, sign in ((Kind.PRICE_CAP, SCARCITY), (Kind.PRICE_FLOOR, SURPLUS)):
+            buses = _traded(cleared, self._is_beyond(sign, cleared.lmp))
+            note(kind, sign, ((bus, cleared.network.bus_ids[bus], abs(cleared.lmp[bus])) for bus in buses))
+
+    def _check_stores(self, cleared: ClearedInterval, diagnosis: Diagnosis | None) -> None:
+        interval = cleared.interval
+        self.lacking_mwh = {}
+        for (place, store), level_mwh in zip(self._roster.stores.items(), cleared.stored_mwh.tolist(), strict=True):
+            if diagnosis or place in self._hindered:
+                limits = store.limits_in(cleared.number)
+                sign = -store.direction
+                site = cleared.site[place]
+                if limits.solar_w + store.direction * cleared.power_w[place] < limits.charge_w - ROUNDING_W:
+                    self._hindered.pop(place, None)
+                    if diagnosis and self._is_beyond(sign, diagnosis.site_price[site]):
+                        self._hindered[place] = diagnosis.causes(sign, site)
+            shortfall = self._shortfalls[place]
+            if missing_wh := shortfall.added_wh(store, cleared.number, level_mwh * W_PER_MW, interval.duration_s):
+                self.lacking_mwh[store.name] = missing_wh / W_PER_MW
+                weighted_mwh = missing_wh / W_PER_MW * interval.hours * SECONDS_PER_HOUR / interval.duration_s
+                self.missing_mwh += weighted_mwh
+                causes = self._hindered.get(place) or {"the offers of {} bought or kept too little": [store.name]}
+                self.log.add(Kind.MISSING, interval, {store.name: weighted_mwh}, causes)
+
+    def _check_units(self, cleared: ClearedInterval, diagnosis: Diagnosis | None) -> None:
+        interval = cleared.interval
+        previous = self._previous if self._previous and self._previous.end_s == interval.start_s else None
+        power_w = cleared.power_w.tolist()
+        fixed_w = cleared.offers.fixed_w.tolist()
+        for place, unit in self._planned.items():
+            if previous is None:
+                unit.begin(interval.start_s)
+            causes = self._hindered.pop(place, None)
+            if diagnosis and power_w[place] < fixed_w[place]:
+                causes = self._hindered[place] = diagnosis.causes(SURPLUS, cleared.site[place])
+            name = self._roster.shown[place]
+            for kind, excess in unit.broken_limits(interval, previous, power_w[place], fixed_w[place]):
+                self.log.add(kind, interval, {name: excess}, causes or {"the offers of {} ignored this limit": [name]})
+        for place, unit in self._planned.items():
+            unit.operate(interval, power_w[place], fixed_w[place])
+
+
+def _traded(cleared: ClearedInterval, is_chosen: BoolArray) -> list[int]:
+    """Return the chosen buses, without hidden ones. An island in which nobody trades or has to has no real price."""
+    network = cleared.network
+    if not is_chosen.any():
+        return []
+    active = cleared.site[(cleared.power_w != 0) | (cleared.offers.fixed_w != 0)]
+    is_traded = np.isin(network.components, network.components[active[active < network.bus_count]])
+    return [bus for bus in np.flatnonzero(is_chosen & is_traded).tolist() if network.carriers[bus] != INSIDE]
