@@ -23,7 +23,7 @@ from operator import add, eq, ge, gt, itemgetter, le, lt, mul, ne, neg, not_, su
 from typing import NoReturn
 
 from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
-from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2
+from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from gridaccord_base.errors import GridAccordError
 
 LENGTH_MAX = 1_000
@@ -122,7 +122,7 @@ def _logical(operator: str, left: _Part, right: _Part, version: int) -> _Part:
         try:
             first = left.compute(values)
         except ZeroDivisionError:
-            if version >= VERSION_2 and right.compute(values) == decisive:
+            if version >= Rule.SYMMETRIC_LOGIC.since and right.compute(values) == decisive:
                 return decisive
             raise
         return decisive if first == decisive else right.compute(values)

@@ -13,7 +13,7 @@ from coordinator.interval.chain.region.connections import is_opening
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine import accounts, registry
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, View
 
 NEW_PSEUDONYM = "new_pseudonym"
@@ -37,7 +37,7 @@ def change_pseudonym(context: Context, content: bytes) -> None:
         if found is None or found.frozen:
             raise Rejected("not_party", f"{name[:60]!r} must be a party to the agreement, and must not be frozen")
     differs = books.scores.could_sell_at_gate(wanted.old) != books.scores.could_sell_at_gate(wanted.new)
-    if differs and is_opening(books) and in_force(view, VERSION_2):
+    if differs and is_opening(books) and Rule.OFFERS_BIND_AT_GATE.applies(view):
         raise Rejected(
             "gate_closed", "the new score would change which sealed offers count; try again when all are open"
         )

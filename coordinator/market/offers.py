@@ -48,8 +48,8 @@ class MarketRules:
     * `gap_floor_micro_per_h`, which matters if the objective is near zero,
     * `tolerance_w` times the highest price in the clearing. If the line violation price is lower, it is used instead.
 
-    `is_exact` is False on chains before protocol version 3. Their prices belong to limits that are up to 111 W wider,
-    and they ignore overloads within `tolerance_w`. They therefore refuse some markets whose lines are nearly full.
+    `is_exact` is False on chains without `Rule.EXACT_CLEARING`. Their prices belong to limits that are up to 111 W
+    wider, and they ignore overloads within `tolerance_w`. So they refuse some markets whose lines are nearly full.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO

@@ -22,7 +22,7 @@ from coordinator.consensus.header import decode_header
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.records import DAY_S
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.files import lock_file
@@ -159,8 +159,10 @@ async def open_ledger(folder: Path) -> AsyncIterator[Ledger]:
         else:
             calls = await stack.enter_async_context(node_calls(home, chain))
         view = stored_view(stack.enter_context(closing(open_database(path, read_only=True))))
-        if not in_force(view, VERSION_3):
-            raise InvoiceError(f"the chain {chain} has no invoices yet; its validators must signal version {VERSION_3}")
+        if not Rule.INVOICES.applies(view):
+            raise InvoiceError(
+                f"the chain {chain} has no invoices yet; its validators must signal version {Rule.INVOICES.since}"
+            )
         yield Ledger(home_path, path, view, calls)
 
 

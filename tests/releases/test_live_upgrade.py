@@ -8,13 +8,13 @@ import pytest
 
 from benchmarks.processes import ROOT
 from coordinator.economy.contracts import RegionContracts
-from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule, in_force
 from gridaccord.results.checks.contract_rules import settled_intervals
 from gridaccord.results.checks.economy import check_contracts
 from gridaccord.results.checks.verdict import Check
 from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, succeed
 from tests.gridaccord.support import gridaccord
-from tests.releases.stored import FORMAT_3, FORMAT_4
+from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4
 from tests.support.programs import program
 
 DURATION_S = 15
@@ -54,7 +54,7 @@ def payments(pilot, name):
     return [paid for key, one in books.all().items() if one.terms.name == name for _, paid in books.payments(key)]
 
 
-@pytest.mark.parametrize(("commit", "version"), [(FORMAT_3, VERSION_2), (FORMAT_4, VERSION_3)])
+@pytest.mark.parametrize(("commit", "version"), [(FORMAT_3, 2), (FORMAT_4, 3), (RELEASE_0_4, 4)])
 def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
     signal = ("version", f'{{"version": {version}}}')
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
@@ -68,7 +68,7 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
         # With two nodes of each release, every block and every statement needs both releases to agree.
         for name in MEMBERS[:2]:
             pilot.serve(name)
-        if version == VERSION_2:
+        if version == Rule.DAY_FACTS.since:
             assert "must first signal version 2" in propose_daily_charge(pilot).err
         before = pilot.bills("load-e2")
         couple(pilot)

@@ -26,7 +26,7 @@ from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import participant_of, present_name
-from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 _RIGHTS_MAX = 256
@@ -43,8 +43,9 @@ A contract that has ended still counts towards this limit until its payments are
 
 def begin(context: Context, content: bytes) -> None:
     books, contracts = RegionIntervals(context), Contracts.decode(content).contracts
-    if not in_force(context.view, VERSION_2) and any(terms.uses(*DAY_FACTS) for terms in contracts):
-        raise DecodeError(f"formula: for {' and '.join(DAY_FACTS)}, the validators must first signal version 2")
+    if not Rule.DAY_FACTS.applies(context.view) and any(terms.uses(*DAY_FACTS) for terms in contracts):
+        remedy = f"the validators must first signal version {Rule.DAY_FACTS.since}"
+        raise DecodeError(f"formula: for {' and '.join(DAY_FACTS)}, {remedy}")
     for terms in contracts:
         _check_parties(context, books, terms)
         _check_capacity(books, terms)
@@ -74,7 +75,7 @@ def add_contract(context: Context, books: RegionIntervals, terms: Terms) -> None
     put_contract(context, contract, Contract(terms, terms.until_s, final_at_s(context, terms.until_s)))
     for key in index_keys(contract, terms):
         context.records.put(key, b"\x01")
-    if in_force(context.view, VERSION_3) and needs_flows(terms):
+    if Rule.FLOWS_IN_BILLS.applies(context.view) and needs_flows(terms):
         context.records.put(BY_FLOWS + contract, b"\x01")
         for resource in terms.resources:
             books.want_flows(resource, terms.from_s)
@@ -112,7 +113,7 @@ def _check_capacity(books: RegionIntervals, terms: Terms) -> None:
     """Raise Rejected if the contract pays for offered energy, and no connection limits the offers."""
     resource = books.resource(terms.resources[0])
     is_unlimited = resource is not None and resource.highest_w == RESOURCE_MAX_W
-    if is_unlimited and terms.uses("available_wh") and in_force(books.context.view, VERSION_2):
+    if is_unlimited and terms.uses("available_wh") and Rule.AVAILABILITY_NEEDS_CAPACITY.applies(books.context.view):
         remedy = "first state its connection with `gridaccord contract connect --injects-mw`"
         raise Rejected("no_capacity", f"{terms.name}: nothing limits available_wh of {terms.resources[0]}; {remedy}")
 

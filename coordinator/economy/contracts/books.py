@@ -36,7 +36,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Int128, Record, Uint32
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import present_name
-from coordinator.ledger.machine.versions import VERSION_1, VERSION_2
+from coordinator.ledger.machine.versions import VERSION_1, Rule
 from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "contracts"
@@ -174,7 +174,7 @@ class RegionContracts:
     def version_of(self, interval: Interval) -> int:
         """Return the protocol version for the formulas of an interval. It also applies to all later corrections."""
         first = self.records.find(FIRST_OF_VERSION_2, Interval)
-        return VERSION_1 if first is None or interval < first else VERSION_2
+        return VERSION_1 if first is None or interval < first else Rule.SYMMETRIC_LOGIC.since
 
     def bus_prices(self, interval: Interval, terms: Terms) -> dict[str, int]:
         """Return the known prices at the buses that a contract names, in micro-units per MWh."""

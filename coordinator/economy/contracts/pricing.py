@@ -26,14 +26,14 @@ from coordinator.interval.chain.region import (
 )
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Dispatch
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 
 def on_dispatch(context: Context, payload: bytes) -> None:
     """Store the prices of a new schedule, and its congestion rent."""
     interval, books, records = Dispatch.decode(payload).interval, RegionIntervals(context), context.records
-    if in_force(context.view, VERSION_2) and records.get(FIRST_OF_VERSION_2) is None:
+    if Rule.SYMMETRIC_LOGIC.applies(context.view) and records.get(FIRST_OF_VERSION_2) is None:
         records.put(FIRST_OF_VERSION_2, interval.encode())
     positions, key, earlier = books.positions(interval), PRICES + interval.encode(), records.find(MARK, Mark)
     at_buses = bus_prices(books, positions) if any(records.items(BUS)) else {}

@@ -56,7 +56,7 @@ from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import is_pseudonym
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import VERSION_3
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, View
 
 SET_PRICES, SET_COMMUNITY, SET_SHARES, SET_CONNECTIONS = "price_list", "community", "hourly_shares", "connections"
@@ -274,6 +274,6 @@ SUPPLY = Module(
     agreements={SET_CONNECTIONS: _set_connections},
     changes={INVOICES: _issue},
     check=_check,
-    since=dict.fromkeys((*_HANDLERS, INVOICES), VERSION_3),
+    since=dict.fromkeys((*_HANDLERS, INVOICES), Rule.INVOICES.since),
     dated=(INVOICE, PAYMENT, VALID, SHARES),
 )

@@ -47,7 +47,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record, Uint32
 from coordinator.ledger.machine.registry import CURRENT, validator_set
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 OUTAGE_EVENT = "tie_outage"
@@ -87,7 +87,7 @@ def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: 
     if books.tree is not None:
         in_tree.check_member_message(books, topic, message)
     if topic.step is Step.OUTAGE:
-        is_summary = topic.attempt == NEW_GRID and in_force(books.context.view, VERSION_2)
+        is_summary = topic.attempt == NEW_GRID and Rule.GRID_CHANGES.applies(books.context.view)
         (_on_summary if is_summary else _on_outage)(books, topic, number, message)
         return
     if topic.step is Step.SHIPMENTS:

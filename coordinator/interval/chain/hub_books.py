@@ -36,7 +36,7 @@ from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.topics import Interval, Step, Topic, netting_nonce
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Uint32
-from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
 from coordinator.market.coupling.wire import topology_without
 from coordinator.market.offers import MarketRules
@@ -149,7 +149,9 @@ class HubIntervals:
     def market_rules(self, rules: MarketRules) -> MarketRules:
         """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
         is_exact = self.records.get(_EXACT) is not None
-        return replace(rules, is_exact=is_exact or (self.running is None and in_force(self.context.view, VERSION_3)))
+        return replace(
+            rules, is_exact=is_exact or (self.running is None and Rule.EXACT_CLEARING.applies(self.context.view))
+        )
 
     def member(self, number: int) -> Member:
         """Return the size of a member. Without groups, each member is one region."""
@@ -207,7 +209,7 @@ class HubIntervals:
     def takes_summary(self, number: int, interval: Interval) -> bool:
         """Return whether a region may state its grid for an interval. It may until the first COMMIT step is over."""
         running = self.running
-        if not in_force(self.context.view, VERSION_2):
+        if not Rule.GRID_CHANGES.applies(self.context.view):
             return False
         if running is None or running.interval != interval:
             return interval.start_s >= self.first_open_s
@@ -294,7 +296,7 @@ class HubIntervals:
 
     def put_market_rules(self) -> None:
         """Fix the rules of the interval that begins."""
-        if in_force(self.context.view, VERSION_3) and self.records.get(_EXACT) is None:
+        if Rule.EXACT_CLEARING.applies(self.context.view) and self.records.get(_EXACT) is None:
             self.records.put(_EXACT, b"\x01")
 
     def put_parameters(self, parameters: Parameters) -> None:

@@ -23,7 +23,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Height, Int64, Record, Uint32
 from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.registry import is_pseudonym, present_name
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Records
 
 BEST = 1000
@@ -160,7 +160,7 @@ class RegionScores:
 
     def _put(self, owner: str, share_ppm: int) -> None:
         is_owner = not owner.startswith(resource_entry(""))
-        is_watched = is_owner and self.has_gate and in_force(self.records.view, VERSION_2)
+        is_watched = is_owner and self.has_gate and Rule.OFFERS_BIND_AT_GATE.applies(self.records.view)
         could_sell = is_watched and self.could_sell_at_gate(owner)
         self.records.put(self._key(owner), Lost(max(share_ppm, 0), self._day).encode())
         if is_watched and self.can_sell(owner) != could_sell:

@@ -41,6 +41,7 @@ from coordinator.ledger.formats.records import DEVICE
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine.meter_log import METER_LOG, Happened, MeterLog
 from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 
@@ -279,7 +280,7 @@ class Billing:
             self._held.add(interval)
         if period is not None:
             own = self.counting.in_service(own, interval, period, counted.energy_wh)
-        keeps_imports = RegionIntervals.of(view).is_of_version_3(interval)
+        keeps_imports = RegionIntervals.of(view).applies(Rule.WITHDRAWAL_BILLED_ALONE, interval)
         rows = metered(counted.energy_wh, own, interval, positions, keeps_imports)
         lacks_readings = any(row.substituted and row.resource in own for row in rows)
         if found is not None:

@@ -40,7 +40,7 @@ from coordinator.interval.conduct.meter_names import FEEDER, parse_register_name
 from coordinator.interval.statements.schedules import Metered, is_plausible, scheduled_wh
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import DEVICE, Device
-from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 
 
@@ -107,8 +107,9 @@ def meters_of_owners(
     """
     if owners is None:
         owners = {name: resource.owner for name, resource in books.resources().items()} | books.ties.owners()
-    is_new = in_force(books.context.view, VERSION_3) if interval is None else books.is_of_version_3(interval)
-    operator = books.parameters.operator if is_new else ""
+    rule = Rule.OPERATOR_METERS
+    operator_meters = rule.applies(books.context.view) if interval is None else books.applies(rule, interval)
+    operator = books.parameters.operator if operator_meters else ""
     chosen = ((name, found.get((name, owner)) or found.get((name, operator))) for name, owner in owners.items())
     return {name: points for name, points in chosen if points}
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval, Step, Topic
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 
 _SHORTEST_CLOSURE_S = 10
 """A gate that closes later than this leaves no time both to wait for others and to clear alone before delivery."""
@@ -25,7 +25,7 @@ class Patience:
 
     def has_run_out(self, on_hub: HubIntervals, here: RegionIntervals, gate: Interval, now_s: int) -> bool:
         """Return whether to clear the interval `gate` alone. Call this after each block, once the offers are final."""
-        if here.parameters.stepper or not in_force(here.context.view, VERSION_2):
+        if here.parameters.stepper or not Rule.CLEARING_WITHOUT_HUB.applies(here.context.view):
             return False
         running = on_hub.running
         seen = gate, None if running is None else running.topic

@@ -23,6 +23,7 @@ from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.schedules import Metered, TieMeters
 from coordinator.interval.statements.signed import digest_of
 from coordinator.interval.statements.topics import ALONE, REGION_STEPS, Amount, Interval, Step, Topic
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from topology.regions import RegionGrid
 
@@ -211,7 +212,7 @@ class RegionDuty:
     def _with_limits(self, message: bytes, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes:
         """Return a schedule with the limits of its connections, if the region gives any."""
         rules = here.limit_rules
-        if rules is None or not here.is_of_version_3(interval):
+        if rules is None or not here.applies(Rule.CONNECTION_LIMITS, interval):
             return message
         ties_out, resources = on_hub.ties_out(interval), here.resources()
         key = interval, message, rules, ties_out, resources

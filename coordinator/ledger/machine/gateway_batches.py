@@ -25,7 +25,7 @@ from coordinator.ledger.formats.envelope import SignedType, signed_bytes
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.registry import parameter, participant_of
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -44,7 +44,7 @@ class _Vouched(Record):
 
 def allows_gateway_batches(view: View) -> bool:
     """Return whether gateways may sign batches on this chain."""
-    return in_force(view, VERSION_2) and parameter(view, GATEWAY_BATCHES) == OWNERS
+    return Rule.GATEWAY_BATCHES.applies(view) and parameter(view, GATEWAY_BATCHES) == OWNERS
 
 
 def check_choice(view: View) -> None:
@@ -52,8 +52,10 @@ def check_choice(view: View) -> None:
     choice = parameter(view, GATEWAY_BATCHES)
     if choice not in (None, NOBODY, OWNERS):
         raise GenesisError(f"parameters: {GATEWAY_BATCHES} is {choice!r:.60}; write {OWNERS} or {NOBODY}")
-    if choice == OWNERS and not in_force(view, VERSION_2):
-        raise GenesisError(f"parameters: {GATEWAY_BATCHES} needs protocol version {VERSION_2}; raise the version")
+    if choice == OWNERS and not Rule.GATEWAY_BATCHES.applies(view):
+        raise GenesisError(
+            f"parameters: {GATEWAY_BATCHES} needs protocol version {Rule.GATEWAY_BATCHES.since}; raise the version"
+        )
 
 
 def gateway_batch(signer: Signer, gateway: str, chain_id: bytes, columns: Sequence[SignedColumn]) -> MeterBatch:

@@ -30,7 +30,7 @@ from coordinator.ledger.machine import accounts, meter_log, misconduct, registry
 from coordinator.ledger.machine.gateway_batches import allows_gateway_batches
 from coordinator.ledger.machine.readings import READING_LIMITS, reading_rules
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -132,7 +132,7 @@ def _register_device(context: Context, content: bytes) -> None:
     claim = KeyClaim(Holder.DEVICE, message.device, context.signer, account)
     _check_possession(context, message.public_key, claim, message.possession)
     registry.add_device(context.view, message.device, context.signer, account, message.public_key)
-    if in_force(context.view, VERSION_2):
+    if Rule.METER_EVENTS.applies(context.view):
         meter_log.open_log(context, message.device)
 
 
@@ -220,7 +220,7 @@ CORE = Module(
         READINGS: _readings,
         meter_log.METER_EVENTS: _meter_events,
     },
-    since={meter_log.METER_EVENTS: VERSION_2},
+    since={meter_log.METER_EVENTS: Rule.METER_EVENTS.since},
     changes={
         registry.VALIDATORS: _change_validators,
         VERSION: _change_version,

@@ -34,7 +34,7 @@ class Rule(Enum):
     METER_CEILINGS = 2, "A reading must be possible at the meter's connection."
     GATEWAY_BATCHES = 2, "A chain may let a gateway sign one batch for all its meters."
     BILLS_COVER_GAPS = 2, "A bill also covers the time without a market before its interval."
-    METERED_FROM_REGISTRATION = 2, "The chain notes the first interval of each new resource."
+    BILLS_WITHOUT_OFFERS = 2, "A resource that has made no offer gets a price and a bill, from its registration on."
     OFFERS_BIND_AT_GATE = 2, "Scores and connections at gate closure decide which sealed offers count."
     GRID_CHANGES = 2, "An operator can change its grid while the market runs."
     CLEARING_WITHOUT_HUB = 2, "A region clears alone if the hub makes no progress."

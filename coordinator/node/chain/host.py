@@ -61,7 +61,7 @@ from coordinator.ledger.formats.transaction import SignedTransaction, decode_tra
 from coordinator.ledger.machine.genesis import Genesis, machine_of
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import LedgerState
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.chain.accusations import Accusations
 from coordinator.node.chain.alarms import Alarms
@@ -449,7 +449,7 @@ class ChainHost:
         rules = reading_rules(self.execution.delivered.view)
         # A reading's timestamp can be up to `early_limit_s` ahead of its block, so keep readings that much longer.
         late_limit_s = rules.late_limit_s + rules.early_limit_s
-        if self.genesis.has_module(INTERVALS) and in_force(self.execution.delivered.view, VERSION_2):
+        if self.genesis.has_module(INTERVALS) and Rule.BILLS_COVER_GAPS.applies(self.execution.delivered.view):
             # The oldest bill that can be corrected may lie in a gap, and needs the reading at which the gap began.
             late_limit_s += rules.late_limit_s + _LONGEST_INTERVAL_S
         dropped = await asyncio.wrap_future(self.writer.submit(self.writer.store.prune_readings, late_limit_s))

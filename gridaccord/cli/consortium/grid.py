@@ -18,7 +18,7 @@ from coordinator.interval.chain.region import GRID_CHANGE, RegionIntervals
 from coordinator.interval.party.changed_grid import ChangedGrid, changed_grid
 from coordinator.interval.party.own_grid import Version, without_secret
 from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChange, Limits, Planned, changes_at
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import GRID, Home, read_settings
 from coordinator.node.setup.interval_files import read_public
@@ -178,7 +178,7 @@ class _Region:
         operator, me = self._books.parameters.operator, self._home.settings.organization
         if operator != me:
             raise ConfigurationError(f"{operator or 'nobody'} operates the grid of {self.name}; only it can change it")
-        for name in (name for name, view in self._views.items() if not in_force(view, VERSION_2)):
+        for name in (name for name, view in self._views.items() if not Rule.GRID_CHANGES.applies(view)):
             raise ConfigurationError(
                 f"chain {name} has protocol version 1; raise it with `gridaccord signal ... version`"
             )

@@ -23,7 +23,7 @@ from coordinator.economy.terms import Terms
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Metered, Scheduled
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2
+from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from gridaccord.results.checks.bill_rules import PRICES_PER_MICRO, credit_micro
 from gridaccord.results.region_history import RegionHistory
 
@@ -114,7 +114,7 @@ def _decide(decisive: int, sides: Sequence[_Tree], values: Mapping[str, int], ve
                 return decisive
         except ZeroDivisionError as error:
             failure = error
-            if version < VERSION_2:
+            if version < Rule.SYMMETRIC_LOGIC.since:
                 break
     if failure is not None:
         raise failure

@@ -15,6 +15,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.meter_log import MeterEvent, logs
+from coordinator.ledger.machine.versions import Rule
 from gridaccord.results.checks.bill_rules import Point, Street, billed_wh, energy_wh, metering_points
 from gridaccord.results.checks.meter_rules import CeilingsW, counted_wh, events_in_force, is_possible, service_times
 from gridaccord.results.checks.registers import Registers
@@ -112,9 +113,9 @@ class _Expected:
         registered = meters.region.registered
         self._owners = {name: owner for name, owner in meters.owners.items() if registered.get(name, 0) <= height}
         self._points: dict[str, list[Point]] = {}
-        self._is_new = meters.books.is_of_version_3(bill.interval)
+        self._bills_withdrawal = meters.books.applies(Rule.WITHDRAWAL_BILLED_ALONE, bill.interval)
         found = meters.points({name: position.owner for name, position in positions.items()})
-        if self._is_new:
+        if meters.books.applies(Rule.OPERATOR_METERS, bill.interval):
             # The operator's meters count for a resource whose owner has registered none yet.
             of_owner = {name: own for name, own in found.items() if any(self._owners.keys() & one for one in own)}
             found = {**meters.points(dict.fromkeys(positions, self._operator)), **of_owner}
@@ -127,7 +128,11 @@ class _Expected:
         position = self._positions[resource]
         points, billed_wh = self._points.get(resource, ()), self._billed_wh
         points_wh = [_point_wh(point, billed_wh) for point in points]
-        silent = (point for point, point_wh in zip(points, points_wh, strict=True) if point_wh is None and self._is_new)
+        silent = (
+            point
+            for point, point_wh in zip(points, points_wh, strict=True)
+            if point_wh is None and self._bills_withdrawal
+        )
         taken_wh = [
             wh for point in silent for meter in point if point[meter] < 0 and (wh := billed_wh[meter]) is not None
         ]

@@ -20,6 +20,7 @@ from coordinator.interval.statements.decisions import ROUNDED_FLOWS
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import ESCROW, Escrow
 from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from gridaccord.results.checks.bill_rules import credit_micro
 from gridaccord.results.checks.contract_rules import settled_intervals
@@ -193,7 +194,9 @@ class MoneyChecks:
             (Reason.LOSS_REFUND, region.loss_refunds_micro),
             (Reason.SHARE_OF_SIDE_PAYMENTS, {}),
         ):
-            retained = [one for one in moved if books.is_of_version_3(one) and not books.is_settled(one)]
+            retained = [
+                one for one in moved if books.applies(Rule.SHARES_FOLLOW_CORRECTIONS, one) and not books.is_settled(one)
+            ]
             for interval in sorted({*charged_intervals(books, reason), *retained}):
                 lines = charges(books, reason, interval)
                 total = sum(line.amount for line in lines.values())

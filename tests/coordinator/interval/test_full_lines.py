@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Interval, Step
-from coordinator.ledger.machine.versions import VERSION_3
+from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from tests.coordinator.interval import interval_support
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.tree import support
@@ -40,13 +40,12 @@ def test_each_version_has_its_own_result(monkeypatch, version, cost):
 
 
 def test_an_interval_keeps_the_rules_under_which_it_began(monkeypatch):
-    versions = [2]
-    monkeypatch.setattr("coordinator.interval.chain.hub_books.in_force", lambda _, version: version <= versions[-1])
+    monkeypatch.setattr(Rule.EXACT_CLEARING, "since", NEWEST_VERSION + 1)
     net = flat_net(lanes(3, 30))
     net.target = first = offer(net, lanes(3, 30), 0)
     while (running := HubIntervals.of(net.hub.state.view).running) is None or running.waiting_for is not Step.RESULT:
         net.step()
-    versions.append(VERSION_3)
+    monkeypatch.undo()
     net.restart_hub()
     net.restart(1)
     net.run(first)

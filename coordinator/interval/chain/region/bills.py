@@ -35,15 +35,17 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX
-from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 
 
 def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     """Pay or charge owners for their metered energy. If a bill corrects an earlier one, settle only the difference."""
     interval, paid = topic.interval, 0
     bill = Bill.decode(message)
-    if bill.flows and not in_force(books.context.view, VERSION_3):
-        raise Rejected("malformed", f"{topic}: a bill has flows only from protocol version {VERSION_3} on")
+    if bill.flows and not Rule.FLOWS_IN_BILLS.applies(books.context.view):
+        raise Rejected(
+            "malformed", f"{topic}: a bill has flows only from protocol version {Rule.FLOWS_IN_BILLS.since} on"
+        )
     if bill.readings_height >= books.context.block.height:
         raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
     positions = books.positions(interval)

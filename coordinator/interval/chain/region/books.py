@@ -15,7 +15,7 @@ period/<interval>                Period; written at gate closure under protocol 
 flows/<interval>                 `Flows.step_s` in 8 bytes, if the interval's bill has flows; kept like the schedule
 flows/<interval><name>           Flows with the one row of this resource
 wants_flows/<name>               the time from which contracts need a resource's flows, in 8 bytes
-version_3                        the first interval whose gate closed under protocol version 3
+version_<number>                 the first interval whose gate closed under this protocol version, from 3 on
 since/<name>                     the first interval of a resource that was connected under protocol version 2
 loss_surplus/<interval>          the surplus of marginal loss prices (16 bytes); kept until the first bill
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
@@ -60,7 +60,8 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Uint32
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.registry import parameter, present_name
+from coordinator.ledger.machine.registry import parameter, present_name, protocol
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
 
 NAME = "interval_region"
@@ -81,7 +82,8 @@ PARAMETERS_KEY, RESOURCE_KEY, GATE_KEY, TARGET_KEY = b"parameters", b"resource/"
 OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
 OWED_KEY, STATED_KEY = b"owed/", b"stated/"
 PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
-VERSION_3_KEY = b"version_3"
+_FIRST_NOTED_VERSION = 3
+_FIRST_GATE_KEY = b"version_%d"
 FLOWS_KEY, WANTS_FLOWS_KEY = b"flows/", b"wants_flows/"
 LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
 CONNECTION_LIMITS, LIMIT_RULES_KEY, LIMITS_KEY, LIMITS_EVENT = "connection_limits", b"limit_rules", b"limits/", "limits"
@@ -212,9 +214,23 @@ class RegionIntervals:
         """Return the period of an interval. It has none if its gate closed under protocol version 1."""
         return self.records.find(PERIOD_KEY + interval.encode(), Period)
 
+    def note_versions(self, gate: Interval) -> None:
+        """Store this interval as the first of each protocol version that has come into force since the last gate."""
+        for version in range(_FIRST_NOTED_VERSION, protocol(self.context.view).version + 1):
+            if not self._closed_under(version, gate):
+                self.records.put(_FIRST_GATE_KEY % version, gate.encode())
+
+    def applies(self, rule: Rule, interval: Interval) -> bool:
+        """Return whether a rule was in force when an interval's gate closed. For those of version 2, ask `period`."""
+        assert rule.since >= _FIRST_NOTED_VERSION, f"chains do not note the first gate of {rule.name}"
+        return self._closed_under(rule.since, interval)
+
     def is_of_version_3(self, interval: Interval) -> bool:
-        """Return whether an interval's gate closed under protocol version 3 or later."""
-        first = self.records.find(VERSION_3_KEY, Interval)
+        """Return whether an interval's gate closed under protocol version 3 or later. New code asks `applies`."""
+        return self._closed_under(3, interval)
+
+    def _closed_under(self, version: int, interval: Interval) -> bool:
+        first = self.records.find(_FIRST_GATE_KEY % version, Interval)
         return first is not None and first <= interval
 
     def want_flows(self, resource: str, from_s: int) -> None:

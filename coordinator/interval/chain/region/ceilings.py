@@ -21,7 +21,7 @@ from coordinator.interval.conduct.meter_names import CHECK, parse_register_name
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, Curve
 from coordinator.ledger.formats.codec import INT64_MAX, Height, Record
 from coordinator.ledger.machine.meter_log import MeterFacts
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 
 CEILINGS_PREFIX = PREFIX + b"ceiling/"
@@ -103,7 +103,7 @@ class MarketMeters(MeterFacts):
     def __init__(self, view: View, earlier: MarketMeters | None = None) -> None:
         """`earlier` lends what it knows about the names of devices. Use both objects in the same thread."""
         super().__init__(view)
-        self._has_ceilings = in_force(view, VERSION_2)
+        self._has_ceilings = Rule.METER_CEILINGS.applies(view)
         self._of_device: _Connections = _Connections() if earlier is None else earlier._of_device
         self._of_connection: dict[int, _Steps] = {}
 

@@ -23,7 +23,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Height, Int128, Record
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import present_name
-from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 
 CHARGE_KEY = b"charge/"
 
@@ -94,7 +94,7 @@ def charged_intervals(books: RegionIntervals, reason: Reason, first: Interval | 
 
 def note(books: RegionIntervals, reason: Reason, interval: Interval, owner: str, paid: Charge) -> None:
     """Add what has been paid to an owner's line."""
-    if in_force(books.context.view, VERSION_3):
+    if Rule.SHARES_FOLLOW_CORRECTIONS.applies(books.context.view):
         known = books.records.find(key := charge_key(reason, interval, owner), Charge)
         books.records.put(key, replace(paid, amount=paid.amount + (known.amount if known else 0)).encode())
 

@@ -28,7 +28,7 @@ from coordinator.interval.statements.topics import (
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.registry import is_pseudonym, participant_of, present_name
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records
 
 AT_GATE = b"at_gate/"
@@ -91,7 +91,7 @@ def put_resource(books: RegionIntervals, name: str, resource: Resource) -> None:
     before = books.resource(name)
     check_connection(name, resource, before)
     books.records.put(RESOURCE_KEY + name.encode(), resource.encode())
-    if before is None and books.gate is not None and in_force(books.context.view, VERSION_2):
+    if before is None and books.gate is not None and Rule.BILLS_WITHOUT_OFFERS.applies(books.context.view):
         first = Interval(books.first_open_s, books.parameters.duration_s)
         books.records.put(SINCE_KEY + name.encode(), first.encode())
     if before is not None and before != resource:
@@ -112,7 +112,7 @@ def resource_at_gate(books: RegionIntervals, interval: Interval, name: str) -> R
 
 
 def _keep_for_opening(books: RegionIntervals, name: str, before: Resource) -> None:
-    if books.gate is not None and is_opening(books) and in_force(books.context.view, VERSION_2):
+    if books.gate is not None and is_opening(books) and Rule.OFFERS_BIND_AT_GATE.applies(books.context.view):
         key = AT_GATE + books.gate.encode() + name.encode()
         if _sealing(books).get(key) is None:
             _sealing(books).put(key, before.encode())

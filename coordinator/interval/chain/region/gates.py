@@ -10,7 +10,6 @@ from coordinator.interval.chain.region.books import (
     SEALED,
     SEALING_NAME,
     TARGET_KEY,
-    VERSION_3_KEY,
     Period,
     RegionIntervals,
 )
@@ -20,7 +19,7 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, View
 
 
@@ -73,12 +72,11 @@ def close_gate(books: RegionIntervals, interval: Interval) -> None:
         books.records.delete(key)
     books.records.put(GATE_KEY, interval.encode())
     view, block = books.context.view, books.context.block
-    if in_force(view, VERSION_2):
+    if Rule.BILLS_COVER_GAPS.applies(view):
         from_s = _unbilled_from_s(books, interval)
         period = Period(from_s, reading_rules(view).late_limit_s, block.height, block.time_ms // 1000)
         books.records.put(PERIOD_KEY + interval.encode(), period.encode())
-    if in_force(view, VERSION_3) and not books.is_of_version_3(interval):
-        books.records.put(VERSION_3_KEY, interval.encode())
+    books.note_versions(interval)
 
 
 def _unbilled_from_s(books: RegionIntervals, interval: Interval) -> int:

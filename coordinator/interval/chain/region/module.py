@@ -97,7 +97,7 @@ from coordinator.ledger.machine.misconduct import EVENT as MISCONDUCT_EVENT
 from coordinator.ledger.machine.misconduct import Conviction
 from coordinator.ledger.machine.registry import parameter, participant_of
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import VERSION_2, VERSION_3
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 _PAST_GRIDS = 8
@@ -209,7 +209,7 @@ INTERVAL_REGION = Module(
     agreements={CONNECTION: connect},
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
-    since={GRID_CHANGE: VERSION_2, CONNECTION_LIMITS: VERSION_3},
+    since={GRID_CHANGE: Rule.GRID_CHANGES.since, CONNECTION_LIMITS: Rule.CONNECTION_LIMITS.since},
     dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, TIED_KEY),
 )
 """The ledger module. It needs the escrow module of a region."""

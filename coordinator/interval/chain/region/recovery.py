@@ -55,7 +55,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 NAME = "recovery"
@@ -88,7 +88,7 @@ def _on_billed(context: Context, payload: bytes) -> None:
     set_sum(context.records, received, 0)
     deficit = -money(context.records, _POSITION)
     is_due = deficit > money(context.records, _THRESHOLD)
-    if not in_force(context.view, VERSION_3):
+    if not Rule.SHARES_FOLLOW_CORRECTIONS.applies(context.view):
         if billed.version == 1 and is_due:
             _recover(context, billed.interval, deficit)
     elif billed.version == 1:

@@ -41,6 +41,7 @@ from coordinator.interval.statements.topics import (
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.versions import Rule
 
 
 def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
@@ -49,8 +50,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
-    if schedule.voltages is not None and not books.is_of_version_3(interval):
-        raise DecodeError("a schedule with voltages needs protocol version 3")
+    if schedule.voltages is not None and not books.applies(Rule.VOLTAGES_IN_SCHEDULES, interval):
+        raise DecodeError(f"a schedule with voltages needs protocol version {Rule.VOLTAGES_IN_SCHEDULES.since}")
     if schedule.limits is not None:
         _check_limits(books, interval, schedule.limits)
     _add_unoffered(books, interval, schedule.unoffered)
@@ -102,7 +103,7 @@ def _add_unoffered(books: RegionIntervals, interval: Interval, rows: Sequence[Sc
 
 
 def _check_limits(books: RegionIntervals, interval: Interval, limits: ScheduledLimits) -> None:
-    if books.limit_rules is None or not books.is_of_version_3(interval):
+    if books.limit_rules is None or not books.applies(Rule.CONNECTION_LIMITS, interval):
         raise DecodeError("this chain gives no limits to connections")
     for name in (name for row in limits.rows for name in row.resources if books.resource(name) is None):
         raise Rejected("malformed", f"{name[:60]!r} has limits, but is not a resource")
