@@ -18,7 +18,7 @@ from actors.cluster.fleet_handle import FleetHandle
 from actors.cluster.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
 from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.orders import Reason, Refusal, make_order
-from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.books import DayPlan, Instruction, Instructions
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
 from coordinator.interval.chain.hub_books import NAME as HUB
@@ -36,7 +36,7 @@ from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.market.sites import electric_shares
-from coordinator.node.network.day_ahead_calls import read_day_ahead, register, set_plan, sign_result
+from coordinator.node.network.day_ahead_calls import instruct, read_day_ahead, register, set_plan, sign_result
 from coordinator.node.network.node_calls import NodeCalls, event_proof
 from coordinator.node.network.reading_intake import RefusedReading
 from coordinator.node.setup.home import GRID, Home
@@ -196,11 +196,13 @@ class RegionGateway:
         if self._tie_flows is not None:
             await self._tie_flows.close()
 
-    async def set_plan(self, planned: DayPlan) -> None:
+    async def set_plan(self, planned: DayPlan, instructions: tuple[Instruction, ...] = ()) -> None:
         """Register the resources of a day, and set their plan. Raises DayAheadRefused, CallFailed."""
         if (await read_day_ahead(self._calls)).plan(planned.day) != planned:
             await register(self._calls, planned.day, planned.assets, planned.models.bids, planned.models.holders)
             await set_plan(self._calls, planned)
+        if instructions:
+            await instruct(self._calls, Instructions(instructions), harmless="gate_closed")
         if planned.priced is not None:
             hub = NodeCalls(self._hub_home, _hub_name(Home(self._hub_home)), _STANDSTILL_S)
             try:

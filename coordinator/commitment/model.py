@@ -12,8 +12,8 @@ from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
 from coordinator.market.offers import Offer, Step
 from gridaccord_base.errors import GridAccordError
 
-INTERVALS_MAX = 288
-"""A day of five-minute intervals."""
+INTERVALS_MAX = 300
+"""Five-minute intervals in the day of 25 hours on which the clocks go back."""
 NO_LIMIT_W = 1 << 40
 MILLION = 1_000_000
 SECONDS_PER_HOUR = 3600

@@ -1,12 +1,14 @@
 """The day-ahead stage on chains. Solvers run at the regions' operators; the chains carry, check and pay.
 
+lengths   refuses days that are too long for a chain's version
 results   the hub accepts the shared result of the day-ahead market
 board     the hub's module: rounds in which regions exchange their messages
 books     a region's entries, transactions and events
 planning  accepts the models of units, and the region's plan
 fitting   fits the offers of each interval to the plan
 settling  pays positions and reserves
-paying    side payments at the end of a day
+uplift    the credits and debits at the end of a day, also for studies
+paying    collects what uplift needs, and pays it
 module    the region's module
 talking   an operator's side of the rounds. It needs a solver
 selling   turns registered bids into an operator's day. It needs a solver too

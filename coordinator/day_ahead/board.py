@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
+from coordinator.day_ahead.lengths import refuse_long_day
 from coordinator.day_ahead.results import RESULT, Result, accept_result
 from coordinator.interval.statements.changes import WAIT_MAX_S
 from coordinator.interval.statements.moment import Moment
@@ -35,7 +36,7 @@ from coordinator.ledger.formats.codec import Long, Record, Uint32
 from coordinator.ledger.machine.genesis_section import number_of, objects_of, text_of
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import VERSION_3
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "day_ahead_hub"
@@ -158,6 +159,7 @@ def _on_leave(context: Context, content: bytes) -> None:
 
 def _on_result(context: Context, content: bytes) -> None:
     result = Result.decode(content)
+    refuse_long_day(context.view, result)
     _check_operator(context, result.region)
     accept_result(context, result)
 
@@ -234,7 +236,7 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
 DAY_AHEAD_HUB = Module(
     name=NAME,
     handlers={POST: _on_post, LEAVE: _on_leave, RESULT: _on_result},
-    since={RESULT: VERSION_3},
+    since={RESULT: Rule.DAY_AHEAD_MARKET.since},
     changes={RULES: _change_rules},
     end_of_block=_end_of_block,
     genesis=_genesis,

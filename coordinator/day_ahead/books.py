@@ -6,6 +6,8 @@ Key                     entry
 model/<name>            Models of one resource: the latest that its owner has registered
 plan/<day>              DayPlan; kept until its side payments are made and no later plan can continue it
 released/<day><name>    the first interval in which the resource no longer follows the plan
+rules/<day>             PlanRules, for a plan that was set under protocol version 4 or later
+on/<day><name>          Instructed: when a unit is to run, if the operator has changed that
 fitted                  the last interval whose offers were fitted to a plan
 due/<interval>          present from its schedule to its first bill, if the interval's positions count
 billed/<interval>       Deliveries; kept until the side payments of the day are made
@@ -18,13 +20,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from coordinator.commitment.bands import begun, state_after
-from coordinator.commitment.model import Assets, Plan, Powers, Store, Unit
+from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Plan, Powers, Store, Unit
 from coordinator.commitment.pricing.result import Bid, Priced
 from coordinator.commitment.reserves import Holder
 from coordinator.commitment.storage import energies_wh
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.formats.codec import Int64, Int128, Record
-from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.formats.codec import Int64, Int128, Record, Uint32
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Records, View
 
 NAME = "day_ahead"
@@ -34,6 +36,10 @@ FITTED_EVENT, RELEASED_EVENT, PAID_EVENT = "fitted_offer", "released", "side_pay
 MODEL_KEY, PLAN_KEY, RELEASED_KEY, FITTED_KEY = b"model/", b"plan/", b"released/", b"fitted"
 BILLED_KEY, WITHDRAWN_KEY, PAID_KEY = b"billed/", b"withdrawn/", b"paid/"
 SETTLED_EVENT, DUE_KEY = "settled_positions", b"due/"
+INSTRUCT = "day_ahead_instructions"
+INSTRUCTED_KEY = b"on/"
+RULES_EVENT = "plan_rules"
+RULES_KEY = b"rules/"
 ASSETS_MAX = 1000
 """The most units and stores in a plan. Each may need an event in one block."""
 
@@ -98,6 +104,51 @@ class DayPlan(Record):
     def names(self) -> list[str]:
         """The names of the units, then those of the stores."""
         return names_of(self.assets)
+
+    def running(self, name: str, length_s: int) -> tuple[bool, ...]:
+        """Return whether a unit is planned to run in each of the market's intervals."""
+        parts = self.assets.duration_s // length_s
+        return tuple(is_on for is_on in self.plan.units[self.names.index(name)].on for _ in range(parts))
+
+
+@dataclass(frozen=True, slots=True)
+class PlanRules(Record):
+    """The event `plan_rules`. A day keeps the rules of the protocol version under which its plan was set."""
+
+    version: Uint32 = 0
+
+    def has(self, rule: Rule) -> bool:
+        """Return whether a rule of version 4 or later applies to the day."""
+        return self.version >= rule.since
+
+
+@dataclass(frozen=True, slots=True)
+class Instruction(Record):
+    """A unit is to be `on`, or off, from `start_s` to `end_s`, whatever its plan says."""
+
+    resource: str
+    on: bool
+    start_s: Int64
+    end_s: Int64
+
+    def applied_to(self, running: tuple[bool, ...], day: Interval) -> tuple[bool, ...]:
+        """Return when the unit is to run in the market's intervals of a day."""
+        pairs = zip(range(day.start_s, day.end_s, day.duration_s // len(running)), running, strict=True)
+        return tuple(self.on if self.start_s <= start_s < self.end_s else is_on for start_s, is_on in pairs)
+
+
+@dataclass(frozen=True, slots=True)
+class Instructions(Record):
+    """The transaction `day_ahead_instructions`: the operator starts or stops units in real time."""
+
+    instructions: tuple[Instruction, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Instructed(Record):
+    """Whether a unit is to run in each of the market's intervals of a day."""
+
+    on: tuple[bool, ...]
 
 
 def names_of(assets: Assets) -> list[str]:
@@ -182,6 +233,11 @@ class Delivery(Record):
     metered_wh: Int64
     earned: Int128 = 0
 
+    @staticmethod
+    def in_full(power_w: int, price: int, duration_s: int, earned: int = 0) -> Delivery:
+        """Return the delivery of a unit in a study, which has neither owners nor meters."""
+        return Delivery("", power_w, price, -(-power_w * duration_s // SECONDS_PER_HOUR), earned)
+
 
 @dataclass(frozen=True, slots=True)
 class Deliveries(Record):
@@ -217,6 +273,15 @@ class DayAhead:
         """Return the first interval in which a resource no longer follows the plan of a day, or None."""
         return self.records.find(RELEASED_KEY + day.encode() + name.encode(), Interval)
 
+    def rules(self, day: Interval) -> PlanRules:
+        """Return the rules of a planned day."""
+        return self.records.find(RULES_KEY + day.encode(), PlanRules) or PlanRules()
+
+    def instructed(self, day: Interval) -> dict[str, tuple[bool, ...]]:
+        """Return when each unit is to run whose plan the operator has changed."""
+        prefix = INSTRUCTED_KEY + day.encode()
+        return {key[len(prefix) :].decode(): Instructed.decode(value).on for key, value in self.records.items(prefix)}
+
     def models(self, day: Interval, duration_s: int) -> Models:
         """Return all that is registered for a day with intervals of this length, by name."""
         registered = (Models.decode(value) for _, value in self.records.items(MODEL_KEY))
@@ -243,7 +308,7 @@ class DayAhead:
         for unit, planned in zip(earlier.assets.units, earlier.plan.units, strict=True):
             if unit.name in kept and unit.name in units:
                 model, state = units[unit.name], state_after(unit, planned)
-                is_eased = in_force(self.records.view, VERSION_3)
+                is_eased = Rule.EASED_FIRST_STATE.applies(self.records.view)
                 units[unit.name] = begun(model, state) if is_eased else replace(model, before=state)
         for store, power_w in zip(earlier.assets.stores, earlier.plan.stores, strict=True):
             if store.name in kept and store.name in stores:

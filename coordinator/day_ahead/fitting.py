@@ -1,7 +1,8 @@
 """Fits the offers of an interval to the plan, once they are final and before the market clears them.
 
 An owner keeps its own prices, but only for the power within the unit's band. If its offer is missing or lies outside
-the band, the unit offers the band at its registered costs. A store offers exactly its planned power.
+the band, the unit offers the band at its registered costs. A store may offer any power within its limits, and
+otherwise offers its planned power. Before protocol version 4, it always offered that.
 
 A plan with day-ahead prices changes no offer. Its positions bind by what it costs to deviate from them.
 """
@@ -20,6 +21,7 @@ from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import Interval, Step
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 
@@ -41,15 +43,19 @@ def fit_offers(context: Context) -> None:
     if planned.priced is not None:
         return
     given = region.offers(gate)
-    for name, output in _planned_offers(planned, planned.intervals.index(gate)):
+    number = planned.intervals.index(gate)
+    bidding = planned.assets.stores if DayAhead(context.records).rules(planned.day).has(Rule.PLANNED_STORES_BID) else ()
+    store_limits = {store.name: Band(-store.charge_w[number], store.discharge_w[number]) for store in bidding}
+    for name, output in _planned_offers(planned, number):
         resource, released = resource_at_gate(region, gate, name), DayAhead(context.records).released(planned.day, name)
         if resource is None or (released is not None and released <= gate):
             continue
         # The connection may have shrunk since the plan was made.
         band = Band(max(output.min_w, resource.lowest_w), min(output.max_w, resource.highest_w))
-        if band.low_w > band.high_w:
+        curve = _store_offer(given.get(name), store_limits.get(name))
+        if curve is None and band.low_w > band.high_w:
             continue
-        curve = _fitted(given.get(name), band) or Curve.of(within(output, band).offer(name, ""))
+        curve = curve or _fitted(given.get(name), band) or Curve.of(within(output, band).offer(name, ""))
         if curve != given.get(name):
             region.records.put(OFFER_KEY + gate.encode() + name.encode(), OwnOffer(resource.owner, curve).encode())
             context.emit(FITTED_EVENT, Offers(gate, ((name, curve),)).encode())
@@ -71,6 +77,18 @@ def _fitted(curve: Curve | None, band: Band) -> Curve | None:
     if shared.low_w > shared.high_w or output.min_w < 0:
         return None
     return Curve.of(within(output, shared).offer("", ""))
+
+
+def _store_offer(curve: Curve | None, limits: Band | None) -> Curve | None:
+    """Return the part of a store's offer that lies within its limits, or None if it has none."""
+    if curve is None or limits is None:
+        return None
+    shared = Band(max(limits.low_w, curve.fixed_w), min(limits.high_w, curve.highest_w))
+    if shared == (curve.fixed_w, curve.highest_w):
+        return curve
+    if shared.low_w > shared.high_w:
+        return None
+    return Curve.of(Output(shared.low_w, within(Output.of(curve.offer("", "")), shared).steps).offer("", ""))
 
 
 def guard_schedule(context: Context, content: bytes) -> None:

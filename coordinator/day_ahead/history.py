@@ -6,13 +6,18 @@ from dataclasses import dataclass, field
 
 from coordinator.commitment.model import Store, Unit
 from coordinator.day_ahead.books import (
+    INSTRUCT,
     MODELS,
     PAID_EVENT,
     PLAN,
     RELEASED_EVENT,
+    RULES_EVENT,
     SETTLED_EVENT,
     DayPlan,
+    Instruction,
+    Instructions,
     Models,
+    PlanRules,
     Released,
     Settled,
     SettledLine,
@@ -37,6 +42,16 @@ class PlannedDay:
     """The side payments, or None if they are not made yet."""
     offered: dict[str, Models] = field(default_factory=dict)
     """All that each resource had registered, with its bid and its offer of reserve."""
+    rules: PlanRules = field(default_factory=PlanRules)
+    instructions: list[Instruction] = field(default_factory=list)
+
+    def running(self, name: str, length_s: int) -> tuple[bool, ...]:
+        """Return whether a unit was to run in each of the market's intervals: as planned, or as instructed."""
+        running = self.planned.running(name, length_s)
+        for instruction in self.instructions:
+            if instruction.resource == name:
+                running = instruction.applied_to(running, self.planned.day)
+        return running
 
     def binds(self, name: str, interval: Interval) -> bool:
         """Return whether a resource had to follow the plan in an interval."""
@@ -58,8 +73,14 @@ class DayAheadHistory:
             self._models |= Models.decode(transaction.content).singles()
         elif transaction.kind == PLAN:
             self._add_plan(DayPlan.decode(transaction.content))
+        elif transaction.kind == INSTRUCT:
+            instructions = Instructions.decode(transaction.content).instructions
+            day = max(day for day in self.days if day.start_s <= instructions[0].start_s)
+            self.days[day].instructions += instructions
         for event in receipt.events:
-            if event.kind == RELEASED_EVENT:
+            if event.kind == RULES_EVENT:
+                self.days[max(self.days)].rules = PlanRules.decode(event.payload)
+            elif event.kind == RELEASED_EVENT:
                 released = Released.decode(event.payload)
                 self.days[released.day].released[released.resource] = released.first
             elif event.kind == PAID_EVENT:

@@ -4,8 +4,10 @@ Transactions
 day_ahead_models   `Models`, from the owner or agent of the resources
 day_ahead_plan     `DayPlan`, from the region's operator, before the gate of its first interval closes
 day_ahead_release  `Release`, from the owner, the agent or the operator
+day_ahead_instructions  `Instructions` for one day, from the operator
 
 Events
+plan_rules         `PlanRules`
 fitted_offer       `Offers` with the offer that replaces one that did not follow the plan
 released           `Released`
 settled_positions  `Settled`
@@ -18,15 +20,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from coordinator.day_ahead.books import MODELS, NAME, PLAN, RELEASE
+from coordinator.day_ahead.books import INSTRUCT, MODELS, NAME, PLAN, RELEASE
 from coordinator.day_ahead.fitting import fit_offers, guard_schedule
 from coordinator.day_ahead.paying import on_billed
-from coordinator.day_ahead.planning import on_models, on_plan, on_release
+from coordinator.day_ahead.planning import on_instructions, on_models, on_plan, on_release
 from coordinator.day_ahead.settling import on_dispatch
 from coordinator.interval.chain.region import BILLED_EVENT, DISPATCH_EVENT, INTERVAL_REGION
 from coordinator.interval.statements.signed import STATEMENT
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 
@@ -37,7 +40,8 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
 
 DAY_AHEAD = Module(
     name=NAME,
-    handlers={MODELS: on_models, PLAN: on_plan, RELEASE: on_release},
+    handlers={MODELS: on_models, PLAN: on_plan, RELEASE: on_release, INSTRUCT: on_instructions},
+    since={INSTRUCT: Rule.UPLIFT_FOR_FOLLOWING.since},
     guards={STATEMENT: guard_schedule},
     listeners={DISPATCH_EVENT: on_dispatch, BILLED_EVENT: on_billed},
     end_of_block=fit_offers,

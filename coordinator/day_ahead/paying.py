@@ -1,21 +1,14 @@
 """Makes the side payments of a day, once all its intervals have their first bill.
 
-A unit receives its registered costs for the day, less the value of its schedules, if that is more than nothing. It
-receives nothing if it was released, or if it delivered less than 90 % of its scheduled energy. The region's consumers
-pay, in proportion to the energy that they withdrew during the day. From protocol version 3 on, their shares follow
-later versions of bills (`region/charges.py`). What the units receive stays the same.
-
-With day-ahead prices, a unit's revenue includes its position and its reserves, and its schedules say when it ran.
+`uplift` has the amounts. From protocol version 3 on, the consumers' shares follow later versions of bills
+(`region/charges.py`). What the units receive stays the same.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from itertools import compress
 
-from coordinator.commitment.costs import as_operated, day_cost_micro, shares_micro
-from coordinator.commitment.model import Unit
 from coordinator.day_ahead.books import (
     BILLED_KEY,
     PAID_EVENT,
@@ -29,17 +22,15 @@ from coordinator.day_ahead.books import (
     SidePayments,
 )
 from coordinator.day_ahead.settling import settle
+from coordinator.day_ahead.uplift import day_lines
 from coordinator.escrow.ledger.money import money, set_sum
-from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.chain.region import Billed, RegionIntervals, pay
 from coordinator.interval.chain.region.books import SCHEDULE_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note, share, withdrawals_wh
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
-from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 
-DELIVERED_PERCENT = 90
 _LINES_PER_EVENT = 200
 
 
@@ -92,20 +83,24 @@ def _pay(context: Context, planned: DayPlan) -> None:
     billed = [records.find(BILLED_KEY + one.encode(), Deliveries) for one in intervals]
     prefix = WITHDRAWN_KEY + day.encode()
     withdrawn_wh = {key[len(prefix) :].decode(): money(records, key) for key, _ in records.items(prefix)}
-    lines = []
-    for place, (unit, own) in enumerate(zip(planned.assets.units, planned.plan.units, strict=True)):
-        line = _claim(planned, unit, own.on, [one.units[place] if one else None for one in billed], length_s)
-        if line is not None:
-            is_due = bool(withdrawn_wh) and DayAhead(records).released(day, unit.name) is None
-            lines.append(line if is_due else replace(line, amount=0))
-    shares = shares_micro(sum(line.amount for line in lines), list(withdrawn_wh.values()))
-    pairs = zip(withdrawn_wh.items(), shares, strict=True)
+    books = DayAhead(records)
+    released = {name for name in planned.names if books.released(day, name) is not None}
+    covers_own_losses = not books.rules(day).has(Rule.UPLIFT_FOR_FOLLOWING)
+    operator = None if covers_own_losses else RegionIntervals(context).parameters.operator
+    lines = day_lines(
+        planned,
+        billed,
+        withdrawn_wh,
+        books.instructed(day),
+        released,
+        operator=operator,
+        covers_own_losses=covers_own_losses,
+    )
     # Consumers come first, so that the neutral account has the money for the units.
-    lines = [*(SidePayment(owner, -share, withdrawn_wh=wh) for (owner, wh), share in pairs), *lines]
     for line in lines:
         if line.amount:
             pay(RegionIntervals(context), line.owner, line.amount)
-    if any(shares) and in_force(context.view, VERSION_3):
+    if any(line.amount < 0 for line in lines) and Rule.SHARES_FOLLOW_CORRECTIONS.applies(context.view):
         _keep_lines(RegionIntervals(context), day, lines, list(compress(intervals, billed)))
     for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
         context.emit(PAID_EVENT, SidePayments(day, tuple(lines[first : first + _LINES_PER_EVENT])).encode())
@@ -123,23 +118,6 @@ def _keep_lines(
         note(region, reason, intervals[-1], line.owner, Charge(line.amount, day.start_s, line.withdrawn_wh))
     if region.positions(intervals[0]):
         positions = (position for interval in intervals for position in region.positions(interval).values())
-        share(region, Reason.SHARE_OF_SIDE_PAYMENTS, intervals[-1], withdrawals_wh(positions))
-
-
-def _claim(
-    planned: DayPlan, unit: Unit, on: Sequence[bool], billed: Sequence[Delivery | None], duration_s: int
-) -> SidePayment | None:
-    """Return a unit's line, or None if it had no schedule. An interval without a schedule has no cost of production."""
-    done = [one for one in billed if one is not None]
-    if not done:
-        return None
-    if planned.priced is not None:
-        unit, on = as_operated(unit, on, [one.power_w if one else None for one in billed])
-    outputs = tuple(unit.output(number) if one else None for number, one in enumerate(billed))
-    cost = day_cost_micro(replace(unit, outputs=outputs), on, [one.power_w if one else 0 for one in billed], duration_s)
-    worth = sum(one.power_w * one.price for one in done) * duration_s
-    revenue = divide_half_even(worth, WATT_SECONDS_PER_MWH << PRICE_BITS) + sum(one.earned for one in done)
-    scheduled_ws = sum(one.power_w for one in done) * duration_s
-    delivered_ws = sum(min(one.metered_wh * WATT_SECONDS_PER_WH, one.power_w * duration_s) for one in done)
-    has_delivered = 100 * delivered_ws >= DELIVERED_PERCENT * scheduled_ws
-    return SidePayment(done[-1].owner, max(0, cost - revenue) if has_delivered else 0, unit.name, cost, revenue)
+        corrected_wh = withdrawals_wh(positions)
+        if corrected_wh.total() or any(line.withdrawn_wh for line in lines):
+            share(region, Reason.SHARE_OF_SIDE_PAYMENTS, intervals[-1], corrected_wh)

@@ -5,31 +5,39 @@ from __future__ import annotations
 from dataclasses import replace
 
 from coordinator.commitment.check import check_assets, check_plan
-from coordinator.commitment.model import INTERVALS_MAX, Assets, CommitmentError, Unit
+from coordinator.commitment.model import Assets, CommitmentError, Unit
 from coordinator.commitment.pricing.certificate import check_bid, check_region, check_terms
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.reserves import Reserves, check_reserves
 from coordinator.day_ahead.books import (
     ASSETS_MAX,
+    INSTRUCTED_KEY,
     MODEL_KEY,
     PAID_KEY,
     PLAN_KEY,
     RELEASED_EVENT,
     RELEASED_KEY,
+    RULES_EVENT,
+    RULES_KEY,
     DayAhead,
     DayPlan,
+    Instructed,
+    Instructions,
     Models,
+    PlanRules,
     Release,
     Released,
     names_of,
 )
+from coordinator.day_ahead.lengths import EARLIER_INTERVALS_MAX, refuse_long_day
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFER_KEY, PREFIX
 from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.state_tree import KEY_MAX
-from coordinator.ledger.machine.versions import VERSION_3, in_force, refuse_additions
+from coordinator.ledger.machine.registry import protocol
+from coordinator.ledger.machine.versions import Rule, refuse_additions
 from coordinator.ledger.machine.view import Context
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
@@ -44,7 +52,8 @@ def on_models(context: Context, content: bytes) -> None:
     region, models = RegionIntervals(context), Models.decode(content)
     day, assets = models.day, models.assets
     refuse_additions(context.view, models)
-    _check_day(region, day, assets, may_be_longer=in_force(context.view, VERSION_3))
+    refuse_long_day(context.view, models)
+    _check_day(region, day, assets, may_be_longer=Rule.DAY_AHEAD_MARKET.applies(context.view))
     _check_sold(models)
     for name in models.singles():
         if len(name.encode()) > _NAME_BYTES_MAX:
@@ -85,7 +94,11 @@ def _check_day(region: RegionIntervals, day: Interval, assets: Assets, *, may_be
     If their intervals `may_be_longer`, each of them consists of several of the market's.
     """
     length_s, opens_s, names = region.parameters.duration_s, region.parameters.opens_s, names_of(assets)
-    is_long = may_be_longer and not assets.duration_s % length_s and 0 < day.duration_s <= INTERVALS_MAX * 7 * length_s
+    is_long = (
+        may_be_longer
+        and not assets.duration_s % length_s
+        and 0 < day.duration_s <= EARLIER_INTERVALS_MAX * 7 * length_s
+    )
     fits = (is_long or assets.duration_s == length_s) and assets.count * assets.duration_s == day.duration_s
     if not fits or (day.start_s - opens_s) % length_s:
         raise Rejected("no_such_interval", f"a day consists of intervals of {length_s} s, which begin at {opens_s} s")
@@ -121,6 +134,7 @@ def on_plan(context: Context, content: bytes) -> None:
     region, books, given = RegionIntervals(context), DayAhead(context.records), DayPlan.decode(content)
     day, assets = given.day, given.assets
     refuse_additions(context.view, given)
+    refuse_long_day(context.view, given)
     if context.signer != region.parameters.operator:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may set its plan")
     _check_day(region, day, assets, may_be_longer=given.priced is not None)
@@ -144,6 +158,10 @@ def on_plan(context: Context, content: bytes) -> None:
         if is_over or other.start_s >= day.start_s:
             _forget(context, other)
     context.records.put(PLAN_KEY + day.encode(), content)
+    if Rule.UPLIFT_FOR_FOLLOWING.applies(context.view):
+        rules = PlanRules(protocol(context.view).version).encode()
+        context.records.put(RULES_KEY + day.encode(), rules)
+        context.emit(RULES_EVENT, rules)
 
 
 def _check_priced(region: RegionIntervals, given: DayPlan, priced: Priced) -> None:
@@ -174,7 +192,7 @@ def _check_registered(given: DayPlan, books: DayAhead) -> None:
 
 
 def _forget(context: Context, day: Interval) -> None:
-    for prefix in (PLAN_KEY, RELEASED_KEY, PAID_KEY):
+    for prefix in (PLAN_KEY, RELEASED_KEY, PAID_KEY, RULES_KEY, INSTRUCTED_KEY):
         for key, _ in context.records.items(prefix + day.encode()):
             context.records.delete(key)
 
@@ -193,3 +211,34 @@ def on_release(context: Context, content: bytes) -> None:
         first = Interval(max(day.start_s, region.first_open_s), parameters.duration_s)
         context.records.put(RELEASED_KEY + day.encode() + name.encode(), first.encode())
         context.emit(RELEASED_EVENT, Released(day, name, first).encode())
+
+
+def on_instructions(context: Context, content: bytes) -> None:
+    """Note when the operator wants units to run in real time. This decides only what their uplift covers."""
+    region = RegionIntervals(context)
+    books = DayAhead(context.records)
+    instructions = Instructions.decode(content).instructions
+    length_s = region.parameters.duration_s
+    if context.signer != region.parameters.operator:
+        raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may instruct units")
+    planned = books.plan_at(instructions[0].start_s) if instructions else None
+    if planned is None or planned.priced is None or not books.rules(planned.day).has(Rule.UPLIFT_FOR_FOLLOWING):
+        since = Rule.UPLIFT_FOR_FOLLOWING.since
+        raise Rejected("not_planned", f"give a time in a day that was sold ahead, under version {since} or later")
+    day = planned.day
+    units = {unit.name for unit in planned.assets.units}
+    edges_s = range(day.start_s, day.end_s + 1, length_s)
+    instructed = books.instructed(day)
+    for instruction in instructions:
+        name = instruction.resource
+        if name not in units:
+            raise Rejected("not_planned", f"the plan has no unit {name[:60]!r}; name one of its units")
+        if not (
+            instruction.start_s < instruction.end_s and instruction.start_s in edges_s and instruction.end_s in edges_s
+        ):
+            raise Rejected("no_such_interval", f"{name}: give whole intervals from {day.start_s} s to {day.end_s} s")
+        if instruction.start_s < region.first_open_s:
+            raise Rejected("gate_closed", f"{name}: the gate is closed; begin at {region.first_open_s} s or later")
+        instructed[name] = instruction.applied_to(instructed.get(name) or planned.running(name, length_s), day)
+    for name, running in instructed.items():
+        context.records.put(INSTRUCTED_KEY + day.encode() + name.encode(), Instructed(running).encode())

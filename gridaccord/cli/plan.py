@@ -29,7 +29,7 @@ from coordinator.interval.chain.region.books import PARAMETERS_PREFIX
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
-from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import Offer
 from coordinator.node.network.day_ahead_calls import HubRounds, read_day_ahead, register, set_plan, sign_result
 from coordinator.node.network.node_calls import NodeCalls
@@ -170,8 +170,9 @@ class _Operator:
                 await sign_result(self._hub, existing, harmless="gate_closed")
                 await rounds.leave()
             return found | _summary(existing) | {"is_new": False}
-        if self._is_priced and not (in_force(view, VERSION_3) and in_force(await self._hub.view(PROTOCOL), VERSION_3)):
-            raise ConfigurationError(f"--day-ahead: the region and the hub need protocol version {VERSION_3}; raise it")
+        if self._is_priced and not all(map(Rule.DAY_AHEAD_MARKET.applies, (view, await self._hub.view(PROTOCOL)))):
+            needed = Rule.DAY_AHEAD_MARKET.since
+            raise ConfigurationError(f"--day-ahead: the region and the hub need protocol version {needed}; raise it")
         resources, length_s = here.resources(), expected.assets.duration_s
         if length_s != here.parameters.duration_s and not self._is_priced:
             remedy = f"give series in steps of {here.parameters.duration_s} s, or add --day-ahead"
@@ -181,11 +182,12 @@ class _Operator:
             raise ConfigurationError(f"region {self._region} has no resource {unknown}; {remedy}")
         units = tuple(one for one in expected.assets.units if resources[one.name].obeys(name))
         stores = tuple(one for one in expected.assets.stores if resources[one.name].obeys(name))
-        models, is_recent = replace(expected.assets, units=units, stores=stores), in_force(view, VERSION_3)
+        models = replace(expected.assets, units=units, stores=stores)
+        looks_ahead = Rule.PLANS_LOOK_AHEAD.applies(view)
         bids, holders = offers_to_register(
             expected, {key: one.bus for key, one in resources.items() if one.obeys(name)}
         )
-        await register(self._calls, self._day, models if is_recent else with_refilled_stores(models), bids, holders)
+        await register(self._calls, self._day, models if looks_ahead else with_refilled_stores(models), bids, holders)
         found["registered"] = len(units) + len(stores)
         found |= {"registered_bids": len(bids)} if self._is_priced else {}
         if not is_operator:
@@ -204,7 +206,7 @@ class _Operator:
         try:
             outcome = await self._talk(case, known, day, rounds, alone)
             own = outcome.planned.plan
-            own = own if is_recent else replace(own, units=tuple(replace(unit, end_w=None) for unit in own.units))
+            own = own if looks_ahead else replace(own, units=tuple(replace(unit, end_w=None) for unit in own.units))
             priced = outcome.planned.priced and only_registered(outcome.planned.priced, registered, selling)
             planned = DayPlan(self._day, assets, own, tuple(day.reserve_w), priced)
             await set_plan(self._calls, planned)
@@ -266,7 +268,7 @@ class _Operator:
         on_hub, horizon = HubIntervals.of(view), self._known_intervals[: self._ahead.stop]
         known = replace(known, rules=on_hub.market_rules(known.rules))
         ties_out = [on_hub.ties_out(Interval(one.start_s, one.duration_s)) for one in horizon]
-        looking = self._looking(case, known, day) if in_force(view, VERSION_3) else None
+        looking = self._looking(case, known, day) if Rule.PLANS_LOOK_AHEAD.applies(view) else None
         if looking is None:
             # The earlier messages cannot say what stored energy is worth, so no store may use up any.
             day = replace(day, assets=with_refilled_stores(day.assets))

@@ -19,6 +19,7 @@ from coordinator.economy.origin import Certificates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import Row
@@ -92,7 +93,8 @@ def switching(region: RegionHistory, day: PlannedDay) -> Iterator[tuple[str, Int
     scheduled_w = [_scheduled_w(region, interval) for interval in intervals]
     for model, own in zip(planned.assets.units, planned.plan.units, strict=True):
         power_w = [one.get(model.name) for one in scheduled_w]
-        unit, on = as_operated(model, own.on, power_w) if planned.priced else (model, [*own.on])
+        wanted = day.running(model.name, region.parameters.duration_s)
+        unit, on = as_operated(model, own.on, power_w, wanted) if planned.priced else (model, [*own.on])
         costs = switching_costs_micro(unit, on)
         yield from ((unit.name, intervals[number], on[number], costs[number]) for number, _ in switches(unit, on))
 
@@ -102,7 +104,7 @@ def commitment_rows(region: RegionHistory) -> Iterator[Row]:
     for day in region.day_ahead.days.values():
         intervals = [(*one, _scheduled_w(region, one[0])) for one in _intervals(region, day.planned)]
         switched = {(name, interval): (starts, cost) for name, interval, starts, cost in switching(region, day)}
-        for name, planned in _planned(day.planned):
+        for name, planned in _planned(day):
             for interval, number, scheduled_w in intervals:
                 (is_on, *own_w), (starts, cost) = planned[number], switched.get((name, interval), (False, 0))
                 who = (interval.start_s * 1000, region.name, name, region.resources[name].kind)
@@ -111,13 +113,16 @@ def commitment_rows(region: RegionHistory) -> Iterator[Row]:
                 yield (*who, is_on, starts, *powers_mw, cost / MICRO, not day.binds(name, interval))
 
 
-def _planned(planned: DayPlan) -> Iterator[tuple[str, Sequence[tuple[int | None, ...]]]]:
+def _planned(day: PlannedDay) -> Iterator[tuple[str, Sequence[tuple[int | None, ...]]]]:
     """Yield each unit and store with its intervals: whether it is on, its power, its reserve, and its band."""
+    planned = day.planned
     for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
         columns = zip(own.on, own.power_w, own.reserve_w, bands(unit, own), strict=True)
         yield unit.name, [(*values, *band) for *values, band in columns]
     for store, planned_w in zip(planned.assets.stores, planned.plan.stores, strict=True):
-        yield store.name, [(None, power_w, 0, power_w, power_w) for power_w in planned_w]
+        bids = day.rules.has(Rule.PLANNED_STORES_BID)
+        limits_w = ([-power_w for power_w in store.charge_w], store.discharge_w) if bids else (planned_w, planned_w)
+        yield store.name, [(None, power_w, 0, *band) for power_w, *band in zip(planned_w, *limits_w, strict=True)]
 
 
 def _priced(region: RegionHistory) -> Iterator[tuple[DayPlan, Priced]]:

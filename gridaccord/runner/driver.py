@@ -6,12 +6,12 @@ import asyncio
 import time
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 
 from actors.cluster.backend import Backend, Part
 from actors.cluster.machines.homes import elsewhere, set_hosts
 from actors.cluster.region_gateway import RegionGateway, RegionInterval
-from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ServiceError
@@ -46,6 +46,8 @@ class Run:
     """The other changes of the network, each with the region that announces it."""
     plans: tuple[Mapping[str, DayPlan], ...] = ()
     """The day-ahead plans of each day, by region."""
+    instructions: Mapping[tuple[str, Interval], tuple[Instruction, ...]] = field(default_factory=dict)
+    """The starts and stops that operators decide in real time, by region and day."""
 
 
 class Driver:
@@ -153,7 +155,12 @@ class Driver:
     async def _set_plans(self, interval: Interval) -> None:
         """Put the plans that begin with this interval on the regions' chains."""
         plans = [pair for day in self._run.plans for pair in day.items() if pair[1].day.start_s == interval.start_s]
-        await asyncio.gather(*(self._regions[region].set_plan(planned) for region, planned in plans))
+        await asyncio.gather(
+            *(
+                self._regions[region].set_plan(planned, self._run.instructions.get((region, planned.day), ()))
+                for region, planned in plans
+            )
+        )
 
     def _silent(self, number: int) -> list[str]:
         """Return the regions that are silent in this interval.

@@ -56,6 +56,10 @@ class Rule(Enum):
     INVOICES = 3, "A chain holds price lists, supply contracts and invoices."
     CONSENT = 3, "Customers grant and withdraw access to their readings."
 
+    UPLIFT_FOR_FOLLOWING = 4, "Uplift covers only losses from following the plan, the operator and the prices."
+    PLANNED_STORES_BID = 4, "A planned store may offer any power within its limits."
+    LONG_DAYS = 4, "A plan may have 300 intervals, so that five-minute intervals fill a day of 25 hours."
+
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since
         self.meaning = meaning

@@ -12,7 +12,7 @@ from coordinator.commitment.pricing.result import Bid
 from coordinator.commitment.reserves import Holder
 from coordinator.day_ahead import board, books
 from coordinator.day_ahead.board import Board, Leave, Post, Rounds, round_key
-from coordinator.day_ahead.books import DayAhead, DayPlan, Models
+from coordinator.day_ahead.books import DayAhead, DayPlan, Instructions, Models
 from coordinator.day_ahead.results import RESULT, Result
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
@@ -65,6 +65,11 @@ async def sign_result(hub: NodeCalls, planned: DayPlan, harmless: str = "") -> N
 async def set_plan(region: NodeCalls, planned: DayPlan) -> None:
     """Put a plan on the region's chain. Raises DayAheadRefused, CallFailed."""
     await _submit(region, books.PLAN, planned.encode())
+
+
+async def instruct(region: NodeCalls, instructions: Instructions, harmless: str = "") -> None:
+    """Tell the region's chain which units the operator starts or stops. Raises DayAheadRefused, CallFailed."""
+    await _submit(region, books.INSTRUCT, instructions.encode(), harmless)
 
 
 class HubRounds:

@@ -11,7 +11,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.board import BoardChange
-from coordinator.day_ahead.books import Release
+from coordinator.day_ahead.books import Instructions, Release
 from coordinator.economy.origin import Claim, Reissue, Transfer
 from coordinator.economy.remittances import Allowance
 from coordinator.escrow.ledger.handlers import RegionChange
@@ -48,6 +48,7 @@ _TRANSACTIONS: Mapping[str, type[Message] | type[Record]] = {
     "reissue_origin": Reissue,
     "allow_debits": Allowance,
     "day_ahead_release": Release,
+    "day_ahead_instructions": Instructions,
 }
 _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "validators": pb.Validators,

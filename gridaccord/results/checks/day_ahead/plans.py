@@ -13,7 +13,8 @@ from coordinator.commitment.model import State, Store, Unit, UnitPlan
 from coordinator.day_ahead.books import NAME, SidePayment
 from coordinator.day_ahead.history import PlannedDay
 from coordinator.interval.statements.topics import Interval
-from gridaccord.results.checks.day_ahead.unit_rules import Powers, day_of_unit, excesses_w, spells
+from coordinator.ledger.machine.versions import Rule
+from gridaccord.results.checks.day_ahead.unit_rules import Powers, day_of_unit, excesses_w, own_loss_micro, spells
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.interval_outcome import RULES
@@ -22,7 +23,7 @@ from gridaccord.results.run_ledgers import has_module
 
 _MILLION, _HOUR_S = 10**6, 3600
 _STORE_WH = 500
-"""The chain accepts 100 Wh beyond a store's limit, and rounds down by up to 1 Wh in each of 288 intervals."""
+"""The chain accepts 100 Wh beyond a store's limit, and rounds down by up to 1 Wh in each of 300 intervals."""
 
 
 class DayAheadChecks:
@@ -100,7 +101,7 @@ class DayAheadChecks:
                 ends[planned.day.end_s, unit.name] = State(own.on[-1], lasted, last_w)
         for store, planned_w in zip(planned.assets.stores, planned.plan.stores, strict=True):
             self._registered(region.name, day, store, ends.get((planned.day.start_s, store.name)))
-            left_wh = self._store(region.name, intervals, store, planned_w, powers(store.name))
+            left_wh = self._store(region.name, day, store, planned_w, powers(store.name))
             if store.name not in day.released:
                 ends[planned.day.end_s, store.name] = left_wh
         if day.lines is not None:
@@ -139,13 +140,15 @@ class DayAheadChecks:
             self.commitments.add_condition(lasted >= least, intervals[first], region, unit.name, problem)
         return min(found[-1][2], 2**32 - 1)
 
-    def _store(
-        self, region: str, intervals: Sequence[Interval], store: Store, planned_w: Sequence[int], power_w: Powers
-    ) -> Fraction:
-        """Check that a store follows its plan, and that the plan keeps its limits. Return its last energy in Wh."""
+    def _store(self, region: str, day: PlannedDay, store: Store, planned_w: Sequence[int], power_w: Powers) -> Fraction:
+        """Check that a store's plan keeps its limits, and check its schedules. Return its last planned energy in Wh."""
+        intervals = day.planned.intervals
         energy_wh, hours = Fraction(store.initial_wh), Fraction(intervals[0].duration_s, _HOUR_S)
         for number, (interval, wanted_w, got_w) in enumerate(zip(intervals, planned_w, power_w, strict=True)):
-            if got_w is not None:
+            if got_w is not None and day.rules.has(Rule.PLANNED_STORES_BID):
+                excess_w = max(0, got_w - store.discharge_w[number], -got_w - store.charge_w[number])
+                self.limits.add_deviation(excess_w, interval, region, f"{store.name}, scheduled power")
+            elif got_w is not None:
                 self.limits.add_deviation(abs(got_w - wanted_w), interval, region, f"{store.name}, planned power")
             beyond_w = max(0, wanted_w - store.discharge_w[number], -wanted_w - store.charge_w[number])
             self.limits.add_deviation(beyond_w, interval, region, f"{store.name}, highest power")
@@ -170,15 +173,21 @@ class DayAheadChecks:
         withdrawn_wh = Counter[str]()
         for (interval, name), energy_wh in metered_wh.items():
             withdrawn_wh[region.owner_in(interval, name)] += max(0, -energy_wh)
+        if not withdrawn_wh.total() and day.rules.has(Rule.UPLIFT_FOR_FOLLOWING):
+            closing = (bill for bill in region.bills if bill.version == 1 and bill.interval in intervals)
+            withdrawn_wh.update([bill.operator for bill in closing if bill.operator][-1:])
         due: dict[tuple[str, str], tuple[int, ...]] = {}
         for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
             billed = [interval for interval in intervals if (interval, unit.name) in metered_wh]
             if billed:
+                wanted = day.running(unit.name, region.parameters.duration_s)
                 cost, revenue, has_delivered = day_of_unit(
-                    region, intervals, unit, own.on, metered_wh, is_priced=bool(planned.priced)
+                    region, intervals, unit, own.on, metered_wh, is_priced=bool(planned.priced), wanted=wanted
                 )
                 is_due = has_delivered and withdrawn_wh.total() and unit.name not in day.released
                 amount = max(0, cost - revenue) if is_due else 0
+                if amount and day.rules.has(Rule.UPLIFT_FOR_FOLLOWING):
+                    amount = max(0, amount - own_loss_micro(region, planned, unit, wanted, metered_wh))
                 due[region.owner_in(billed[-1], unit.name), unit.name] = (amount, cost, revenue)
         total, owners = sum(amount for amount, *_ in due.values()), sorted(+withdrawn_wh, key=str.encode)
         ends = [total * wh // withdrawn_wh.total() for wh in accumulate(withdrawn_wh[owner] for owner in owners)]

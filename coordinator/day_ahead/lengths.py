@@ -1,0 +1,36 @@
+"""Keeps days of more than 288 intervals from chains whose nodes may be unable to decode them."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import get_args, get_type_hints
+
+from coordinator.commitment.model import INTERVALS_MAX
+from coordinator.consensus.errors import DecodeError
+from coordinator.ledger.formats.codec import Record, Size
+from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import View
+
+EARLIER_INTERVALS_MAX = 288
+_fields = cache(lambda kind: get_type_hints(kind, include_extras=True))
+
+
+def refuse_long_day(view: View, record: Record) -> None:
+    """Raise DecodeError, as earlier releases do, if a record has a series that is too long for the chain's version."""
+    if not Rule.LONG_DAYS.applies(view) and _is_too_long(record, None):
+        problem = f"a day of over {EARLIER_INTERVALS_MAX} intervals needs protocol version {Rule.LONG_DAYS.since}"
+        raise DecodeError(f"{problem}; raise the chain's version")
+
+
+def _is_too_long(value: object, hint: object) -> bool:
+    if isinstance(value, Record):
+        return any(_is_too_long(getattr(value, name), field) for name, field in _fields(type(value)).items())
+    if not isinstance(value, tuple):
+        return False
+    match get_args(hint):
+        case (inner, Size(most=most)):
+            return (most == INTERVALS_MAX and len(value) > EARLIER_INTERVALS_MAX) or _is_too_long(value, inner)
+        case (inner, more) if more is Ellipsis:
+            return any(_is_too_long(item, inner) for item in value)
+        case hints:
+            return any(map(_is_too_long, value, hints))

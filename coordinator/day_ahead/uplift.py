@@ -1,0 +1,187 @@
+"""Uplift, or side payments: consumers cover what a region's units have lost in a day by following the market.
+
+A unit follows the market if it runs when the plan or the operator says so, and leaves its planned power only where the
+price or a ramp leads it away. Any other loss is its own. Studies and chains both close a day with `day_lines`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import groupby
+
+from coordinator.commitment.bands import Band, within
+from coordinator.commitment.costs import (
+    as_operated,
+    cost_micro_per_h,
+    day_cost_micro,
+    shares_micro,
+    switching_costs_micro,
+)
+from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.pricing.settlement import amount_micro
+from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, Instruction, SidePayment
+from coordinator.market.fixed_point import PRICE_BITS
+
+DELIVERED_PERCENT = 90
+_INDIFFERENT_MICRO_PER_MWH = 10_000
+"""Within this distance of the price, a step may be taken or left."""
+
+
+def day_lines(
+    planned: DayPlan,
+    billed: Sequence[Deliveries | None],
+    withdrawn_wh: Mapping[str, int],
+    instructed: Mapping[str, Sequence[bool]],
+    released: Container[str] = (),
+    *,
+    operator: str | None = "",
+    covers_own_losses: bool = False,
+) -> list[SidePayment]:
+    """Return the debit of each consumer, and then the credit of each unit that had a schedule. They sum to zero.
+
+    `billed` has an entry for each interval of real time. `instructed` says when units were to run, where the operator
+    has changed their plan. If nobody has withdrawn energy, the `operator` pays. A plan from before protocol version 4
+    has no such payer, and `covers_own_losses` too.
+    """
+    weights = withdrawn_wh if any(withdrawn_wh.values()) else {} if operator is None else {operator: 1}
+    credits = []
+    for place, unit in enumerate(planned.assets.units):
+        deliveries = [interval.units[place] if interval else None for interval in billed]
+        if any(deliveries):
+            line = _UnitDay(planned, place, deliveries, instructed.get(unit.name)).credit(covers_own_losses)
+            credits.append(line if weights and unit.name not in released else replace(line, amount=0))
+    shares = zip(weights, shares_micro(sum(line.amount for line in credits), [*weights.values()]), strict=True)
+    debits = (SidePayment(payer, -share, withdrawn_wh=withdrawn_wh.get(payer, 0)) for payer, share in shares)
+    return [*(line for line in debits if line.amount or line.withdrawn_wh), *credits]
+
+
+def instructed_on(offered: Unit, planned_on: Sequence[bool], actual: Unit, ran: Sequence[bool]) -> tuple[bool, ...]:
+    """Return when the operator wanted a unit to run, if it decided all starts and stops except those of outages.
+
+    `actual` is the unit in the intervals of real time. After an unforeseen outage, its plan holds until it runs again.
+    """
+    parts = len(ran) // len(planned_on)
+    has_failed = False
+    wanted = []
+    for number, is_on in enumerate(ran):
+        is_out = actual.output(number) is None and offered.output(number // parts) is not None
+        has_failed = not is_on and (has_failed or is_out)
+        wanted.append(planned_on[number // parts] if has_failed else is_on)
+    return tuple(wanted)
+
+
+def instructions_of(planned: DayPlan, operated: Sequence[tuple[Unit, Sequence[bool]]]) -> Iterator[Instruction]:
+    """Yield the instructions that change a plan into `instructed_on`. `operated` has actual units and when they ran."""
+    actual_of = {actual.name: (actual, ran) for actual, ran in operated}
+    for unit, plan in zip(planned.assets.units, planned.plan.units, strict=True):
+        wanted = instructed_on(unit, plan.on, *actual_of[unit.name])
+        length_s = planned.day.duration_s // len(wanted)
+        start_s = planned.day.start_s
+        for (is_wanted, is_planned), spell in groupby(zip(wanted, planned.running(unit.name, length_s), strict=True)):
+            end_s = start_s + len([*spell]) * length_s
+            if is_wanted != is_planned:
+                yield Instruction(unit.name, is_wanted, start_s, end_s)
+            start_s = end_s
+
+
+class _UnitDay:
+    """A planned unit in the intervals of real time. A `rate` is money per time, as W times a fixed-point price."""
+
+    def __init__(
+        self, planned: DayPlan, place: int, deliveries: Sequence[Delivery | None], instructed: Sequence[bool] | None
+    ) -> None:
+        self._deliveries = deliveries
+        self._duration_s = planned.day.duration_s // len(deliveries)
+        self._parts = len(deliveries) // planned.assets.count
+        self._plan = planned.plan.units[place]
+        self._planned_on = [is_on for is_on in self._plan.on for _ in range(self._parts)]
+        self._wanted = instructed or self._planned_on
+        self._unit = planned.assets.units[place]
+        self._ran = self._planned_on
+        self._day_ahead_prices: Sequence[int] = ()
+        if planned.priced is not None:
+            power_w = [delivery.power_w if delivery else None for delivery in deliveries]
+            self._unit, self._ran = as_operated(self._unit, self._plan.on, power_w, instructed)
+            self._day_ahead_prices = dict(planned.priced.prices)[planned.priced.positions[place].site]
+
+    def credit(self, covers_own_losses: bool) -> SidePayment:
+        """Return the unit's line. An interval without a schedule has no cost of production."""
+        duration_s = self._duration_s
+        scheduled = [delivery for delivery in self._deliveries if delivery]
+        outputs = (self._unit.output(number) if delivery else None for number, delivery in enumerate(self._deliveries))
+        power_w = [delivery.power_w if delivery else 0 for delivery in self._deliveries]
+        cost = day_cost_micro(replace(self._unit, outputs=tuple(outputs)), self._ran, power_w, duration_s)
+        revenue = self._micro(sum(delivery.power_w * delivery.price for delivery in scheduled))
+        revenue += sum(delivery.earned for delivery in scheduled)
+        uplift = max(0, cost - revenue)
+        if uplift and not covers_own_losses:
+            uplift = max(0, uplift - sum(self._own_losses_micro()))
+        delivered_ws = sum(min(row.metered_wh * SECONDS_PER_HOUR, row.power_w * duration_s) for row in scheduled)
+        has_delivered = 100 * delivered_ws >= DELIVERED_PERCENT * sum(power_w) * duration_s
+        return SidePayment(scheduled[-1].owner, uplift if has_delivered else 0, self._unit.name, cost, revenue)
+
+    def _own_losses_micro(self) -> Iterator[int]:
+        """Yield what the unit has lost by not following the market: with starts and stops, and in each interval."""
+        unit = self._unit
+        yield max(0, sum(switching_costs_micro(unit, self._ran)) - sum(switching_costs_micro(unit, self._wanted)))
+        reach = self._reach(unit.before.power_w) if unit.before.on else Band(0, unit.start_w)
+        for number, delivery in enumerate(self._deliveries):
+            output = unit.output(number)
+            if delivery is None:
+                reach = self._reach(None)
+            elif output is None or not self._wanted[number]:
+                yield max(0, -self._margin_micro(number, delivery)) if self._ran[number] else 0
+                reach = Band(0, unit.start_w)
+            else:
+                desired_w, loss_micro = self._deviation(number, delivery, output, reach)
+                yield loss_micro
+                reach = self._reach((desired_w, desired_w))
+
+    def _deviation(self, number: int, delivery: Delivery, output: Output, reach: Band) -> tuple[int, int]:
+        """Return the power of a unit that follows the market, and what the unit has lost by having another one."""
+        period = number // self._parts
+        power_w = max(delivery.power_w, output.min_w)
+        target_w = min(self._plan.power_w[period], reach.high_w, self._most_before_stop_w(number))
+        target_w = max(target_w, reach.low_w, output.min_w)
+        direction = 1 if target_w > power_w else -1
+        desired_w = power_w
+        lost_rate = 0
+        for width_w, cost in within(output, Band(*sorted((power_w, target_w)))).steps:
+            if direction * (delivery.price - (cost << PRICE_BITS)) > _INDIFFERENT_MICRO_PER_MWH << PRICE_BITS:
+                # Power that was sold below its cost earns uplift only if it is delivered.
+                worth = min(cost, self._day_ahead_prices[period]) if direction > 0 and self._day_ahead_prices else cost
+                desired_w += direction * width_w
+                lost_rate += direction * width_w * (delivery.price - (worth << PRICE_BITS))
+        is_short = delivery.power_w < output.min_w or (not delivery.power_w and desired_w > 0)
+        is_curtailed = self._ran[number] and delivery.price < 0
+        if not is_short or is_curtailed:
+            return desired_w, self._micro(lost_rate)
+        desired_margin = self._micro(desired_w * delivery.price - _cost_rate(output, desired_w)) + delivery.earned
+        return desired_w, max(0, max(0, desired_margin) - self._margin_micro(number, delivery))
+
+    def _margin_micro(self, number: int, delivery: Delivery) -> int:
+        output = self._unit.output(number)
+        cost_rate = _cost_rate(output, delivery.power_w) if output and self._ran[number] else 0
+        return self._micro(delivery.power_w * delivery.price - cost_rate) + delivery.earned
+
+    def _reach(self, before_w: tuple[int, int] | None) -> Band:
+        """Return the power that the ramps reach from anywhere in a range."""
+        if before_w is None:
+            return Band(0, NO_LIMIT_W)
+        low_w = before_w[1] - self._unit.ramp_down_w // self._parts
+        return Band(low_w, before_w[0] + self._unit.ramp_up_w // self._parts)
+
+    def _most_before_stop_w(self, number: int) -> int:
+        """Return the most power from which the unit can make its next stop, whether planned or instructed."""
+        for later in range(number + 1, len(self._wanted)):
+            if not (self._wanted[later] and self._planned_on[later]):
+                return self._unit.stop_w + (later - number - 1) * (self._unit.ramp_down_w // self._parts)
+        return NO_LIMIT_W
+
+    def _micro(self, rate: int) -> int:
+        return amount_micro(rate, self._duration_s, PRICE_BITS)
+
+
+def _cost_rate(output: Output, power_w: int) -> int:
+    return cost_micro_per_h(output, power_w) * MILLION << PRICE_BITS
