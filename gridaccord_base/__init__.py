@@ -2,6 +2,7 @@
 
 errors      the base class of all errors
 text        makes the text of others safe to print
+combinations  the table of options that do not work together
 release     the version and the hash of the source
 shadowing   notices a user's file with the name of one of the packages
 moved       the table of import paths that earlier releases had

@@ -10,6 +10,7 @@ from coordinator.market.tree.feeder import feeders_of, is_feeder
 from coordinator.market.tree.layout import TOP, Groups, Tree, check_supported, grouped, named, region_outlines
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties
+from gridaccord_base.combinations import Option, check_combination
 from topology.dc import build_dc_network
 from topology.errors import GridError
 from topology.grid import Grid
@@ -31,7 +32,7 @@ def groups_of(scenario: Scenario, grid: Grid, region_of_site: Mapping[str, str])
     if tree is None:
         return {TOP: [*dict.fromkeys(region_of_site.values())]}
     network = build_dc_network(grid)
-    check_supported(network, commitment=scenario.commitment)
+    check_supported(network, commitment=scenario.commitment, day_ahead=scenario.day_ahead)
     whole = cut_network(network, [region_of_site[bus] for bus in network.bus_ids]).interconnection
     return named(grouped(whole, tree) if isinstance(tree, int) else tree, whole.region_names)
 
@@ -62,14 +63,15 @@ def runs_as_tree(scenario: Scenario, groups: Groups, cut: RegionCut, *, has_chan
 
 def _check_fits_tree(scenario: Scenario, has_changes: bool) -> None:
     for number, fault in enumerate(scenario.faults):
-        if fault.kind in OUTAGES or meters_ties([fault]):
-            problem = f"groups of regions do not support {fault.kind}"
-            raise ConfigurationError(f"faults[{number}]: {problem}; remove the fault, or the key `groups`")
-    if scenario.market.fallback == HELD:
-        raise ConfigurationError("market: groups of regions do not support `fallback: held`; remove it, or `groups`")
-    if has_changes:
-        remedy = "list the series of ratings and outages under `ignore_series`, or remove the key `groups`"
-        raise ConfigurationError(f"groups: the grid of a tree cannot change; {remedy}")
+        kinds = {Option.OUTAGE_FAULTS: fault.kind in OUTAGES, Option.TIE_METER_FAULTS: meters_ties([fault])}
+        names = dict.fromkeys(kinds, f"`faults[{number}]` ({fault.kind})")
+        check_combination(ConfigurationError, {Option.GROUPS: True, **kinds}, names)
+    used = {
+        Option.GROUPS: True,
+        Option.HELD_FALLBACK: scenario.market.fallback == HELD,
+        Option.CHANGING_GRID: has_changes,
+    }
+    check_combination(ConfigurationError, used)
 
 
 def can_begin(groups: Groups, silent: Container[str | None], name: str = TOP) -> bool:

@@ -16,6 +16,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.combinations import Option, check_combination, refusals
 from topology.arrays import IntArray
 from topology.dc import DcNetwork
 from topology.grid import LINK_LOSSES, Case, CostRow, Grid, Resource
@@ -29,15 +30,19 @@ _NO_COSTS = "the case has no costs, so it keeps its saved dispatch as far as the
 def keeps_saved(scenario: Scenario, case: Case) -> bool:
     """Return whether a market keeps the saved dispatch. Raises ConfigurationError if it should, but cannot."""
     has_point = any(unit.saved_mw is not None for unit in case.grid.resources)
-    others = {"commitment": scenario.commitment, "minimums: relaxed": scenario.minimums == "relaxed"}
-    other = next((key for key, is_set in others.items() if is_set), None)
+    used = {
+        Option.SAVED: True,
+        Option.COMMITMENT: scenario.commitment,
+        Option.DAY_AHEAD: scenario.day_ahead,
+        Option.RELAXED_MINIMUMS: scenario.minimums == "relaxed",
+    }
     if scenario.saved is None:
         has_profiles = case.table.of_element("available") or case.table.of_element("must_take")
-        return has_point and not (case.has_costs or has_profiles or other)
+        return has_point and not (case.has_costs or has_profiles or any(refusals(used)))
     if scenario.saved and not has_point:
         raise ConfigurationError(f"saved: {scenario.shown_case} has no saved dispatch; give its units a `saved_mw`")
-    if scenario.saved and other:
-        raise ConfigurationError(f"`saved` and `{other}` both decide which units run; give only one")
+    if scenario.saved:
+        check_combination(ConfigurationError, used)
     return scenario.saved
 
 

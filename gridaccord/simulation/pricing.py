@@ -22,6 +22,7 @@ from gridaccord.scenario.scenario import DEFAULT_MIN_MARGIN
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.flow_based import FlowRules
 from gridaccord.simulation.zones import Borders, ZonalMarket, ZonalResult, zonal_grid
+from gridaccord_base.combinations import Option, check_combination
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
@@ -140,8 +141,8 @@ def nodal(auction: Auction) -> Settlement:
 
 def pay_as_bid(auction: Auction) -> Settlement:
     """Pay sellers what they have asked. Buyers share this cost at one price, but none pays more than its bid."""
-    if len(auction.venue.network.markets) > 1:
-        raise ConfigurationError("pricing pay-as-bid: several carriers have no common price; use nodal or zonal")
+    has_carriers = len(auction.venue.network.markets) > 1
+    check_combination(ConfigurationError, {Option.PAY_AS_BID: True, Option.CARRIERS: has_carriers})
     book, power_w, asked = auction.book, np.rint(auction.power_mw * W_PER_MW), auction.offered_cost
     bid = book.price_micro_per_mwh / MICRO
     bought_mw = (book.accepted_w(np.zeros_like(power_w)) - book.accepted_w(np.minimum(power_w, 0))) / W_PER_MW

@@ -5,11 +5,13 @@ import re
 import pytest
 
 from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS, Rule
+from gridaccord_base.combinations import REFUSALS
 from gridaccord_base.release import sources
 from tests.docs.pages import DOCS
 
 TABLES = {
     "protocol": [(str(rule.since), rule.meaning, f"`{rule.name}`") for rule in Rule],
+    "combinations": [(row.option, f"{row.verb} {'; '.join(row.others)}", row.reason, row.remedy) for row in REFUSALS],
 }
 
 

@@ -29,6 +29,7 @@ from coordinator.market.tree.curve import Curve, Dispatch, FeederProgram
 from coordinator.market.tree.layout import Outline, region_outlines
 from coordinator.market.tree.messages import ACCEPT, FACTOR_TYPE, Result, dearest_step
 from coordinator.market.tree.region import MemberRegion
+from gridaccord_base.combinations import Option, refusals
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
 from topology.arrays import FloatArray, IntArray
@@ -59,9 +60,8 @@ def feeders_of(cut: RegionCut) -> list[str]:
     for region, outline in zip(cut.regions, region_outlines(cut.interconnection), strict=True):
         if is_feeder(region, outline):
             found.append(region.name)
-        elif _own_kinds(region.network):
-            problem = "in a tree of groups, only a region that hangs on one bus can keep voltage limits"
-            remedy = "give each feeder a region of its own, without links and interfaces, or couple without groups"
+            continue
+        for problem, remedy in refusals({Option.GROUPS: True, Option.MESHED_VOLTAGE: _own_kinds(region.network)}):
             raise GridError(cut.network.name, f"region {region.name}", problem, remedy)
     return found
 

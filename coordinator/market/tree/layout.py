@@ -15,6 +15,7 @@ import scipy.sparse as sp
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.wire import from_fine, integers, to_fine
 from coordinator.market.fixed_point import from_fixed, to_fixed
+from gridaccord_base.combinations import Option, refusals
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, incidence_matrix
@@ -54,15 +55,17 @@ def _parts(adjacency: sp.csr_matrix, count: int) -> list[IntArray]:
     return parts if len(parts) > 1 else np.array_split(parts[0], count)
 
 
-def check_supported(network: DcNetwork, *, commitment: bool = False) -> None:
+def check_supported(network: DcNetwork, *, commitment: bool = False, day_ahead: bool = False) -> None:
     """Raise GridError if the market has something that a tree cannot couple."""
-    for subject, is_used in (
-        ("outages (N-1)", network.security is not None),
-        ("the day-ahead stage", commitment),
-        ("converters or links with losses", bool(network.conversions.ids)),
-    ):
-        if is_used:
-            raise GridError(network.name, "", f"groups of regions do not support {subject}", "couple without groups")
+    used = {
+        Option.GROUPS: True,
+        Option.SECURITY: network.security is not None,
+        Option.COMMITMENT: commitment,
+        Option.DAY_AHEAD: day_ahead,
+        Option.CONVERTERS: network.conversions.ids,
+    }
+    for problem, remedy in refusals(used):
+        raise GridError(network.name, "", problem, remedy)
 
 
 def check_tree(tree: Tree, names: Sequence[str]) -> None:

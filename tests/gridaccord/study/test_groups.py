@@ -26,8 +26,8 @@ def test_clear_reaches_the_central_optimum_in_groups():
 @pytest.mark.parametrize(
     ("arguments", "subject"),
     [
-        ((DAY, "--security", "n-1"), "outages"),
-        ((DAY, "--commitment"), "the day-ahead stage"),
+        ((DAY, "--security", "n-1"), "`security`"),
+        ((DAY, "--commitment"), "`commitment`"),
         ((EXAMPLES / "carriers" / "grid",), "converters"),
     ],
 )
@@ -35,7 +35,7 @@ def test_a_market_that_groups_cannot_couple_gets_one_line(arguments, subject):
     ran = gridaccord("clear", *arguments, "--group-size", "2", "--quiet")
     assert ran.code == 1
     (line,) = ran.err.splitlines()
-    assert f"groups of regions do not support {subject}" in line
+    assert f"`groups` does not work with {subject}" in line
 
 
 def test_a_simulation_takes_a_tree_of_names():

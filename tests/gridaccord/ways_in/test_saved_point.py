@@ -118,4 +118,4 @@ def test_a_link_balances_an_island_without_units(tmp_path):
 def test_what_cannot_keep_a_saved_dispatch_is_refused(tmp_path):
     unsaved = triangle(tmp_path / "unsaved", resources=(Resource("unit", "a", 0, 300),))
     assert "has no saved dispatch" in gridaccord("clear", unsaved, "--saved").err
-    assert "`saved` and `commitment`" in gridaccord("clear", triangle(tmp_path / "case"), "--saved", "--commitment").err
+    assert "both decide which units" in gridaccord("clear", triangle(tmp_path / "case"), "--saved", "--commitment").err

@@ -18,6 +18,7 @@ from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.interval_genesis import CutGrid
 from coordinator.node.setup.roles import Sections
+from gridaccord_base.combinations import Option, refusals
 from topology.errors import GridError
 
 
@@ -25,13 +26,17 @@ def public_tree(grid: CutGrid, groups: Groups, *, has_day_ahead: bool) -> Public
     """Return the networks of the groups. Raises ConfigurationError if the market needs what a tree lacks."""
     settings = grid.settings
     try:
-        check_supported(grid.cut.network, commitment=has_day_ahead)
+        check_supported(grid.cut.network, day_ahead=has_day_ahead)
         feeders_of(grid.cut)
     except GridError as error:
         raise ConfigurationError(f"intervals: {error}") from None
-    for key, is_used in (("tie_meters", settings.tie_meters), ("fallback: held", settings.fallback == hub_books.HELD)):
-        if is_used:
-            raise ConfigurationError(f"intervals: groups of regions do not support `{key}`; remove it, or the groups")
+    used = {
+        Option.GROUPS: True,
+        Option.TIE_METERS: settings.tie_meters,
+        Option.HELD_FALLBACK: settings.fallback == hub_books.HELD,
+    }
+    for problem, remedy in refusals(used):
+        raise ConfigurationError(f"intervals: {problem}; {remedy}")
     tree = PublicTree(PublicNetwork(grid.cut.interconnection, grid.equivalents), groups, settings.asset)
     region_of = {one["name"]: region for region, own in grid.resources.items() for one in own}
     for one in settings.contracts:

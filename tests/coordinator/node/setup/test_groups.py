@@ -28,7 +28,7 @@ CHAINS = {
 }
 
 
-def init(folder, intervals=None, **changes):
+def init(folder, intervals=None, day_ahead=None, **changes):
     common = {"assets": [{"name": "EUR", "issuer": "alpha"}]}
     content = {
         "name": "tree",
@@ -40,6 +40,7 @@ def init(folder, intervals=None, **changes):
             {"name": name, **common, **CHAINS.get(name, {}), **changes.get(name, {})} for name in CHAINS | changes
         ],
         "intervals": None if intervals is False else write_grid(folder) | (intervals or {}),
+        "day_ahead": day_ahead,
     }
     create_consortium(Consortium.model_validate(content), folder / "out", datetime.now(UTC), folder)
     return {name: Home(folder / "out" / name) for name in ("alpha", "beta", "gamma")}
@@ -98,9 +99,11 @@ CONTRACT = {
         ({"lowland": {"group": "lowland"}}, "its groups form a circle"),
         ({"empty": {"role": "group"}}, "chain empty: the group has no member"),
         ({"intervals": False}, "a group needs a market"),
-        ({"intervals": {"tie_meters": {}}}, "do not support `tie_meters`"),
-        ({"intervals": {"fallback": "held"}}, "do not support `fallback: held`"),
-        ({"intervals": {"security": "n-1"}}, r"do not support outages \(N-1\)"),
+        ({"intervals": {"tie_meters": {}}}, "does not work with `tie_meters`"),
+        ({"intervals": {"fallback": "held"}}, "does not work with `fallback: held`"),
+        ({"intervals": {"security": "n-1"}}, "does not work with `security`"),
+        ({"day_ahead": {}}, "`groups` does not work with `day_ahead`"),
+        ({"day_ahead": {}, "intervals": {"voltage": True}}, "`intervals.voltage` does not work with `day_ahead`"),
         ({"intervals": {"contracts": [CONTRACT]}}, "regions north and south are in different groups"),
     ],
 )
@@ -117,8 +120,11 @@ def test_init_refuses_what_a_tree_cannot_do(tmp_path, arguments, problem):
         ({"groups": ["north", ["south", "wets"]]}, "there is no region wets"),
         ({"groups": ["north", ["south"]]}, "region west is listed 0 times"),
         ({"groups": ["north", [], "south", "west"]}, "[] is not a group"),
-        ({"groups": 2, "market": {"fallback": "held"}}, "do not support `fallback: held`"),
-        ({"groups": 2, "faults": [{"kind": "islanded", "interval": 1, "region": "west"}]}, "do not support islanded"),
+        ({"groups": 2, "market": {"fallback": "held"}}, "does not work with `fallback: held`"),
+        (
+            {"groups": 2, "faults": [{"kind": "islanded", "interval": 1, "region": "west"}]},
+            "does not work with `faults[0]` (islanded)",
+        ),
         (
             {"groups": [["north", "west"], "south"], "faults": [{"kind": "silent", "interval": 1, "region": "west"}]},
             "fewer than two members of the hub can begin interval 1",
