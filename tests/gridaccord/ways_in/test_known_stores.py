@@ -92,8 +92,9 @@ def test_a_battery_saves_a_start_wherever_it_is_written(min_mw, cost, start_cost
     result = served(tables, stores=stores, **keys)
     assert result.totals[["production_cost", "net_cost"]].tolist() == pytest.approx([6000, 6000], abs=0.01)
     assert result.dispatch["gas"].sum() == pytest.approx(0, abs=SLACK_MW)
-    if "day_ahead" in keys:
-        assert_prices(result, [20] * 4)
+    # The seed chooses among equally good prices.
+    for seed in range(3) if "day_ahead" in keys else ():
+        assert_prices(served(tables, stores=stores, seed=seed, **keys), [20] * 4)
 
 
 def full_lake():
@@ -148,7 +149,7 @@ def test_couple_finds_the_same_costs(name, tmp_path):
     write_csv_folder(ga.Study(fortnight(20, **lake) if lake else full_lake()).case, tmp_path / "case")
     (totals,) = gridaccord("couple", tmp_path / "case", "--bidding-stores", "--json", "--quiet").json["scenarios"]
     assert totals["production_cost"] == pytest.approx(cost, rel=0.01)
-    assert totals["shed_mwh"] == 0
+    assert totals["shed_mwh"] == {}
 
 
 @pytest.mark.slow

@@ -54,7 +54,7 @@ def test_couple_agrees(seed, tmp_path):
     assert_same(prices, wanted.prices, SAME_PRICE)
     assert_same(dispatch, wanted.dispatch[[unit.name for unit in days.units]], SLACK_MW)
     assert totals["production_cost"] == same_money(days, wanted.totals["production_cost"])
-    assert totals["shed_mwh"] == pytest.approx(wanted.totals["shed_mwh"], abs=SLACK_MW * days.step_h)
+    assert sum(totals["shed_mwh"].values()) == pytest.approx(wanted.totals["shed_mwh"], abs=SLACK_MW * days.step_h)
     if days.mode == "day_ahead":
         payments = pd.read_csv(tmp_path / "out/positions.csv", index_col="resource").filter(like="payment").sum(axis=1)
         assert payments.groupby("resource").sum().to_dict() == same_money(days, wanted.payments.sum().to_dict())
