@@ -24,7 +24,9 @@ def plexos(repository: Path, table: str) -> pd.DataFrame:
     return pd.read_csv(folder / f"PLEXOS_DA_solution_{table}.csv", index_col="time")
 
 
-def write_days(repository: Path, folder: Path, days: int, *, has_reserves: bool, has_real_wind: bool) -> Path:
+def write_days(
+    repository: Path, folder: Path, days: int, *, has_reserves: bool, has_real_wind: bool, first_day: date = FIRST_DAY
+) -> Path:
     """Write the tables and the series of these days and of one more. Return the folder of the tables."""
     given, source = repository / "RTS_Data", folder / "SourceData"
     shutil.copytree(given / "SourceData", source, ignore=shutil.ignore_patterns("HR_data", "*.md"))
@@ -41,15 +43,15 @@ def write_days(repository: Path, folder: Path, days: int, *, has_reserves: bool,
         name = target.name.lower()
         name = name if has_real_wind and "wind" in name else name.replace("real_time", "day_ahead")
         target.parent.mkdir(parents=True, exist_ok=True)
-        _hours(pd.read_csv(file_of[name]), days + 1).to_csv(target, index=False)
+        _hours(pd.read_csv(file_of[name]), first_day, days + 1).to_csv(target, index=False)
     is_on, power_mw = (plexos(repository, table).iloc[0] for table in ("commitment", "generation"))
     pd.DataFrame([(2 * is_on - 1) * HOURS_BEFORE, power_mw]).to_csv(source / "initial_status.csv", index=False)
     return source
 
 
-def _hours(table: pd.DataFrame, days: int) -> pd.DataFrame:
+def _hours(table: pd.DataFrame, first_day: date, days: int) -> pd.DataFrame:
     dates = pd.to_datetime(table[_DATE]).dt.date
-    table = table[(dates >= FIRST_DAY) & (dates < FIRST_DAY + timedelta(days))]
+    table = table[(dates >= first_day) & (dates < first_day + timedelta(days))]
     if "Period" not in table:
         return table
     hour = np.ceil(table["Period"] * 24 / table["Period"].max()).astype(int)

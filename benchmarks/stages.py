@@ -1,12 +1,16 @@
 """Compare the day-ahead stage and real time with Prescient and PLEXOS, on RTS-GMLC from 5 to 7 July 2020.
 
     python -m benchmarks.stages RTS_GMLC [--prescient PYTHON] [--rows plain plexos real long]
+    python -m benchmarks.stages RTS_GMLC --year [DAYS]
 
 RTS_GMLC is a checkout of https://github.com/GridMod/RTS-GMLC, which has PLEXOS's solution. PYTHON has
 `benchmarks/peers/prescient.txt` installed; without it, Prescient's recorded costs serve, and no times are compared.
 
 Both peers leave out the solar thermal plant and the battery, and look beyond their last day. So GridAccord simulates
 twelve more hours. They count in its CPU time and its shed demand, but not in its cost. CPU time includes reading.
+
+`--year` begins a study of all of 2020 instead, with the battery, reserves and real wind, and ends it after some days.
+It compares the CPU time to the end of the first day, with reading and set-up, with the mean of the DAYS after it.
 """
 
 from __future__ import annotations
@@ -18,9 +22,11 @@ import subprocess
 import sys
 import time
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
+from datetime import date
 from pathlib import Path
+from statistics import fmean
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
@@ -30,6 +36,8 @@ from benchmarks.rts_days import FIRST_DAY, plexos, write_days
 from benchmarks.studies import ONE_THREAD, PEERS
 from gridaccord import Study
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
+from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.simulation import Simulation
 from topology.case_files import read_case
 from topology.grid import Case, Resource, UnitRules
 
@@ -38,6 +46,7 @@ RECORDED_COST = {"plain": 5_829_715, "real": 5_923_936}
 """The costs that Prescient 2.2.3 found."""
 MOST_DIFFERENCE = {"plain": 0.005, "plexos": 0.01}
 MOST_SHARE_OF_TIME, MOST_GROWTH = 1 / 5, 6
+MOST_FIRST_DAY_RATIO = 5
 Rules = Callable[[Resource, UnitRules], UnitRules]
 
 
@@ -100,6 +109,31 @@ def is_met(figure: str, holds: bool) -> bool:
     return holds
 
 
+def cpu_s_of_days(source: Path, days: int) -> Iterator[float]:
+    """Yield the CPU time of each of the first days of a study of all hours. The first includes reading and set-up."""
+    started_s = time.process_time()
+    study = Study(source, day_ahead=True)
+    simulation = Simulation(Setting(study.scenario, study.case))
+    for _day in range(days):
+        for _hour in range(24):
+            simulation.step()
+        yield time.process_time() - started_s
+        started_s = time.process_time()
+
+
+def year_begins_quickly(repository: Path, later_days: int) -> bool:
+    """Print the CPU time of the first days of a year, and return whether the first is quick enough."""
+    times_s = []
+    with TemporaryDirectory() as folder:
+        new_year = date(FIRST_DAY.year, 1, 1)
+        source = write_days(repository, Path(folder), 365, has_reserves=True, has_real_wind=True, first_day=new_year)
+        for cpu_s in cpu_s_of_days(source, 1 + later_days):
+            times_s.append(cpu_s)
+            print(f"day {len(times_s)}: {cpu_s:.1f} CPU s", flush=True)
+    ratio = times_s[0] / fmean(times_s[1:])
+    return is_met(f"the first day takes {ratio:.1f} times as long as a later one", ratio <= MOST_FIRST_DAY_RATIO)
+
+
 def main() -> None:
     rows = {
         "plain": "Prescient's rules, no reserves, no forecast errors",
@@ -110,9 +144,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rts_gmlc", type=Path)
     parser.add_argument("--prescient", metavar="PYTHON")
-    parser.add_argument("--rows", nargs="+", choices=rows, default=rows)
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--rows", nargs="+", choices=rows, default=rows)
+    choice.add_argument("--year", nargs="?", type=int, const=3, choices=range(1, 366), metavar="DAYS")
     arguments, met, found = parser.parse_args(), [], dict[str, Measured]()
     warnings.simplefilter("ignore")
+    if arguments.year:
+        sys.exit(not year_begins_quickly(arguments.rts_gmlc, arguments.year))
     print(f"{'':14}{'cost':>12} {'shed MWh':>9} {'CPU s':>7}")
     for row in (row for row in rows if row in arguments.rows):
         days, is_real = LONG_DAYS if row == "long" else DAYS, row in ("real", "long")

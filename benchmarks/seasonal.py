@@ -1,0 +1,190 @@
+"""Compare a study of a year of seasonal stores with PyPSA's optimum over all hours.
+
+    python -m benchmarks.seasonal [--seeds 1 2 3 4 5] [--step 3] [--days 364] [--buses 6] [--scale 1]
+    python -m benchmarks.seasonal NETWORK.nc ...
+
+The networks have reservoirs, batteries and hydrogen caverns of a country's size. A network of your own must have no
+cyclic store. Both programs read the same file in this process, with one thread, and their CPU time includes reading.
+The growth compares the study with that of a file that has only the first tenth of the hours.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import sys
+import time
+import warnings
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, NamedTuple
+
+import numpy as np
+import pandas as pd
+import pypsa
+from threadpoolctl import threadpool_limits
+
+from benchmarks.stages import is_met
+from gridaccord import Study
+from topology.arrays import FloatArray
+
+MOST_DIFFERENCE = 0.02
+MOST_GROWTH = 12
+_PLANTS = {"nuclear": (0.22, 12), "combined cycle": (0.33, 65), "gas turbine": (0.3, 130), "diesel": (0.6, 280)}
+"""The capacity of each kind of plant as a share of the mean demand of its bus, and its typical cost per MWh."""
+_BUSES_OF_COUNTRY = 3
+
+
+class Solved(NamedTuple):
+    cost: float
+    shed_mwh: float
+    cpu_s: float
+
+
+class _Year:
+    """The seasons and the weather. A year begins in spring, and has all seasons, however few its days."""
+
+    def __init__(self, seed: int, days: int, step_h: int) -> None:
+        self.random = np.random.default_rng(seed)
+        self.length_h = 24 * days
+        self.hours = np.arange(0, self.length_h, step_h)
+        self.winter = -np.sin(2 * np.pi * self.hours / self.length_h)
+        self.daylight = np.maximum(1 - ((self.hours % 24 - 12) / (6 - 2 * self.winter)) ** 2, 0)
+        self.fronts = self.weather(lasts_h=72)
+
+    def weather(self, lasts_h: int) -> FloatArray:
+        """Return a random series between -1 and 1."""
+        knots_h = np.arange(0, self.length_h + lasts_h, lasts_h)
+        return np.asarray(np.interp(self.hours, knots_h, self.random.uniform(-1, 1, len(knots_h))))
+
+
+def _add_load_and_units(network: Any, year: _Year, bus: str, mean_mw: float) -> None:
+    demand = 0.93 + 0.16 * year.winter + 0.2 * year.daylight + 0.03 * year.weather(lasts_h=24)
+    network.add("Load", bus, bus=bus, p_set=(mean_mw * demand).round(3))
+    renewables = {
+        "wind": 0.3 + 0.06 * year.winter + 0.3 * year.fronts + 0.2 * year.weather(lasts_h=18),
+        "solar": year.daylight * (0.45 - 0.25 * year.winter + 0.15 * year.weather(lasts_h=24)),
+    }
+    for kind, available in renewables.items():
+        network.add(
+            "Generator",
+            f"{bus} {kind}",
+            bus=bus,
+            p_nom=mean_mw * year.random.uniform(1.1, 1.7),
+            p_max_pu=available.clip(0, 1).round(4),
+            marginal_cost=round(year.random.uniform(0.01, 0.1), 3),
+        )
+    for kind, (share, typical_cost) in _PLANTS.items():
+        cost = round(typical_cost * year.random.uniform(0.85, 1.15), 2)
+        network.add("Generator", f"{bus} {kind}", bus=bus, p_nom=share * mean_mw, marginal_cost=cost)
+
+
+def _add_battery(network: Any, bus: str, mean_mw: float) -> None:
+    efficiencies = {"efficiency_store": 0.94, "efficiency_dispatch": 0.94}
+    network.add("StorageUnit", f"{bus} battery", bus=bus, p_nom=mean_mw / 4, max_hours=4, **efficiencies)
+
+
+def _add_reservoir(network: Any, year: _Year, bus: str, mean_mw: float) -> None:
+    inflow_mw = mean_mw * (0.25 - 0.18 * year.winter) * (1 + 0.4 * year.weather(lasts_h=168))
+    size = {"p_nom": 0.75 * mean_mw, "max_hours": year.length_h / 6}
+    network.add("StorageUnit", f"{bus} reservoir", bus=bus, p_min_pu=0, inflow=inflow_mw.round(3), **size)
+
+
+def _add_cavern(network: Any, year: _Year, bus: str, mean_mw: float) -> None:
+    hydrogen = f"{bus} hydrogen"
+    network.add("Bus", hydrogen, carrier="H2", country=network.buses.loc[bus, "country"])
+    network.add("Store", f"{bus} cavern", bus=hydrogen, e_nom=mean_mw * year.length_h / 10)
+    network.add("Link", f"{bus} electrolyser", bus0=bus, bus1=hydrogen, p_nom=0.6 * mean_mw, efficiency=0.68)
+    network.add("Link", f"{bus} fuel cell", bus0=hydrogen, bus1=bus, p_nom=0.7 * mean_mw, efficiency=0.52)
+
+
+def seasonal_network(seed: int, *, days: int = 364, step_h: int = 3, buses: int = 6, scale: float = 1.0) -> Any:
+    """Return a PyPSA network in a ring. Each country has a reservoir and a cavern, and all stores begin empty."""
+    year = _Year(seed, days, step_h)
+    network: Any = pypsa.Network()
+    network.set_snapshots(pd.date_range("2031-03-21", periods=len(year.hours), freq=f"{step_h}h"))
+    network.snapshot_weightings *= step_h
+    names = [f"bus{number}" for number in range(buses)]
+    for number, bus in enumerate(names):
+        country, place = divmod(number, _BUSES_OF_COUNTRY)
+        mean_mw = scale * year.random.uniform(4000, 8000)
+        network.add("Bus", bus, v_nom=400, country=f"country{country}")
+        _add_load_and_units(network, year, bus, mean_mw)
+        _add_battery(network, bus, mean_mw)
+        if place == 0:
+            _add_reservoir(network, year, bus, mean_mw)
+        elif place == 1:
+            _add_cavern(network, year, bus, mean_mw)
+    for number, bus in enumerate(names if buses > 1 else ()):
+        line = {"x": year.random.uniform(12, 35), "r": 1.5, "s_nom": scale * year.random.uniform(1800, 3200)}
+        network.add("Line", f"line{number}", bus0=names[number - 1], bus1=bus, **line)
+    return network
+
+
+def ours(file: Path) -> Solved:
+    started_s = time.process_time()
+    totals = Study(file).simulate().totals
+    return Solved(float(totals["production_cost"]), float(totals["shed_mwh"]), time.process_time() - started_s)
+
+
+def with_pypsa(file: Path) -> Solved:
+    """Solve all hours as one program. Raises RuntimeError if PyPSA finds no optimum."""
+    pypsa.options.general.allow_network_requests = False
+    started_s = time.process_time()
+    network: Any = pypsa.Network(file)
+    options = {"threads": 1, "output_flag": False}
+    status, condition = network.optimize(solver_options=options, io_api="direct", include_objective_constant=False)
+    if status != "ok":
+        raise RuntimeError(f"{file}: PyPSA ended with {condition}; give a network that it can solve")
+    return Solved(float(network.objective), 0.0, time.process_time() - started_s)
+
+
+def _compare(file: Path, folder: Path) -> bool:
+    """Print the figures of a network, and return whether they meet all criteria."""
+    study = ours(file)
+    peer = with_pypsa(file)
+    print(f"{file.stem:14}{'cost':>16} {'shed MWh':>9} {'CPU s':>7}")
+    for name, solved in (("GridAccord", study), ("PyPSA", peer)):
+        print(f"  {name:12}{solved.cost:16,.0f} {solved.shed_mwh:9,.1f} {solved.cpu_s:7.1f}", flush=True)
+    network: Any = pypsa.Network(file)
+    network.set_snapshots(network.snapshots[: max(len(network.snapshots) // 10, 1)])
+    network.export_to_netcdf(folder / "tenth.nc")
+    growth = study.cpu_s / ours(folder / "tenth.nc").cpu_s
+    difference = study.cost / peer.cost - 1
+    met = [
+        is_met(f"the cost differs by {difference:+.2%}", abs(difference) <= MOST_DIFFERENCE),
+        is_met("nothing is shed", not study.shed_mwh),
+        is_met(f"{study.cpu_s / peer.cpu_s:.2f} times PyPSA's CPU time", study.cpu_s <= peer.cpu_s),
+        is_met(f"ten times the hours take {growth:.1f} times as long", growth <= MOST_GROWTH),
+    ]
+    return all(met)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("files", nargs="*", type=Path, metavar="NETWORK.nc", help="use these, and draw no networks")
+    parser.add_argument("--seeds", nargs="+", type=int, default=[1])
+    parser.add_argument("--step", type=int, default=3, help="hours of an interval")
+    parser.add_argument("--days", type=int, default=364)
+    parser.add_argument("--buses", type=int, default=6)
+    parser.add_argument("--scale", type=float, default=1.0, help="factor on all powers and energies")
+    arguments = parser.parse_args()
+    warnings.simplefilter("ignore")
+    logging.disable(logging.WARNING)
+    with TemporaryDirectory() as name, threadpool_limits(1):
+        folder = Path(name)
+        # Both programs import modules at their first use, which must not count as the time of a network.
+        seasonal_network(0, days=2, buses=2).export_to_netcdf(folder / "first.nc")
+        with_pypsa(folder / "first.nc")
+        ours(folder / "first.nc")
+        files = list(arguments.files)
+        for seed in () if files else arguments.seeds:
+            files.append(folder / f"seed-{seed}.nc")
+            shape = {"days": arguments.days, "step_h": arguments.step, "buses": arguments.buses}
+            seasonal_network(seed, scale=arguments.scale, **shape).export_to_netcdf(files[-1])
+        met = [_compare(file, folder) for file in files]
+    sys.exit(not all(met))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,15 @@
+"""A year with reservoirs, batteries and hydrogen costs about as much as PyPSA's optimum over all hours."""
+
+import pytest
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_a_year_of_seasonal_stores_is_near_the_optimum(seed, tmp_path):
+    from benchmarks.seasonal import ours, seasonal_network, with_pypsa  # PyPSA takes seconds to import.
+
+    file = tmp_path / "year.nc"
+    seasonal_network(seed, step_h=12).export_to_netcdf(file)
+    study = ours(file)
+    assert study.shed_mwh == 0
+    assert study.cost == pytest.approx(with_pypsa(file).cost, rel=0.02)
