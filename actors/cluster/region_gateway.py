@@ -18,7 +18,7 @@ from actors.cluster.fleet_handle import FleetHandle
 from actors.cluster.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
 from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.orders import Reason, Refusal, make_order
-from coordinator.day_ahead.books import DayPlan, Instruction, Instructions
+from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
 from coordinator.interval.chain.hub_books import NAME as HUB
@@ -197,12 +197,17 @@ class RegionGateway:
             await self._tie_flows.close()
 
     async def set_plan(self, planned: DayPlan, instructions: tuple[Instruction, ...] = ()) -> None:
-        """Register the resources of a day, and set their plan. Raises DayAheadRefused, CallFailed."""
+        """Register the resources of a day, and set their plan and instructions. Raises DayAheadRefused, CallFailed."""
         if (await read_day_ahead(self._calls)).plan(planned.day) != planned:
             await register(self._calls, planned.day, planned.assets, planned.models.bids, planned.models.holders)
             await set_plan(self._calls, planned)
-        if instructions:
-            await instruct(self._calls, Instructions(instructions), harmless="gate_closed")
+        units = {unit.name for unit in planned.assets.units}
+        if instructions := tuple(
+            order
+            for order in instructions
+            if order.resource in units and planned.day.start_s <= order.start_s < planned.day.end_s
+        ):
+            await instruct(self._calls, instructions, harmless="gate_closed")
         if planned.priced is not None:
             hub = NodeCalls(self._hub_home, _hub_name(Home(self._hub_home)), _STANDSTILL_S)
             try:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Directive, Output, Unit
 from coordinator.market.fixed_point import divide_half_even
 
 
@@ -53,20 +53,17 @@ def day_cost_micro(unit: Unit, on: Sequence[bool], power_w: Sequence[int], durat
 
 
 def as_operated(
-    unit: Unit, planned_on: Sequence[bool], power_w: Sequence[int | None], instructed: Sequence[bool] | None = None
+    unit: Unit, planned_on: Sequence[bool], power_w: Sequence[int | None], directives: Sequence[Directive] = ()
 ) -> tuple[Unit, list[bool]]:
     """Return a unit in the intervals of real time, which may be shorter, and when it has run. None is no schedule.
 
     It has run if it had power, or if it was planned to and has no minimum. Its last step lasts up to any power.
-    `instructed` replaces the plan. If it starts a unit that was expected to be out, the nearest output counts.
+    `directives` replace the plan.
     """
     parts, outputs, on = len(power_w) // len(planned_on), [], []
     for number, own_w in enumerate(power_w):
-        output = unit.output(number // parts)
-        is_wanted = instructed[number] if instructed else planned_on[number // parts]
-        if output is None and is_wanted:
-            nearest = sorted(range(len(planned_on)), key=lambda period: abs(period - number // parts))
-            output = next(filter(None, map(unit.output, nearest)), None)
+        is_wanted, _, output = directives[number] if directives else Directive(planned_on[number // parts])
+        output = output or unit.output(number // parts)
         on.append(bool(own_w) or (is_wanted and (own_w is None or not (output and output.min_w))))
         outputs.append(
             output and replace(output, steps=(*output.steps, *((NO_LIMIT_W, p) for _, p in output.steps[-1:])))

@@ -6,7 +6,7 @@ Power is in W, energy in Wh, and money in micro-units. Times are counted in inte
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
 from coordinator.market.offers import Offer, Step
@@ -162,3 +162,14 @@ class Plan(Record):
     def reserve_w(self, number: int) -> int:
         """Return the reserve that the region holds in the interval with this number."""
         return sum(unit.reserve_w[number] for unit in self.units)
+
+
+class Directive(NamedTuple):
+    """What a unit is to do in an interval of real time: be `on`, and perhaps leave its planned power for a setpoint.
+
+    `output` has its costs if it is to give power that it has not registered, as after an early repair.
+    """
+
+    on: bool
+    setpoint_w: int | None = None
+    output: Output | None = None

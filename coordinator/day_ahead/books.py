@@ -7,7 +7,7 @@ model/<name>            Models of one resource: the latest that its owner has re
 plan/<day>              DayPlan; kept until its side payments are made and no later plan can continue it
 released/<day><name>    the first interval in which the resource no longer follows the plan
 rules/<day>             PlanRules, for a plan that was set under protocol version 4 or later
-on/<day><name>          Instructed: when a unit is to run, if the operator has changed that
+orders/<day><number>    Instructions, in the order of their arrival
 fitted                  the last interval whose offers were fitted to a plan
 due/<interval>          present from its schedule to its first bill, if the interval's positions count
 billed/<interval>       Deliveries; kept until the side payments of the day are made
@@ -17,10 +17,11 @@ paid/<day>              present once the side payments of the day are made
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from coordinator.commitment.bands import begun, state_after
-from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Plan, Powers, Store, Unit
+from coordinator.commitment.model import SECONDS_PER_HOUR, Assets, Directive, Output, Plan, Powers, Store, Unit
 from coordinator.commitment.pricing.result import Bid, Priced
 from coordinator.commitment.reserves import Holder
 from coordinator.commitment.storage import energies_wh
@@ -37,7 +38,7 @@ MODEL_KEY, PLAN_KEY, RELEASED_KEY, FITTED_KEY = b"model/", b"plan/", b"released/
 BILLED_KEY, WITHDRAWN_KEY, PAID_KEY = b"billed/", b"withdrawn/", b"paid/"
 SETTLED_EVENT, DUE_KEY = "settled_positions", b"due/"
 INSTRUCT = "day_ahead_instructions"
-INSTRUCTED_KEY = b"on/"
+INSTRUCTIONS_KEY = b"orders/"
 RULES_EVENT = "plan_rules"
 RULES_KEY = b"rules/"
 ASSETS_MAX = 1000
@@ -105,10 +106,15 @@ class DayPlan(Record):
         """The names of the units, then those of the stores."""
         return names_of(self.assets)
 
-    def running(self, name: str, length_s: int) -> tuple[bool, ...]:
-        """Return whether a unit is planned to run in each of the market's intervals."""
+    def directives(self, name: str, length_s: int, instructions: Iterable[Instruction]) -> list[Directive]:
+        """Return what a unit is to do in each of the market's intervals. The latest instruction counts."""
         parts = self.assets.duration_s // length_s
-        return tuple(is_on for is_on in self.plan.units[self.names.index(name)].on for _ in range(parts))
+        directives = [Directive(is_on) for is_on in self.plan.units[self.names.index(name)].on for _ in range(parts)]
+        for instruction in (instruction for instruction in instructions if instruction.resource == name):
+            directive = Directive(instruction.on, instruction.setpoint_w, instruction.output)
+            for start_s in range(instruction.start_s, instruction.end_s, length_s):
+                directives[(start_s - self.day.start_s) // length_s] = directive
+        return directives
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,31 +130,21 @@ class PlanRules(Record):
 
 @dataclass(frozen=True, slots=True)
 class Instruction(Record):
-    """A unit is to be `on`, or off, from `start_s` to `end_s`, whatever its plan says."""
+    """A `Directive` for a unit from `start_s` to `end_s`, whatever its plan says."""
 
     resource: str
-    on: bool
     start_s: Int64
     end_s: Int64
-
-    def applied_to(self, running: tuple[bool, ...], day: Interval) -> tuple[bool, ...]:
-        """Return when the unit is to run in the market's intervals of a day."""
-        pairs = zip(range(day.start_s, day.end_s, day.duration_s // len(running)), running, strict=True)
-        return tuple(self.on if self.start_s <= start_s < self.end_s else is_on for start_s, is_on in pairs)
+    on: bool
+    setpoint_w: Int64 | None = None
+    output: Output | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Instructions(Record):
-    """The transaction `day_ahead_instructions`: the operator starts or stops units in real time."""
+    """The transaction `day_ahead_instructions`: the operator starts, stops or holds units in real time."""
 
     instructions: tuple[Instruction, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class Instructed(Record):
-    """Whether a unit is to run in each of the market's intervals of a day."""
-
-    on: tuple[bool, ...]
 
 
 def names_of(assets: Assets) -> list[str]:
@@ -277,10 +273,10 @@ class DayAhead:
         """Return the rules of a planned day."""
         return self.records.find(RULES_KEY + day.encode(), PlanRules) or PlanRules()
 
-    def instructed(self, day: Interval) -> dict[str, tuple[bool, ...]]:
-        """Return when each unit is to run whose plan the operator has changed."""
-        prefix = INSTRUCTED_KEY + day.encode()
-        return {key[len(prefix) :].decode(): Instructed.decode(value).on for key, value in self.records.items(prefix)}
+    def instructions(self, day: Interval) -> list[Instruction]:
+        """Return the operator's instructions for a day, in order."""
+        stored = self.records.items(INSTRUCTIONS_KEY + day.encode())
+        return [instruction for _, value in stored for instruction in Instructions.decode(value).instructions]
 
     def models(self, day: Interval, duration_s: int) -> Models:
         """Return all that is registered for a day with intervals of this length, by name."""

@@ -45,14 +45,6 @@ class PlannedDay:
     rules: PlanRules = field(default_factory=PlanRules)
     instructions: list[Instruction] = field(default_factory=list)
 
-    def running(self, name: str, length_s: int) -> tuple[bool, ...]:
-        """Return whether a unit was to run in each of the market's intervals: as planned, or as instructed."""
-        running = self.planned.running(name, length_s)
-        for instruction in self.instructions:
-            if instruction.resource == name:
-                running = instruction.applied_to(running, self.planned.day)
-        return running
-
     def binds(self, name: str, interval: Interval) -> bool:
         """Return whether a resource had to follow the plan in an interval."""
         return name not in self.released or interval < self.released[name]

@@ -91,7 +91,7 @@ def _pay(context: Context, planned: DayPlan) -> None:
         planned,
         billed,
         withdrawn_wh,
-        books.instructed(day),
+        books.instructions(day),
         released,
         operator=operator,
         covers_own_losses=covers_own_losses,

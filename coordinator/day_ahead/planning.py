@@ -11,7 +11,7 @@ from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.reserves import Reserves, check_reserves
 from coordinator.day_ahead.books import (
     ASSETS_MAX,
-    INSTRUCTED_KEY,
+    INSTRUCTIONS_KEY,
     MODEL_KEY,
     PAID_KEY,
     PLAN_KEY,
@@ -21,7 +21,6 @@ from coordinator.day_ahead.books import (
     RULES_KEY,
     DayAhead,
     DayPlan,
-    Instructed,
     Instructions,
     Models,
     PlanRules,
@@ -44,6 +43,7 @@ from coordinator.market.offers import MarketRules
 
 PLANS_AHEAD_MAX = 7
 _NAME_BYTES_MAX = KEY_MAX - len(PREFIX + OFFER_KEY) - INTERVAL_BYTES
+_INSTRUCTION_BYTES_MAX = 8 << 20
 _SWITCH_MAX_MICRO = 10**15
 
 
@@ -192,7 +192,7 @@ def _check_registered(given: DayPlan, books: DayAhead) -> None:
 
 
 def _forget(context: Context, day: Interval) -> None:
-    for prefix in (PLAN_KEY, RELEASED_KEY, PAID_KEY, RULES_KEY, INSTRUCTED_KEY):
+    for prefix in (PLAN_KEY, RELEASED_KEY, PAID_KEY, RULES_KEY, INSTRUCTIONS_KEY):
         for key, _ in context.records.items(prefix + day.encode()):
             context.records.delete(key)
 
@@ -214,7 +214,7 @@ def on_release(context: Context, content: bytes) -> None:
 
 
 def on_instructions(context: Context, content: bytes) -> None:
-    """Note when the operator wants units to run in real time. This decides only what their uplift covers."""
+    """Note what the operator wants of units in real time. This decides only what their uplift covers."""
     region = RegionIntervals(context)
     books = DayAhead(context.records)
     instructions = Instructions.decode(content).instructions
@@ -226,9 +226,8 @@ def on_instructions(context: Context, content: bytes) -> None:
         since = Rule.UPLIFT_FOR_FOLLOWING.since
         raise Rejected("not_planned", f"give a time in a day that was sold ahead, under version {since} or later")
     day = planned.day
-    units = {unit.name for unit in planned.assets.units}
+    units = {unit.name: unit for unit in planned.assets.units}
     edges_s = range(day.start_s, day.end_s + 1, length_s)
-    instructed = books.instructed(day)
     for instruction in instructions:
         name = instruction.resource
         if name not in units:
@@ -239,6 +238,12 @@ def on_instructions(context: Context, content: bytes) -> None:
             raise Rejected("no_such_interval", f"{name}: give whole intervals from {day.start_s} s to {day.end_s} s")
         if instruction.start_s < region.first_open_s:
             raise Rejected("gate_closed", f"{name}: the gate is closed; begin at {region.first_open_s} s or later")
-        instructed[name] = instruction.applied_to(instructed.get(name) or planned.running(name, length_s), day)
-    for name, running in instructed.items():
-        context.records.put(INSTRUCTED_KEY + day.encode() + name.encode(), Instructed(running).encode())
+        _check_connection(region, name, 0, instruction.setpoint_w or 0)
+        if instruction.output is not None:
+            _check_costs(replace(units[name], outputs=(instruction.output,)))
+            _check_connection(region, name, 0, instruction.output.min_w)
+    prefix = INSTRUCTIONS_KEY + day.encode()
+    sizes = [len(value) for _, value in context.records.items(prefix)]
+    if sum(sizes) + len(content) > _INSTRUCTION_BYTES_MAX:
+        raise Rejected("too_many", f"a day holds {_INSTRUCTION_BYTES_MAX} bytes of instructions; give longer ones")
+    context.records.put(prefix + len(sizes).to_bytes(4), content)

@@ -1,14 +1,14 @@
 """Uplift, or side payments: consumers cover what a region's units have lost in a day by following the market.
 
 A unit follows the market if it runs when the plan or the operator says so, and leaves its planned power only where the
-price or a ramp leads it away. Any other loss is its own. Studies and chains both close a day with `day_lines`.
+price, a ramp or the operator leads it away. Any other loss is its own.
+Studies and chains both close a day with `day_lines`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import groupby
 
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import (
@@ -18,7 +18,7 @@ from coordinator.commitment.costs import (
     shares_micro,
     switching_costs_micro,
 )
-from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Output
 from coordinator.commitment.pricing.settlement import amount_micro
 from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, Instruction, SidePayment
 from coordinator.market.fixed_point import PRICE_BITS
@@ -32,7 +32,7 @@ def day_lines(
     planned: DayPlan,
     billed: Sequence[Deliveries | None],
     withdrawn_wh: Mapping[str, int],
-    instructed: Mapping[str, Sequence[bool]],
+    instructions: Sequence[Instruction] = (),
     released: Container[str] = (),
     *,
     operator: str | None = "",
@@ -40,69 +40,40 @@ def day_lines(
 ) -> list[SidePayment]:
     """Return the debit of each consumer, and then the credit of each unit that had a schedule. They sum to zero.
 
-    `billed` has an entry for each interval of real time. `instructed` says when units were to run, where the operator
-    has changed their plan. If nobody has withdrawn energy, the `operator` pays. A plan from before protocol version 4
-    has no such payer, and `covers_own_losses` too.
+    `billed` has an entry for each interval of real time. If nobody has withdrawn energy, the `operator` pays.
+    A plan from before protocol version 4 has no such payer, and `covers_own_losses` too.
     """
     weights = withdrawn_wh if any(withdrawn_wh.values()) else {} if operator is None else {operator: 1}
     credits = []
     for place, unit in enumerate(planned.assets.units):
         deliveries = [interval.units[place] if interval else None for interval in billed]
         if any(deliveries):
-            line = _UnitDay(planned, place, deliveries, instructed.get(unit.name)).credit(covers_own_losses)
+            line = _UnitDay(planned, place, deliveries, instructions).credit(covers_own_losses)
             credits.append(line if weights and unit.name not in released else replace(line, amount=0))
     shares = zip(weights, shares_micro(sum(line.amount for line in credits), [*weights.values()]), strict=True)
     debits = (SidePayment(payer, -share, withdrawn_wh=withdrawn_wh.get(payer, 0)) for payer, share in shares)
     return [*(line for line in debits if line.amount or line.withdrawn_wh), *credits]
 
 
-def instructed_on(offered: Unit, planned_on: Sequence[bool], actual: Unit, ran: Sequence[bool]) -> tuple[bool, ...]:
-    """Return when the operator wanted a unit to run, if it decided all starts and stops except those of outages.
-
-    `actual` is the unit in the intervals of real time. After an unforeseen outage, its plan holds until it runs again.
-    """
-    parts = len(ran) // len(planned_on)
-    has_failed = False
-    wanted = []
-    for number, is_on in enumerate(ran):
-        is_out = actual.output(number) is None and offered.output(number // parts) is not None
-        has_failed = not is_on and (has_failed or is_out)
-        wanted.append(planned_on[number // parts] if has_failed else is_on)
-    return tuple(wanted)
-
-
-def instructions_of(planned: DayPlan, operated: Sequence[tuple[Unit, Sequence[bool]]]) -> Iterator[Instruction]:
-    """Yield the instructions that change a plan into `instructed_on`. `operated` has actual units and when they ran."""
-    actual_of = {actual.name: (actual, ran) for actual, ran in operated}
-    for unit, plan in zip(planned.assets.units, planned.plan.units, strict=True):
-        wanted = instructed_on(unit, plan.on, *actual_of[unit.name])
-        length_s = planned.day.duration_s // len(wanted)
-        start_s = planned.day.start_s
-        for (is_wanted, is_planned), spell in groupby(zip(wanted, planned.running(unit.name, length_s), strict=True)):
-            end_s = start_s + len([*spell]) * length_s
-            if is_wanted != is_planned:
-                yield Instruction(unit.name, is_wanted, start_s, end_s)
-            start_s = end_s
-
-
 class _UnitDay:
     """A planned unit in the intervals of real time. A `rate` is money per time, as W times a fixed-point price."""
 
     def __init__(
-        self, planned: DayPlan, place: int, deliveries: Sequence[Delivery | None], instructed: Sequence[bool] | None
+        self, planned: DayPlan, place: int, deliveries: Sequence[Delivery | None], instructions: Sequence[Instruction]
     ) -> None:
         self._deliveries = deliveries
         self._duration_s = planned.day.duration_s // len(deliveries)
         self._parts = len(deliveries) // planned.assets.count
         self._plan = planned.plan.units[place]
         self._planned_on = [is_on for is_on in self._plan.on for _ in range(self._parts)]
-        self._wanted = instructed or self._planned_on
         self._unit = planned.assets.units[place]
+        self._directives = planned.directives(self._unit.name, self._duration_s, instructions)
+        self._wanted = [directive.on for directive in self._directives]
         self._ran = self._planned_on
         self._day_ahead_prices: Sequence[int] = ()
         if planned.priced is not None:
             power_w = [delivery.power_w if delivery else None for delivery in deliveries]
-            self._unit, self._ran = as_operated(self._unit, self._plan.on, power_w, instructed)
+            self._unit, self._ran = as_operated(self._unit, self._plan.on, power_w, self._directives)
             self._day_ahead_prices = dict(planned.priced.prices)[planned.priced.positions[place].site]
 
     def credit(self, covers_own_losses: bool) -> SidePayment:
@@ -142,8 +113,12 @@ class _UnitDay:
         """Return the power of a unit that follows the market, and what the unit has lost by having another one."""
         period = number // self._parts
         power_w = max(delivery.power_w, output.min_w)
-        target_w = min(self._plan.power_w[period], reach.high_w, self._most_before_stop_w(number))
-        target_w = max(target_w, reach.low_w, output.min_w)
+        planned_w = self._plan.power_w[period]
+        setpoint_w = self._directives[number].setpoint_w
+        ordered_w = (planned_w,) if setpoint_w is None else (planned_w, setpoint_w)
+        least_w = min(*ordered_w, reach.high_w, self._most_before_stop_w(number))
+        most_w = max(*ordered_w, reach.low_w, output.min_w)
+        target_w = min(max(power_w, least_w), most_w)
         direction = 1 if target_w > power_w else -1
         desired_w = power_w
         lost_rate = 0

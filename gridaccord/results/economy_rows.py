@@ -93,8 +93,8 @@ def switching(region: RegionHistory, day: PlannedDay) -> Iterator[tuple[str, Int
     scheduled_w = [_scheduled_w(region, interval) for interval in intervals]
     for model, own in zip(planned.assets.units, planned.plan.units, strict=True):
         power_w = [one.get(model.name) for one in scheduled_w]
-        wanted = day.running(model.name, region.parameters.duration_s)
-        unit, on = as_operated(model, own.on, power_w, wanted) if planned.priced else (model, [*own.on])
+        directives = planned.directives(model.name, region.parameters.duration_s, day.instructions)
+        unit, on = as_operated(model, own.on, power_w, directives) if planned.priced else (model, [*own.on])
         costs = switching_costs_micro(unit, on)
         yield from ((unit.name, intervals[number], on[number], costs[number]) for number, _ in switches(unit, on))
 

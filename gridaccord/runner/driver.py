@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass
 
 from actors.cluster.backend import Backend, Part
 from actors.cluster.machines.homes import elsewhere, set_hosts
@@ -46,8 +46,8 @@ class Run:
     """The other changes of the network, each with the region that announces it."""
     plans: tuple[Mapping[str, DayPlan], ...] = ()
     """The day-ahead plans of each day, by region."""
-    instructions: Mapping[tuple[str, Interval], tuple[Instruction, ...]] = field(default_factory=dict)
-    """The starts and stops that operators decide in real time, by region and day."""
+    instructions: tuple[Instruction, ...] = ()
+    """What the operators of all regions tell their units in real time."""
 
 
 class Driver:
@@ -156,10 +156,7 @@ class Driver:
         """Put the plans that begin with this interval on the regions' chains."""
         plans = [pair for day in self._run.plans for pair in day.items() if pair[1].day.start_s == interval.start_s]
         await asyncio.gather(
-            *(
-                self._regions[region].set_plan(planned, self._run.instructions.get((region, planned.day), ()))
-                for region, planned in plans
-            )
+            *(self._regions[region].set_plan(planned, self._run.instructions) for region, planned in plans)
         )
 
     def _silent(self, number: int) -> list[str]:

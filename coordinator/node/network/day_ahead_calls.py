@@ -12,7 +12,7 @@ from coordinator.commitment.pricing.result import Bid
 from coordinator.commitment.reserves import Holder
 from coordinator.day_ahead import board, books
 from coordinator.day_ahead.board import Board, Leave, Post, Rounds, round_key
-from coordinator.day_ahead.books import DayAhead, DayPlan, Instructions, Models
+from coordinator.day_ahead.books import DayAhead, DayPlan, Instruction, Instructions, Models
 from coordinator.day_ahead.results import RESULT, Result
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
@@ -67,9 +67,15 @@ async def set_plan(region: NodeCalls, planned: DayPlan) -> None:
     await _submit(region, books.PLAN, planned.encode())
 
 
-async def instruct(region: NodeCalls, instructions: Instructions, harmless: str = "") -> None:
-    """Tell the region's chain which units the operator starts or stops. Raises DayAheadRefused, CallFailed."""
-    await _submit(region, books.INSTRUCT, instructions.encode(), harmless)
+async def instruct(region: NodeCalls, instructions: Sequence[Instruction], harmless: str = "") -> None:
+    """Tell the region's chain which units the operator starts, stops or holds. Raises DayAheadRefused, CallFailed."""
+    content = Instructions(tuple(instructions)).encode()
+    if len(content) > _CONTENT_MAX:
+        half = len(instructions) // 2
+        await instruct(region, instructions[:half], harmless)
+        await instruct(region, instructions[half:], harmless)
+    else:
+        await _submit(region, books.INSTRUCT, content, harmless)
 
 
 class HubRounds:

@@ -180,7 +180,7 @@ class DayAheadChecks:
         for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
             billed = [interval for interval in intervals if (interval, unit.name) in metered_wh]
             if billed:
-                wanted = day.running(unit.name, region.parameters.duration_s)
+                wanted = planned.directives(unit.name, region.parameters.duration_s, day.instructions)
                 cost, revenue, has_delivered = day_of_unit(
                     region, intervals, unit, own.on, metered_wh, is_priced=bool(planned.priced), wanted=wanted
                 )

@@ -11,7 +11,7 @@ from fractions import Fraction
 from itertools import accumulate, groupby, pairwise
 from typing import NamedTuple
 
-from coordinator.commitment.model import Output, Unit, UnitPlan
+from coordinator.commitment.model import Directive, Output, Unit, UnitPlan
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.topics import Interval
 from gridaccord.results.checks.bill_rules import PRICES_PER_MICRO
@@ -63,16 +63,16 @@ def day_of_unit(
     metered_wh: Mapping[tuple[Interval, str], int],
     *,
     is_priced: bool = False,
-    wanted: Sequence[bool] = (),
+    wanted: Sequence[Directive] = (),
 ) -> tuple[int, int, bool]:
     """Return a unit's cost and revenue in micro-units, and whether it has delivered enough.
 
     If the plan `is_priced`, its intervals may be longer, the schedules say when the unit ran, and positions count.
-    `wanted` says in which of the `intervals` the unit was to run, after the operator's instructions.
+    `wanted` says what the unit was to do in each of the `intervals`, after the operator's instructions.
     """
     hours = Fraction(intervals[0].duration_s, _HOUR_S)
     parts = len(intervals) // len(on)
-    wanted = wanted or [is_on for is_on in on for _ in range(parts)]
+    wanted = wanted or [Directive(is_on) for is_on in on for _ in range(parts)]
     billed, ran = _operation(region, intervals, unit, wanted, metered_wh, parts, is_priced)
     rows = billed.values()
     cost = round(sum(row.cost_per_h for row in rows) * hours) + _switching_micro(unit, ran, parts)
@@ -85,7 +85,7 @@ def own_loss_micro(
     region: RegionHistory,
     planned: DayPlan,
     unit: Unit,
-    wanted: Sequence[bool],
+    wanted: Sequence[Directive],
     metered_wh: Mapping[tuple[Interval, str], int],
 ) -> int:
     """Return what a unit has lost in a day by not following the market."""
@@ -96,17 +96,17 @@ def own_loss_micro(
     plan = planned.plan.units[place]
     sold_at = dict(planned.priced.prices)[planned.priced.positions[place].site] if planned.priced else ()
     billed, ran = _operation(region, intervals, unit, wanted, metered_wh, parts, bool(sold_at))
-    stays_on = [is_on and plan.on[number // parts] for number, is_on in enumerate(wanted)]
-    was_on = {-1: unit.before.on} | {number: wanted[number] and bool(row.output) for number, row in billed.items()}
+    stays_on = [directive.on and plan.on[number // parts] for number, directive in enumerate(wanted)]
+    was_on = {-1: unit.before.on} | {number: wanted[number].on and bool(row.output) for number, row in billed.items()}
     desired_range_w = {-1: unit.before.power_w}
-    loss = max(0, _switching_micro(unit, ran, parts) - _switching_micro(unit, wanted, parts))
+    loss = max(0, _switching_micro(unit, ran, parts) - _switching_micro(unit, [order.on for order in wanted], parts))
     for number, row in billed.items():
         margin = round((row.power_w * row.price / _MILLION - row.cost_per_h) * hours) + row.earned
-        if row.output is None or not wanted[number]:
+        if row.output is None or not wanted[number].on:
             loss += max(0, -margin) * ran[number]
             continue
-        floors_w = [row.output.min_w]
-        ceilings_w = [plan.power_w[number // parts]]
+        ceilings_w = [at_w for at_w in (plan.power_w[number // parts], wanted[number].setpoint_w) if at_w is not None]
+        floors_w = [*ceilings_w, row.output.min_w]
         if not was_on.get(number - 1, True):
             ceilings_w.append(unit.start_w)
         elif before_w := desired_range_w.get(number - 1):
@@ -114,7 +114,7 @@ def own_loss_micro(
             ceilings_w.append(before_w[0] + unit.ramp_up_w // parts)
         if not all(later := stays_on[number + 1 :]):
             ceilings_w.append(unit.stop_w + later.index(False) * (unit.ramp_down_w // parts))
-        target_w = max(*floors_w, min(ceilings_w))
+        target_w = sorted((min(ceilings_w), row.power_w, max(floors_w)))[1]
         desired_w, lost_per_h = _towards(row, row.output, target_w, sold_at[number // parts] if sold_at else None)
         desired_range_w[number] = desired_w, desired_w
         if row.power_w < max(row.output.min_w, min(desired_w, 1)) and not (ran[number] and row.price < 0):
@@ -140,24 +140,21 @@ def _operation(
     region: RegionHistory,
     intervals: Sequence[Interval],
     unit: Unit,
-    wanted: Sequence[bool],
+    wanted: Sequence[Directive],
     metered_wh: Mapping[tuple[Interval, str], int],
     parts: int,
     is_priced: bool,
 ) -> tuple[dict[int, _Billed], list[bool]]:
     """Return a unit's billed intervals by their number, and whether it ran in each interval."""
     billed = {}
-    ran = list(wanted)
-    available = [period for period, output in enumerate(unit.outputs) if output]
+    ran = [directive.on for directive in wanted]
     for number, interval in enumerate(intervals):
         if (interval, unit.name) not in metered_wh:
             continue
         row = next(row for row in region.schedules[interval].schedule.rows if row.resource == unit.name)
-        output = unit.output(number // parts)
-        if output is None and wanted[number] and available:
-            output = unit.outputs[min((abs(period - number // parts), period) for period in available)[1]]
+        output = wanted[number].output or unit.output(number // parts)
         if is_priced:
-            ran[number] = row.power_w != 0 or (wanted[number] and not (output and output.min_w))
+            ran[number] = row.power_w != 0 or (wanted[number].on and not (output and output.min_w))
         lines = (line for line in region.day_ahead.settled.get(interval, ()) if line.resource == unit.name)
         billed[number] = _Billed(
             output,
