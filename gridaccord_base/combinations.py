@@ -82,7 +82,7 @@ REFUSALS = (
         "the units keep their saved dispatch, whatever they cost",
         "set `saved` to false",
     ),
-    Refusal(Option.CO2_PRICE, (Option.PLAN,), "PyPSA's results do not know this price"),
+    Refusal(Option.CO2_PRICE, (Option.PLAN,), "PyPSA's results do not know this price", "leave out `plan`"),
     Refusal(Option.LOAD_PROFILE, (Option.SERIES,), "both define the intervals"),
     Refusal(Option.PAY_AS_BID, (Option.CARRIERS,), "they have no common price", "use nodal or zonal pricing"),
     Refusal(

@@ -74,7 +74,7 @@ def test_a_converter_emits_by_its_input(tmp_path):
     ],
 )
 def test_a_price_that_cannot_apply_is_refused(tables, keys, message):
-    with pytest.raises(ga.GridAccordError, match=f"co2_price: .*{message}"):
+    with pytest.raises(ga.GridAccordError, match=f"co2_price.*{message}"):
         ga.Study(tables, co2_price=60, **keys).simulate()
 
 
