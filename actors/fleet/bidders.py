@@ -138,11 +138,20 @@ class Committed(Bidder):
     def cost(self, number: int) -> Curve:
         """Return the cost within the ramps. Where a unit's limits have moved by more than its ramp, they win."""
         curve, ramps_w = self.curves[number], self.course.ramps_w
-        if ramps_w is None or self.last_w is None:
+        if ramps_w is None:
             return curve
-        reach_w = (self.last_w - ramps_w[1], self.last_w + ramps_w[0])
+        position = self.course.positions[number]
         limits = Band(curve.fixed_w, curve.highest_w)
-        band = Band(*(min(max(power_w, limits.low_w), limits.high_w) for power_w in reach_w))
+        band = limits
+        if self.last_w is not None:
+            low_w = self.last_w - ramps_w[1]
+            high_w = self.last_w + ramps_w[0]
+            spare_w = position.tolerance_w // 2
+            if low_w - spare_w <= position.power_w <= high_w + spare_w:
+                low_w = min(low_w, position.power_w - spare_w)
+                high_w = max(high_w, position.power_w + spare_w)
+            band = _clipped((low_w, high_w), band)
+        band = _clipped(position.corridor_w or band, band)
         return curve if band == limits else as_curve(within(as_output(curve), band))
 
     def offer(self, number: int) -> Curve:
@@ -201,6 +210,10 @@ class CommittedStore(Committed):
 
     def _first(self, number: int) -> int:
         return max(first for first in self.course.stores if first <= number)
+
+
+def _clipped(ends_w: tuple[int, int], limits: Band) -> Band:
+    return Band(*(min(max(power_w, limits.low_w), limits.high_w) for power_w in ends_w))
 
 
 def as_curve(output: Output) -> Curve:

@@ -107,6 +107,9 @@ class Position:
     `forecast_w` is the most power that it expected. The day-ahead market may have held the unit below or above its
     best power, for reserve or for a later ramp. `held` is then -1 or 1, and the unit moves towards that power only at a
     price beyond `held_micro_per_mwh`.
+
+    A ramp may be exceeded by `tolerance_w` to reach the position, which is rounded. As far as its ramps allow, the
+    unit stays in `corridor_w`, from which it can follow its later schedule.
     """
 
     power_w: int
@@ -115,6 +118,8 @@ class Position:
     reserve_micro_per_h: int = 0
     held: int = 0
     held_micro_per_mwh: int = 0
+    tolerance_w: int = 0
+    corridor_w: tuple[int, int] | None = None
 
 
 @dataclass(frozen=True, slots=True)

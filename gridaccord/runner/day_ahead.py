@@ -15,7 +15,6 @@ from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.real_time import stored_real_time
 from gridaccord.runner.run_folder import RunFolder
-from gridaccord.scenario.day_ahead.inputs import days
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.market import ScenarioMarket
 
@@ -64,7 +63,7 @@ def stored_plans(folder: RunFolder, market: ScenarioMarket) -> list[PlannedDay]:
     """Return the plans with which a run began. Raises ConfigurationError."""
     path, found, market = folder.path / _FILE, [], market.ahead or market
     try:
-        stored = list(zip(days(market.intervals), _Days.decode(path.read_bytes()).days, strict=True))
+        stored = list(zip(market.days, _Days.decode(path.read_bytes()).days, strict=True))
     except (OSError, DecodeError, ValueError):
         raise ConfigurationError(f"{path}: the file is missing or damaged; restore it") from None
     for numbers, day in stored:

@@ -23,6 +23,7 @@ from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
+from gridaccord.scenario.day_ahead.planning import plan_warnings
 from gridaccord.scenario.grid_changes import grid_changes
 from gridaccord.scenario.groups import can_begin, check_fits, groups_of, runs_as_tree
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
@@ -94,7 +95,7 @@ def prepare(
         tuple(
             _part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()
         ),
-        (*market.warnings, *about_feeders, *(line for day in days for line in day.warnings)),
+        (*market.warnings, *about_feeders, *plan_warnings(days)),
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),

@@ -62,7 +62,7 @@ def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay]
         {name: offer.bus for name, offer in offers[0].items()},
         {name: [Curve.of(one[name]) for one in offers] for name in offers[0]},
         {name: replace(one.course, ahead=stages.asked.get(name, {})) for name, one in stages.bidders.items()},
-        [[(unit, real.on) for _, unit, real in day.units] for day in stages.passed],
+        [[(unit, real.on) for _, unit, real in day.units] for day in stages.accounts.passed],
     )
 
 

@@ -29,9 +29,10 @@ from gridaccord.scenario.case_plan import (
 )
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
-from gridaccord.scenario.day_ahead.actual import in_real_time, series_of
+from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
 from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days
 from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead
+from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
 from gridaccord.scenario.forecast import Forecast, local_prices
@@ -113,6 +114,8 @@ class ScenarioMarket:
     """With two stages: the market that is expected a day ahead. This one then has the intervals of real time."""
     is_priced: bool = False
     """Whether the plans of this market have prices and positions."""
+    forced_outages: Mapping[int, Values] = field(default_factory=dict)
+    """With two stages: the outages and derates that the forecast lacks, by the number of the interval."""
     is_before_0_5: bool = False
     """Whether this is a stored run of a release before 0.5.0. It keeps that release's days, actual values and bids."""
     _stored: list[StoredEnergy] = field(default_factory=list, init=False, compare=False, repr=False)
@@ -122,6 +125,29 @@ class ScenarioMarket:
     def regions(self) -> list[str]:
         """The names of the regions."""
         return list(self.owners)
+
+    @property
+    def days(self) -> list[range]:
+        """The numbers of the intervals in each market day."""
+        return days(self.intervals, from_midnight=not self.is_before_0_5)
+
+    @property
+    def parts(self) -> int:
+        """The number of intervals in a period of the plans."""
+        return len(self.intervals) // len((self.ahead or self).intervals)
+
+    def outages_before(self, period: int) -> Values:
+        """Return the forced outages that a day-ahead plan knows if it begins with this period."""
+        first = period * self.parts
+        follows = first and self.intervals[first - 1].end_s == self.intervals[first].start_s
+        return self.forced_outages.get(first - 1, {}) if follows else {}
+
+    def as_sold(self) -> ScenarioMarket | None:
+        """Return the market `ahead`, in which each day has the outages that its plan knew."""
+        if (ahead := self.ahead) is None:
+            return None
+        known = (with_outages(ahead.intervals[at], self.outages_before(day.start)) for day in ahead.days for at in day)
+        return replace(ahead, intervals=tuple(known))
 
     @property
     def repetitions(self) -> float:
@@ -178,18 +204,35 @@ class ScenarioMarket:
         """Plan each day from the true costs. Raises the errors of `planning.planned_days`."""
         return planned_days(self.intervals, self._looking_ahead, self._cut_with, self.parameters.rules, say)
 
-    def planned_day(self, numbers: range, begin: Callable[[RegionDay], RegionDay], say: Say = quiet) -> PlannedDay:
-        """Plan one of the `days`, in the first state that `begin` gives each region. Raises as `planned_days`."""
-        inputs = {region: begin(day) for region, day in self._looking_ahead(numbers.start, len(numbers)).items()}
-        return planned_day(self.intervals[numbers.start :], inputs, self._cut_with, self.parameters.rules, say)
+    def planned_day(
+        self,
+        numbers: range,
+        begin: Callable[[RegionDay], RegionDay],
+        update: Callable[[MarketInterval], MarketInterval],
+        say: Say = quiet,
+    ) -> PlannedDay:
+        """Plan one of the `days`, or its rest. Raises as `planned_days`.
 
-    def _looking_ahead(self, first: int, count: int) -> dict[str, RegionDay]:
+        `begin` gives each region its first state, and `update` adds to a forecast what has become known since.
+        """
+        horizon = slice(numbers.start, hours_after(self.intervals, numbers, self.look_ahead_h).stop)
+        intervals = list(self.intervals)
+        intervals[horizon] = map(update, intervals[horizon])
+        inputs = self._looking_ahead(numbers.start, len(numbers), replace(self, intervals=tuple(intervals)))
+        inputs = {region: begin(day) for region, day in inputs.items()}
+        return planned_day(intervals[horizon], inputs, self._cut_with, self.parameters.rules, say)
+
+    def _looking_ahead(self, first: int, count: int, known: ScenarioMarket | None = None) -> dict[str, RegionDay]:
+        known = known or self
         intervals, rules, hours = self.intervals, self.parameters.rules, self.look_ahead_h
         if not self._stored:
             horizons = [hours_after(intervals, day, hours).stop for day in days(intervals)]
             self._stored.append(StoredEnergy(self.case, intervals, horizons, self.offers, self.network_of, rules))
-        given, later = self.region_days(first, count), hours_after(intervals, range(first, first + count), hours)
-        ahead, worth_of = self.region_days(later.start, len(later)) if later else {}, self._stored[0].before(later.stop)
+        given, later = known.region_days(first, count), hours_after(intervals, range(first, first + count), hours)
+        ahead, worth_of = (
+            known.region_days(later.start, len(later)) if later else {},
+            self._stored[0].before(later.stop),
+        )
         return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}
 
     def _cut_with(self, values: Values) -> RegionCut:
@@ -239,10 +282,11 @@ class ScenarioMarket:
         grid, known = self.case.grid, self.ahead or self
         usual = {("demand", bus.id): bus.demand_mw for bus in grid.buses}
         usual |= {("available", unit.id): unit.max_mw for unit in grid.resources}
-        expected, real = series_of(known.intervals), series_of(self.intervals)
-        keys, parts = [key for key in real if key in usual], len(self.intervals) // len(known.intervals)
+        expected = in_parts(self.case, known.intervals, self.parts, is_stepped=self.is_before_0_5)
+        real = series_of(self.intervals)
+        keys = [key for key in real if key in usual]
         return (
-            {":".join(key): expected.get(key, np.full(len(known.intervals), usual[key])).repeat(parts) for key in keys},
+            {":".join(key): expected.get(key, np.full(len(self.intervals), usual[key])) for key in keys},
             {":".join(key): real[key] for key in keys},
         )
 
@@ -289,12 +333,13 @@ def market_of(
     of_intervals = partial(_market, on_chains=on_chains, choices=choices)
     if scenario.day_ahead:
         expected = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
-        case, real, notes = in_real_time(scenario, case, expected)
+        is_before_0_5 = bool(choices and choices.is_before_0_5)
+        case, real, outages, notes = in_real_time(scenario, case, expected, is_before_0_5=is_before_0_5)
         # The lists of these keys count the intervals of real time. A day ahead, they have no effect.
         of_forecast = scenario.model_copy(update=dict.fromkeys((*STORE_KEYS, "strategies", "events", "faults"), ()))
         market = of_intervals(scenario, case, real)
         ahead = replace(of_intervals(of_forecast, case, expected), is_priced=True)
-        market = replace(market, ahead=ahead, notes=(*market.notes, *notes))
+        market = replace(market, ahead=ahead, forced_outages=outages, notes=(*market.notes, *notes))
     else:
         market = of_intervals(scenario, case, intervals)
     return (market if choices else market.focused()).with_fleets(market.parameters.stores) if with_plans else market

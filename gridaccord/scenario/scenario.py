@@ -363,7 +363,7 @@ class Scenario(Strict):
     day_ahead: bool = False
     """Whether energy and reserve are sold a day ahead, and deviations in real time. It sets `commitment`."""
     forecast_errors: ForecastErrors | None = None
-    """With `day_ahead`, draws what happens in real time. Without this key, the case's `actual.csv` says it."""
+    """With `day_ahead`, draws errors for real time. They come on top of the values in the case's `actual.csv`."""
     real_time_minutes: Annotated[int, Field(ge=5, le=1440)] | None = None
     """With `day_ahead`, the length of an interval in real time. Without this key, it is that of the actual values."""
     groups: Annotated[int, Field(ge=2)] | Annotated[list[JsonValue], Field(min_length=1)] | None = None

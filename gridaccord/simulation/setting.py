@@ -13,7 +13,7 @@ from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
 from gridaccord.scenario.day_ahead.inputs import committed_units, store_name
-from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
+from gridaccord.scenario.day_ahead.planning import DayPlans
 from gridaccord.scenario.groups import tree_of
 from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario
@@ -132,19 +132,13 @@ class Setting:
         return self
 
     @property
-    def days(self) -> list[PlannedDay]:
-        """The day-ahead plans of all days."""
-        return list(self.plans.days())
-
-    @property
     def warnings(self) -> tuple[str, ...]:
-        """What the simulation leaves out or approximates, and what the plans so far could not achieve."""
+        """What the simulation leaves out or approximates."""
         stepped = self.units if self.scenario.segments else self._strategic
         keys = [key for key in SETTLEMENT_KEYS if getattr(self.scenario, key)]
         return (
             *self.market.notes,
             *pricing_warnings(unused_inputs(self.rule, self.market.case.grid, self.scenario.min_margin)),
             *self.market.step_warnings(self.units[one] for one in stepped if one in self.units),
-            *(text for day in self.plans.reached for text in day.warnings),
             *(f"`{key}` have no effect without chains; use `run`" for key in keys),
         )

@@ -22,14 +22,14 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.direct.refinement import refined
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
-from coordinator.market.sites import values_at_sites
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
-from gridaccord.simulation.commitment import DayAccounts, Sold
+from gridaccord.simulation.commitment import DayAccounts, Due, Sold
 from gridaccord.simulation.connections import Connections
-from gridaccord.simulation.day.market_days import TwoStages
+from gridaccord.simulation.day.market_days import MarketDays
+from gridaccord.simulation.day.switching import Trial
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
@@ -143,15 +143,13 @@ class Simulation:
             for unit, made in self.strategies.items()
         }
         self._strategic = {setting.bidding[unit]: one for unit, one in (setting.strategies | live).items()}
-        self.stages = TwoStages(setting, self._strategic, say) if setting.market.ahead else None
-        self._bidders = Bidders(setting.tables, self._strategic, self.stages.bidders if self.stages else {})
+        self.days = (
+            MarketDays(setting, self._strategic, say) if setting.scenario.commitment or setting.market.ahead else None
+        )
+        self._bidders = Bidders(setting.tables, self._strategic, self.days.bidders if self.days else {})
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
-        self.accounts = (
-            self.stages.accounts
-            if self.stages
-            else DayAccounts(setting.plans.reached, setting.tables.names, setting.tables.sites, setting.market)
-        )
+        self.accounts = self.days.accounts if self.days else DayAccounts((), ())
         self._money = np.zeros((3, len(setting.resources)))
         self._sums = defaultdict[str, float](float)
         self._overload_w: Counter[str] = Counter()
@@ -163,7 +161,6 @@ class Simulation:
         """A solver cannot be copied. Both simulations get new ones, so that both choose alike among equal offers."""
         self._network = None
         vars(self).pop("markets", None)
-        memo[id(self.setting.plans.reached)] = self.setting.plans.reached
         found = copy(self)
         vars(found).update(deepcopy(vars(self), memo))
         return found
@@ -187,13 +184,18 @@ class Simulation:
         return ChangingMarket(market.case.grid, market_on)
 
     @property
+    def stages(self) -> MarketDays | None:
+        """The days, if they are sold a day ahead."""
+        return self.days if self.days and self.days.has_positions else None
+
+    @property
     def is_over(self) -> bool:
         return self.number == len(self.setting.market.intervals)
 
     @property
     def settled(self) -> list[Account]:
         """The money of each planned unit on each day that has passed."""
-        return self.accounts.settled
+        return self.days.accounts.settled if self.days else []
 
     @property
     def stored_mwh(self) -> FloatArray:
@@ -244,13 +246,15 @@ class Simulation:
         price_paid, (cost_per_h, value_per_h, forgone_per_h) = auction.at_resources(prices), honest.money_per_h(power_w)
         # A strategy knows only its costs within the zonal plan.
         unknown_per_h = cost_per_h - self.honest_offers().cost_per_h(power_w) if plan else 0.0
-        self._bidders.operate(self.number, power_w, price := price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
+        self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
         self.number += 1
         flow_mw = np.zeros(len(network.in_service))
         flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
         is_store, paid_per_h, hours = setting.is_store, price_paid * power_mw + extra, timed.hours
-        operated = self.stages.close(power_w) if self.stages else None
-        switching_cost, side_payment, sold = self.accounts.close(timed, power_w, price, paid_per_h, book, operated)
+        nothing = np.zeros(len(power_w))
+        lmp = auction.at_resources(cleared.lmp) * (MICRO << PRICE_BITS)
+        due = self.days.close(power_w, lmp, paid_per_h) if self.days else Due(nothing, nothing)
+        switching_cost, side_payment, sold = due
         outcome = ClearedOutcome(
             lmp=cleared.lmp,
             prices=prices,
@@ -279,22 +283,26 @@ class Simulation:
         return outcome
 
     def _open(self) -> _Network:
-        """Return the network of the next interval. With two stages, also decide once which units run in it."""
+        """Return the network of the next interval. With planned days, also decide once which units run in it."""
         timed = self.setting.market.intervals[self.number]
         values, network = of_network(timed.changes), self._network
         if network is None or values != network.values:
             self._network = network = _Network(self.setting, values)
-        if self.stages and self._opened != self.number:
-            self._opened, rules = self.number, network.venue.rules
-
-            def tried() -> tuple[float, FloatArray]:
-                book = self._bidders.without_strategies(self.number)
-                found = network.direct.clear(book, any_prices=True)
-                found = found or self._clear(network, Interval(timed.start_s, timed.duration_s), book)
-                return found.objective_per_h(book, rules), values_at_sites(network.venue.network, found.lmp)
-
-            self.stages.open(self.number, self._bidders.strategic, tried)
+        if self.days and self._opened != self.number:
+            self._opened = self.number
+            bidders = self._bidders
+            self.days.open(
+                self.number, bidders.strategic, lambda: self._trial(network, bidders.without_strategies(self.number))
+            )
+            if bidders.strategic:
+                self.days.balance(lambda: self._trial(network, bidders.books(self.number)[0]), bidders.strategic)
         return network
+
+    def _trial(self, network: _Network, book: Book) -> Trial:
+        timed = self.setting.market.intervals[self.number]
+        cleared = network.direct.clear(book, any_prices=True)
+        cleared = cleared or self._clear(network, Interval(timed.start_s, timed.duration_s), book)
+        return Trial.of(book, cleared, network.venue.network, network.venue.rules)
 
     def _zonal_network(self) -> DcNetwork:
         market = self.setting.tables.market
@@ -378,7 +386,7 @@ class Simulation:
         """The warnings of the setting, and one if the intervals so far have overloaded a limit."""
         worst = self._overload_w.most_common()
         problem = f"limits that are overloaded, by up to {max(self._overload_w.values(), default=0) / W_PER_MW:,.6g} MW"
-        planned = (text for day in (self.stages.planned if self.stages else ()) for text in day.warnings)
+        planned = self.days.warnings if self.days else ()
         own = (*planned, *self._connections.warnings)
         return (*self.setting.warnings, *own, *([counted(problem, [name for name, _ in worst])] if worst else ()))
 

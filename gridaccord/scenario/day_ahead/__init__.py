@@ -2,7 +2,8 @@
 
 reserves    the reserves that the day-ahead market buys in each region, and their holders
 inputs      the units, stores and expected offers of each region, day by day
-actual      what happens in real time: actual values, or random errors of the forecast
+outages     the units and lines that have less capacity than their forecast
+actual      what happens in real time: actual values, and random errors of the forecast
 look_ahead  the hours after a day, and the value of what stores have left then
 planning    plans all days in this process
 """

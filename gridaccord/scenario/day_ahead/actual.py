@@ -1,4 +1,4 @@
-"""What happens in real time: the intervals of a case with its actual values, or with random errors of its forecast."""
+"""What happens in real time: the intervals of a case with its actual values, and with random errors of its forecast."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from random import Random
 from statistics import NormalDist
+from typing import NamedTuple
 
 import numpy as np
 
@@ -16,35 +17,59 @@ from coordinator.commitment.check import broken_limits
 from coordinator.commitment.model import Unit, UnitPlan
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, market_intervals
+from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, committed_units
+from gridaccord.scenario.day_ahead.outages import forced_outages, nominal_capacities, renewables
 from gridaccord.scenario.scenario import ForecastErrors, Scenario
 from topology.arrays import FloatArray, IntArray
 from topology.errors import GridError
 from topology.grid import Case
 from topology.plausibility import check_plausibility
 from topology.series import DURATION, WEIGHT, Key, Series
-from topology.varying import QUANTITIES
+from topology.varying import QUANTITIES, Values
 
+RAMP_TOLERANCE_W = 8
+"""Positions are rounded to watts. A unit may exceed a ramp by this much, so that rounding makes nothing scarce."""
+_SAME = 1e-8
 _SHORTEST_S = 300
 _Columns = dict[Key, FloatArray]
 
 
-def in_real_time(
-    scenario: Scenario, case: Case, expected: Sequence[MarketInterval]
-) -> tuple[Case, tuple[MarketInterval, ...], list[str]]:
-    """Return the case with all loads that occur, the intervals of real time, and the warnings about their values.
+class ActualValues(NamedTuple):
+    """The case with all loads that occur, the intervals of real time, and the forced outages by their numbers."""
 
-    A series without actual values follows its forecast. Raises GridError, ConfigurationError.
+    case: Case
+    intervals: tuple[MarketInterval, ...]
+    outages: Mapping[int, Values]
+    warnings: list[str]
+
+
+def in_real_time(
+    scenario: Scenario, case: Case, expected: Sequence[MarketInterval], *, is_before_0_5: bool = False
+) -> ActualValues:
+    """Return what happens. A series without actual values follows its forecast, and drawn errors come on top.
+
+    Before release 0.5.0, drawn errors replaced all actual values, and no series was interpolated.
+    Raises GridError, ConfigurationError.
     """
-    actual, warnings = _actual_series(scenario, case)
+    is_replaced = is_before_0_5 and scenario.forecast_errors is not None
+    actual, warnings = (Series(), []) if is_replaced else _actual_series(scenario, case)
     length_s = _length_s(scenario, actual, expected[0].duration_s)
     parts = expected[0].duration_s // length_s
     times = tuple(_time(one, part * length_s) for one in expected for part in range(parts))
     starts_s = np.array([one.start_s + part * length_s for one in expected for part in range(parts)])
-    columns = {key: values.repeat(parts) for key, values in series_of(expected).items()}
+    forecast = in_parts(case, expected, parts, is_stepped=is_before_0_5)
+    columns = dict(forecast)
+    outages: dict[int, Values] = {}
+    if actual and case.actual:
+        means = _means(actual, starts_s, length_s, times, (scenario.shown_case, case.actual.name))
+        if not is_before_0_5:
+            outages = forced_outages(case.grid, forecast, means, len(times) * length_s / SECONDS_PER_DAY)
+            step_s = math.gcd(expected[0].duration_s, *actual.durations_s)
+            means |= _interpolated(case, means, forecast, starts_s, length_s, step_s)
+        columns |= means
     if scenario.forecast_errors is not None:
-        columns |= _with_errors(scenario.forecast_errors, scenario.seed, case, columns, starts_s)
-    elif actual and case.actual:
-        columns |= _means(actual, starts_s, length_s, times, (scenario.shown_case, case.actual.name))
+        erring = {key: values for key, values in columns.items() if key in forecast or key[0] != "available"}
+        columns |= _with_errors(scenario.forecast_errors, scenario.seed, case, erring, starts_s)
     for (element, unit), values in columns.items():
         if element == "must_take" and (element, unit) not in actual.columns:
             columns[element, unit] = np.minimum(values, columns.get(("available", unit), math.inf))
@@ -56,11 +81,67 @@ def in_real_time(
     if new_loads := [bus for bus in real.load_buses if bus not in case.load_buses]:
         idle = {("demand", bus): np.zeros(len(case.table.times)) for bus in new_loads}
         case = replace(case, series=Series(case.table.times, {**case.table.columns, **idle}))
-    return case, market_intervals(real, scenario.shown_case), warnings
+    return ActualValues(case, market_intervals(real, scenario.shown_case), outages, warnings)
+
+
+def in_parts(case: Case, expected: Sequence[MarketInterval], parts: int, *, is_stepped: bool) -> _Columns:
+    """Return the forecast for the intervals of real time, of which each period has `parts`."""
+    columns = {key: values.repeat(parts) for key, values in series_of(expected).items()}
+    period_s = expected[0].duration_s
+    starts_s = np.add.outer([period.start_s for period in expected], range(0, period_s, period_s // parts)).ravel()
+    return columns | (
+        {} if is_stepped else _interpolated(case, columns, columns, starts_s, period_s // parts, period_s)
+    )
+
+
+def _interpolated(
+    case: Case, columns: _Columns, forecast: _Columns, starts_s: IntArray, length_s: int, step_s: int
+) -> _Columns:
+    """Return demand and renewable power on straight lines between the middles of their steps, if ramps need that.
+
+    A unit that can follow the steps from one period to the next can also follow these lines. They keep the energy of
+    the whole series, and have no higher peak.
+    """
+    parts, rest_s = divmod(step_s, length_s)
+    if parts < 2 or rest_s or not _has_slow_ramps(case, length_s):
+        return {}
+    offset = (np.arange(len(starts_s)) % parts + 0.5) / parts - 0.5
+    neighbour_s = starts_s + np.sign(offset) * step_s
+    neighbour = np.searchsorted(starts_s, neighbour_s).clip(max=len(starts_s) - 1)
+    weight = abs(offset) * (starts_s[neighbour] == neighbour_s)
+    units = {unit for _, unit in renewables(case.grid, forecast)}
+    return {
+        (element, name): (values + weight * (values[neighbour] - values)).round(6)
+        for (element, name), values in columns.items()
+        if element == "demand" or (element in ("available", "must_take") and name in units)
+    }
+
+
+def _has_slow_ramps(case: Case, length_s: int) -> bool:
+    """Return whether a unit needs more than one interval from its lowest to its highest power."""
+    rules = committed_units(case)
+    return any(
+        ramp_mw_per_h is not None and ramp_mw_per_h * length_s / SECONDS_PER_HOUR < unit.max_mw - unit.min_mw
+        for unit in case.grid.resources
+        if unit.id in rules
+        for ramp_mw_per_h in (unit.ramp_mw_per_h, rules[unit.id].ramp_up_mw_per_h, rules[unit.id].ramp_down_mw_per_h)
+    )
+
+
+def differs(case: Case, forecast: MarketInterval, real: MarketInterval) -> bool:
+    """Return whether any series of an interval differs from its forecast."""
+    expected = {key: values.item() for key, values in series_of([forecast]).items()}
+    actual = series_of([real])
+    if not actual.keys() <= expected.keys():
+        expected = (
+            nominal_capacities(case.grid) | {("demand", bus.id): bus.demand_mw for bus in case.grid.buses} | expected
+        )
+    return any(abs(values.item() - expected.get(key, math.inf)) > _SAME for key, values in actual.items())
 
 
 def broken_in_real_time(unit: Unit, real: UnitPlan) -> Iterator[tuple[int, str]]:
     """Yield each limit that a unit breaks, unless an outage or a change of its limits left it no choice."""
+    unit = replace(unit, ramp_up_w=unit.ramp_up_w + RAMP_TOLERANCE_W, ramp_down_w=unit.ramp_down_w + RAMP_TOLERANCE_W)
     for number, problem in broken_limits(unit, real):
         output = unit.output(number)
         has_moved = not number or output != unit.output(number - 1)
@@ -74,8 +155,6 @@ def _actual_series(scenario: Scenario, case: Case) -> tuple[Series, list[str]]:
     if case.actual is None:
         return Series(), []
     name, source = case.actual.name, scenario.shown_case
-    if scenario.forecast_errors is not None:
-        return Series(), [f"the actual values ({name}) are not used, because `forecast_errors` replaces them"]
     series, warnings = case.actual.content
     if not series:
         raise GridError(source, name, "has no values", "add them, or remove the file")

@@ -6,6 +6,7 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import (
@@ -34,16 +35,22 @@ _LONG = 1 << 20
 """A number of intervals that is longer than any minimum time."""
 
 
-def days(intervals: Sequence[MarketInterval]) -> list[range]:
-    """Divide intervals into days of 24 hours. A gap also begins a new day. Raises CommitmentError for mixed lengths."""
+def days(intervals: Sequence[MarketInterval], *, from_midnight: bool = True) -> list[range]:
+    """Divide intervals into the days of their local time, or else into spans of 24 hours. A gap also begins a day.
+
+    Raises CommitmentError for mixed lengths.
+    """
     firsts = [0]
     for number, one in enumerate(intervals[1:], start=1):
         first = intervals[firsts[-1]]
         if one.duration_s != first.duration_s:
             problem = f"commitment needs intervals of one length, but the one at {one.time} differs"
             raise CommitmentError(f"{problem}; give the series equal steps")
-        is_full = one.end_s - first.start_s > SECONDS_PER_DAY or number - firsts[-1] == INTERVALS_MAX
-        if is_full or one.start_s != intervals[number - 1].end_s:
+        if from_midnight and first.time and one.time:
+            is_over = datetime.fromisoformat(one.time).date() > datetime.fromisoformat(first.time).date()
+        else:
+            is_over = one.end_s - first.start_s > SECONDS_PER_DAY
+        if is_over or number - firsts[-1] == INTERVALS_MAX or one.start_s != intervals[number - 1].end_s:
             firsts.append(number)
     return [*map(range, firsts, [*firsts[1:], len(intervals)])]
 

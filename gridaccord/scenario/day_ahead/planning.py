@@ -125,16 +125,40 @@ class PlannedDay:
             switching = sum(switching_costs_micro(unit, plan.on))
             yield Account(unit.name, region, cost * scale, switching * scale, revenue * scale, paid * scale)
 
+    def __deepcopy__(self, memo: object) -> PlannedDay:
+        return self
+
+    @property
+    def missing_w(self) -> int:
+        """The most by which the plans miss demand, a limit or the reserve."""
+        return next(iter(self.stage.planned.values())).turn.missing_w
+
+    @property
+    def misses(self) -> bool:
+        """Whether the plans miss more than rounding explains."""
+        return self.missing_w > _ROUNDING_W
+
     @property
     def warnings(self) -> Iterator[str]:
         """What the plans could not achieve."""
-        planned, day = next(iter(self.stage.planned.values())), f"the day from {self.intervals[0].time or 'the start'}"
-        if (missing_w := planned.turn.missing_w) > _ROUNDING_W:
-            yield f"in {day}, the plan misses demand, a limit or the reserve by up to {missing_w / MILLION:,.3f} MW"
-        if not planned.is_settled:
-            yield f"in {day}, limits or losses still changed after {MOST_REHEARSALS} rehearsals"
-        if self.cut_off:
-            yield counted(f"in {day}, units whose series break a ramp or minimum time at once", self.cut_off)
+        return plan_warnings([self])
+
+
+def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[str]:
+    """Yield what the plans could not achieve. Each kind of problem gets one line, about its first day."""
+
+    def line(affected: Sequence[PlannedDay], problem: str) -> str:
+        others = len(affected) - 1
+        more = f" (and in {others} more day{'s' * (others > 1)})" if others else ""
+        return f"in the day from {affected[0].intervals[0].time or 'the start'}, {problem}{more}"
+
+    if short := [day for day in planned if day.misses]:
+        missing_mw = short[0].missing_w / MILLION
+        yield line(short, f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW")
+    if unsettled := [day for day in planned if not next(iter(day.stage.planned.values())).is_settled]:
+        yield line(unsettled, f"limits or losses still changed after {MOST_REHEARSALS} rehearsals")
+    if cut := [day for day in planned if day.cut_off]:
+        yield line(cut, counted("units whose series break a ramp or minimum time at once", cut[0].cut_off))
 
 
 class DayPlans(Mapping[int, Mapping[str, Offer]]):

@@ -1,5 +1,8 @@
 """The days of a simulation with `commitment` or `day_ahead`.
 
+positions    what resources offer a day ahead, and the positions that they take into real time
+schedules    what a plan says about each unit, and the offers to expect from it
 operating    the planned units in real time: when they run, and what power they can have
+switching    the starts and stops that no plan has foreseen
 market_days  plans each day, and opens and closes its intervals
 """

@@ -1,40 +1,48 @@
-"""A market in two stages. Each day is planned and sold from the state in which real time has left the day before."""
+"""Plans each day of a simulation, and opens and closes its intervals.
+
+With `day_ahead`, a day is sold from the real state, and its units answer what then happens. `commitment` is the case
+without positions: units offer the bands of their plan, so real time has nothing to decide.
+
+A `period` is an interval of the plans, and `number` counts the intervals of real time.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property, partial
+from typing import NamedTuple
 
 import numpy as np
 
-from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, Strategic, as_curve, as_output
-from actors.fleet.plan import Course, Position
-from actors.fleet.production import operation
+from actors.fleet.bidders import Committed, Strategic, as_curve, held
+from actors.fleet.plan import STORES, Course
 from coordinator.commitment.bands import begun
-from coordinator.commitment.costs import (
-    day_cost_micro,
-)
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.model import CommitmentError, Unit
 from coordinator.commitment.pricing.refinement import with_focus
-from coordinator.commitment.pricing.settlement import payments
 from coordinator.commitment.stage import Say, quiet
+from coordinator.commitment.unit_rows import is_possible
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Offer
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days
-from gridaccord.scenario.day_ahead.planning import PlannedDay
-from gridaccord.simulation.commitment import DayAccounts, Operated
+from gridaccord.scenario.day_ahead.actual import differs
+from gridaccord.scenario.day_ahead.inputs import committed_units, region_days
+from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
+from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
+from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.commitment import RealDay as RealDay
 from gridaccord.simulation.commitment import Sold as Sold
-from gridaccord.simulation.day.operating import RunningStore, RunningUnit, Trial, loses_by_running, switch_quick_units
+from gridaccord.simulation.day.operating import RunningStore, RunningUnit, is_fast_start
+from gridaccord.simulation.day.positions import planned_costs, positions, with_strategies
+from gridaccord.simulation.day.schedules import Schedule, schedules
+from gridaccord.simulation.day.switching import Clear, Trial, restore_balance, switch_fast_start_units
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray
+from topology.units import watts
+from topology.varying import Values
 
-_QUICK_H = 3.0
-"""Unless its rules say otherwise, a unit is quick if neither of its minimum times is longer."""
 TOTALS = (
     "planned_cost",
     "forecast_error_cost",
@@ -43,183 +51,309 @@ TOTALS = (
     "reserve_cost",
     "quick_starts",
 )
-_SAME_MICRO_PER_MWH = 2 * HELD_MICRO_PER_MWH
 
 
-class _Shared(list):  # type: ignore[type-arg]
-    """A list whose entries never change, so that copies of a simulation can share them."""
+class Expected(NamedTuple):
+    """A later period: its forecast with the known outages, and the offers of all resources but stores."""
 
-    def __deepcopy__(self, memo: object) -> _Shared:
-        return _Shared(self)
+    interval: MarketInterval
+    offers: list[Offer]
 
 
-class TwoStages:
-    """The state of both stages in one simulation. `bidders` make the real-time offers of the units with a position.
+@dataclass(frozen=True)
+class _Commitment:
+    """A plan that begins with the period `first`, and the outages that it knows."""
 
-    `planned` has the days so far, and `passed` those that have ended. `asked` has the costs for which strategies have
-    offered a day ahead, by their resource and by the number of the day's first interval.
+    day: PlannedDay
+    first: int
+    outages: Values
+    expected: dict[int, Expected] = field(default_factory=dict)
+
+    def __deepcopy__(self, memo: object) -> _Commitment:
+        return self
+
+    @cached_property
+    def schedules(self) -> list[Schedule]:
+        return list(schedules(self.day))
+
+
+class MarketDays:
+    """The days of one simulation. `bidders` make the real-time offers of the resources with a position.
+
+    `planned` has the days so far. `asked` has the costs for which strategies have offered a day ahead, by their
+    resource and by the number of the day's first interval. `has_deviated` tells whether any series has differed from
+    its forecast in this day, up to the open interval.
     """
 
     def __init__(self, setting: Setting, strategic: Iterable[str], say: Say = quiet) -> None:
-        market, tables = setting.market, setting.tables
-        assert market.ahead is not None
-        self._setting, self._say, self._days = setting, say, days(market.ahead.intervals)
-        self._parts = len(market.intervals) // len(market.ahead.intervals)
+        market = setting.market
+        tables = setting.tables
+        self._setting = setting
+        self._say = say
+        self._days = (market.ahead or market).days
+        self._parts = market.parts
         self._place = {name: place for place, name in enumerate(tables.names)}
-        duration_s, rules = market.intervals[0].duration_s, committed_units(market.case).values()
-        self.units = {
-            market.case.grid.resource_names[one.id]: RunningUnit(
-                duration_s, is_quick=max(one.min_up_h, one.min_down_h) <= _QUICK_H if one.quick is None else one.quick
-            )
-            for one in rules
-        }
-        planned = market.parameters.planned_in(market.intervals[0])
-        self.stores = {
-            name: RunningStore(duration_s, market.parameters.rules) for name in planned if name not in self.units
-        }
-        self._running: dict[str, RunningUnit | RunningStore] = {**self.units, **self.stores}
-        self.bidders = {name: Committed(tables.curves[name], Course()) for name in strategic if name in tables.curves}
-        self.bidders |= {name: one.bidder for name, one in self._running.items()}
-        self.planned: list[PlannedDay] = _Shared()
+        self.has_positions = market.ahead is not None
+        self.units: dict[str, RunningUnit] = {}
+        self.stores: dict[str, RunningStore] = {}
+        self.bidders: dict[str, Committed] = {}
+        if self.has_positions:
+            self._add_bidders(strategic)
+        self.planned: list[PlannedDay] = []
         self.accounts = DayAccounts(self.planned, tables.names, tables.sites, market)
         self.asked: dict[str, dict[int, tuple[tuple[Interval, Curve], ...]]] = {}
-        self._sums, self._planned_flexed_cost = dict.fromkeys(TOTALS, 0.0), 0.0
-        self._numbers, self._opened = range(0), -1
+        self.has_deviated = False
+        self._sums = dict.fromkeys(TOTALS, 0.0)
+        self._planned_flexed_cost = 0.0
+        self._numbers = range(0)
+        self._opened = -1
+        self._surplus_period = -1
+        self._failures: list[str] = []
+
+    def _add_bidders(self, strategic: Iterable[str]) -> None:
+        market = self._setting.market
+        tables = self._setting.tables
+        duration_s = market.intervals[0].duration_s
+        for rules in committed_units(market.case).values():
+            name = market.case.grid.resource_names[rules.id]
+            site = tables.site.item(self._place[name])
+            self.units[name] = RunningUnit(site, duration_s, self._parts, is_fast_start=is_fast_start(rules))
+        for name in market.parameters.planned_in(market.intervals[0]):
+            if name not in self.units:
+                self.stores[name] = RunningStore(duration_s, market.parameters.rules)
+        self.bidders = {name: Committed(tables.curves[name], Course()) for name in strategic if name in tables.curves}
+        self.bidders |= {name: running.bidder for name, running in self._running.items()}
+        forecast_mw, actual_mw = market.forecast_and_actual()
+        self._error_mw = np.zeros(len(market.intervals))
+        for name, expected_mw in forecast_mw.items():
+            key = tuple(name.split(":", 1))
+            error_mw = abs(actual_mw[name] - expected_mw)
+            error_mw[[number for number, outages in market.forced_outages.items() if key in outages]] = 0
+            self._error_mw += error_mw
+
+    @property
+    def _running(self) -> dict[str, RunningUnit | RunningStore]:
+        return {**self.units, **self.stores}
 
     @property
     def passed(self) -> list[RealDay]:
         return self.accounts.passed
 
-    def open(self, number: int, strategies: Mapping[str, Strategic], tried: Trial) -> None:
-        """Decide what can run in the next interval. If a day begins, plan and sell it first."""
+    @property
+    def day(self) -> PlannedDay:
+        """The day-ahead plan of the open interval."""
+        return self._day_ahead.day
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """What the plans so far could not achieve."""
+        return (*plan_warnings(self.planned), *self._failures[:1])
+
+    def open(self, number: int, strategies: Mapping[str, Strategic], clear: Clear) -> None:
+        """Decide which units run in the next interval. If it begins a day, plan that first."""
+        market = self._setting.market
+        self._opened = number
         if number not in self._numbers:
             self._begin_day(strategies)
-        self._opened, site = number, self._setting.site
-        for unit in self.units.values():
-            unit.open()
-        switch_quick_units(((unit, site[self._place[name]]) for name, unit in self.units.items()), tried)
+        if market.ahead is None:
+            return
+        period = number // self._parts
+        outages = market.forced_outages.get(number, {})
+        forecast = with_outages(market.ahead.intervals[period], self._day_ahead.outages)
+        self.has_deviated = self.has_deviated or differs(market.case, forecast, market.intervals[number])
+        if outages != self._latest.outages:
+            self._recommit(outages, may_decommit=has_returned(self._day_ahead.outages, outages))
+        trial = self._switch_units(clear)
+        # A stop that lasts beyond this interval may cause a shortage later, so only a plan can decide it.
+        if trial and trial.has_surplus and period != self._surplus_period and self._could_stop(trial):
+            self._surplus_period = period
+            self._recommit(outages, may_decommit=True)
+            self._switch_units(clear)
+
+    def balance(self, clear: Clear, fixed: Iterable[str] = ()) -> None:
+        """Let units answer offers that `open` has not seen. The units `fixed` have made their own already."""
+        names = set(fixed)
+        if units := [unit for name, unit in self.units.items() if name not in names]:
+            restore_balance(units, clear, clear())
+
+    def _switch_units(self, clear: Clear) -> Trial | None:
+        units = list(self.units.values())
+        # Positions and their prices steer the ramps of the day-ahead plan. They know no other plan or shorter interval.
+        needs_corridor = self._parts > 1 or self._latest is not self._day_ahead
+        error_w = watts(self._error_mw[self._opened])
+        for unit in units:
+            may_tie = not (self.has_deviated or unit.position.held)
+            unit.open(error_w if needs_corridor or may_tie else None)
+        if not units or not (self.has_deviated or needs_corridor or self.day.misses):
+            return None
+        return restore_balance(units, clear, switch_fast_start_units(units, clear, clear()))
+
+    def _could_stop(self, trial: Trial) -> bool:
+        return any(unit.is_on and unit.may_be_off and trial.prices[unit.site] < 0 for unit in self.units.values())
 
     def _begin_day(self, strategies: Mapping[str, Strategic]) -> None:
-        market, periods = self._setting.market, self._days[len(self.planned)]
+        index, periods = next(day for day in enumerate(self._days) if self._opened // self._parts in day[1])
+        self._numbers = range(periods.start * self._parts, periods.stop * self._parts)
+        self.has_deviated = False
+        outages = self._setting.market.outages_before(periods.start)
+        if self.has_positions:
+            self.planned.append(self._sold_day(periods, outages, strategies))
+        else:
+            # These plans do not depend on real time, so all simulations of a setting share them.
+            plans = self._setting.plans
+            plans.place(self._setting.market.intervals[self._opened].start_s)
+            self.planned += plans.reached[len(self.planned) : index + 1]
+        self._day_ahead = _Commitment(self.planned[index], periods.start, outages)
+        self._follow(self._day_ahead)
+
+    def _follow(self, commitment: _Commitment) -> None:
+        self._latest = commitment
+        for schedule in commitment.schedules if self.units else ():
+            self.units[schedule.unit.name].follow(schedule, commitment.first * self._parts)
+
+    def _sold_day(self, periods: range, outages: Values, strategies: Mapping[str, Strategic]) -> PlannedDay:
+        """Clear the day-ahead market, and give each bidder its positions."""
+        market = self._setting.market
+        rules = market.parameters.rules
+        numbers = self._numbers
         assert market.ahead is not None
-        expected, true = market.ahead.intervals[periods.start : periods.stop], dict[str, RegionDay]()
-        is_continued = bool(self.planned) and self.planned[-1].intervals[-1].end_s == expected[0].start_s
-        self._numbers = numbers = range(periods.start * self._parts, periods.stop * self._parts)
+        forecast = market.ahead.intervals[periods.start : periods.stop]
+        is_continued = bool(self.planned) and self.planned[-1].intervals[-1].end_s == forecast[0].start_s
+        true: dict[str, RegionDay] = {}
+
+        def ask(name: str, period: int, cost: Curve) -> Curve:
+            interval = Interval(forecast[period].start_s, forecast[period].duration_s)
+            asked = self.asked.setdefault(name, {})
+            asked[numbers.start] = (*asked.get(numbers.start, ()), (interval, cost))
+            return strategies[name].offer_ahead(interval, cost)
 
         def begin(day: RegionDay) -> RegionDay:
-            true[day.region] = day
-            return self._with_strategies(self._in_real_state(day) if is_continued else day, expected, strategies)
+            true[day.region] = self._in_real_state(day) if is_continued else day
+            return with_strategies(true[day.region], strategies, ask)
 
         heading = f"day {len(self.planned) + 1} of {len(self._days)}: "
-        self.planned.append(day := market.ahead.planned_day(periods, begin, lambda line: self._say(heading + line)))
-        intervals, rules = market.intervals[numbers.start : numbers.stop], market.parameters.rules
-        focus_w = {name: own for one in day.stage.planned.values() for name, own in (one.focus_w or {}).items()}
-        self._note_positions(day, {region: with_focus(own, focus_w, rules) for region, own in true.items()})
+        known = partial(with_outages, outages=outages)
+        day = market.ahead.planned_day(periods, begin, known, lambda line: self._say(heading + line))
+        focus_w = {name: w for planned in day.stage.planned.values() for name, w in (planned.focus_w or {}).items()}
+        true = {region: with_focus(inputs, focus_w, rules) for region, inputs in true.items()}
+        self._planned_costs = planned_costs(day, true)
+        for name, period, position in positions(day, true, self.bidders, rules):
+            parts = numbers[period * self._parts : (period + 1) * self._parts]
+            self.bidders[name].course.positions.update(dict.fromkeys(parts, position))
+        self._begin_real_time(day, focus_w, is_continued=is_continued)
+        return day
+
+    def _begin_real_time(self, day: PlannedDay, focus_w: Mapping[str, Sequence[int]], *, is_continued: bool) -> None:
+        market = self._setting.market
+        rules = market.parameters.rules
+        first = self._numbers.start
+        intervals = market.intervals[first : self._numbers.stop]
         real = region_days(
             market.case, intervals, market.region_of_site, [()] * len(intervals), rules, market.parameters.segments
-        )
+        ).values()
         # With the steps of the day before, a unit keeps its position if the forecast was right.
-        in_parts = {name: [power_w for power_w in own for _ in range(self._parts)] for name, own in focus_w.items()}
-        models = {unit.name: unit for one in real.values() for unit in with_focus(one, in_parts, rules).assets.units}
+        in_parts = {name: np.repeat(powers_w, self._parts).tolist() for name, powers_w in focus_w.items()}
+        models = {unit.name: unit for inputs in real for unit in with_focus(inputs, in_parts, rules).assets.units}
         for _, unit, plan in day.units:
             model = replace(models[unit.name], start_w=unit.start_w, stop_w=unit.stop_w)
-            is_free = not loses_by_running(unit)
-            planned_on = [is_on or is_free for is_on in plan.on for _ in range(self._parts)]
-            self.units[unit.name].begin_day(numbers.start, model, planned_on, is_continued=is_continued)
-        for store in (store for one in real.values() for store in one.assets.stores):
-            self.stores[store.name].begin_day(numbers.start, store, is_continued=is_continued)
+            self.units[unit.name].begin_day(first, model, plan, is_continued=is_continued)
+        for store in (store for inputs in real for store in inputs.assets.stores):
+            self.stores[store.name].begin_day(first, store, is_continued=is_continued)
 
     def _in_real_state(self, day: RegionDay) -> RegionDay:
-        states = (self.units[unit.name].state for unit in day.assets.units)
-        in_periods = (replace(one, intervals=max(one.intervals // self._parts, 1)) for one in states)
+        units = (begun(unit, self.units[unit.name].state_in_periods) for unit in day.assets.units)
         stores = (
             replace(one, initial_wh=min(self.stores[one.name].bidder.energy_wh, one.max_wh))
             for one in day.assets.stores
         )
-        units = map(begun, day.assets.units, in_periods)
         return replace(day, assets=replace(day.assets, units=tuple(units), stores=tuple(stores)))
 
-    def _with_strategies(
-        self, day: RegionDay, expected: Sequence[MarketInterval], strategies: Mapping[str, Strategic]
-    ) -> RegionDay:
-        """Return a day with the offers of strategies. Its look-ahead keeps the true costs."""
+    def _recommit(self, outages: Values, *, may_decommit: bool) -> None:
+        """Commit the rest of the day again. Positions and day-ahead prices stay.
 
-        def offered(name: str, period: int, cost: Curve) -> Curve:
-            interval = Interval(expected[period].start_s, expected[period].duration_s)
-            asked = self.asked.setdefault(name, {})
-            asked[self._numbers.start] = (*asked.get(self._numbers.start, ()), (interval, cost))
-            return strategies[name].offer_ahead(interval, cost)
+        A unit that has sold keeps running, unless the plan `may_decommit` it, or would otherwise miss more.
+        """
+        try:
+            day = self._rest_of_day(outages, may_decommit=may_decommit)
+            if day.misses and not may_decommit:
+                day = min(day, self._rest_of_day(outages, may_decommit=True), key=lambda plan: plan.missing_w)
+        except CommitmentError as error:
+            time = self._setting.market.intervals[self._opened].time
+            self._failures.append(f"at {time}, the rest of the day could not be committed again: {error}")
+            self._latest = _Commitment(self._latest.day, self._latest.first, outages)
+            return
+        if outages != self._latest.outages or not day.misses or day.missing_w <= self._latest.day.missing_w:
+            self._follow(_Commitment(day, self._opened // self._parts, outages))
 
-        def offering(unit: Unit) -> Unit:
-            costs = enumerate(map(unit.output, range(day.assets.count)))
-            outputs = (one and as_output(offered(unit.name, period, as_curve(one))) for period, one in costs)
-            return replace(unit, outputs=tuple(outputs))
+    def _rest_of_day(self, outages: Values, *, may_decommit: bool) -> PlannedDay:
+        market = self._setting.market
+        assert market.ahead is not None
+        now = market.intervals[self._opened]
+        periods = range(self._opened // self._parts, self._numbers.stop // self._parts)
+        passed = periods.start - self._day_ahead.first
 
-        units = tuple(offering(unit) if unit.name in strategies else unit for unit in day.assets.units)
-        offers = [
-            [
-                offered(one.id, period, Curve.of(one)).offer(one.id, one.bus) if one.id in strategies else one
-                for one in given
-            ]
-            for period, given in enumerate(day.offers)
-        ]
-        curved = {name: own for name, own in day.curved.items() if name not in strategies}
-        return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
-
-    def _note_positions(self, day: PlannedDay, true: Mapping[str, RegionDay]) -> None:
-        """Tell each bidder what it has sold, and add up what the positions would cost."""
-        duration_s = day.intervals[0].duration_s
-        self._planned_costs = np.zeros(2)
-        for region, own in true.items():
-            priced = day.priced[region]
-            prices, sold = dict(priced.prices), {one.name: one for one in priced.positions}
-            costs = [{one.id: Curve.of(one) for one in given} for given in own.offers]
-            for period, (timed, curves) in enumerate(zip(day.intervals, costs, strict=True)):
-                done = operation((name, curve, sold[name].power_w[period]) for name, curve in curves.items())
-                self._planned_costs += (done.production_cost * timed.hours, done.flexed_cost * timed.hours)
-            offered = {unit.name: unit for unit in day.inputs[region].assets.units}
-            for unit, plan in zip(own.assets.units, day.stage.planned[region].plan.units, strict=True):
-                true_unit = replace(unit, before=offered[unit.name].before)
-                self._planned_costs[0] += (
-                    day_cost_micro(true_unit, plan.on, sold[unit.name].power_w, duration_s) * day.scale
+        def known(forecast: MarketInterval) -> MarketInterval:
+            if forecast.start_s <= now.start_s:
+                forecast = replace(
+                    forecast, demand_mw=now.demand_mw, available_mw=now.available_mw, must_take_mw=now.must_take_mw
                 )
-                for period, curves in enumerate(costs):
-                    curves[unit.name] = as_curve(unit.output(period) or Output(0))
-            for period, curves in enumerate(costs):
-                paid = payments(priced, period * duration_s, duration_s, lambda _: 0)
-                for name in self.bidders.keys() & sold.keys():
-                    power_w, price = sold[name].power_w[period], prices[sold[name].site][period]
-                    reserve_per_h = paid[name].reserve * SECONDS_PER_HOUR // duration_s
-                    most_w = curves[name].highest_w if name in curves else 0
-                    position = Position(power_w, price << PRICE_BITS, most_w, reserve_per_h)
-                    if name in offered and (power_w or sold[name].up_w[period]):
-                        position = self._held(position, offered[name].output(period) or Output(0))
-                    numbers = self._numbers[period * self._parts : (period + 1) * self._parts]
-                    self.bidders[name].course.positions.update(dict.fromkeys(numbers, position))
+            return with_outages(forecast, outages)
 
-    def _held(self, position: Position, offered: Output) -> Position:
-        """Return a position that says whether the unit would rather have sold more or less at its price."""
-        price, rules = position.price >> PRICE_BITS, self._setting.market.parameters.rules
-        least_w, most_w = (
-            offered.min_w + sum(width_w for width_w, asked in offered.steps if asked < price + slack)
-            for slack in (-_SAME_MICRO_PER_MWH, _SAME_MICRO_PER_MWH)
-        )
-        floor, cap = rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh
-        limited = min(max(price, floor + HELD_MICRO_PER_MWH), cap - HELD_MICRO_PER_MWH)
-        held = (position.power_w > most_w) - (position.power_w < least_w)
-        return replace(position, held=held, held_micro_per_mwh=limited) if held else position
+        def begin(day: RegionDay) -> RegionDay:
+            sold = self.day.stage.planned[day.region].plan
+            assets = self._in_real_state(day).assets
+            if not may_decommit:
+                pairs = zip(assets.units, sold.units, strict=True)
+                units = (_kept_on(unit, plan.on[passed:], assets.duration_s) for unit, plan in pairs)
+                assets = replace(assets, units=tuple(units))
+            reserve_w = [sold.reserve_w(passed + period) for period in range(assets.count)]
+            return replace(day, assets=assets, reserve_w=reserve_w, reserves=None)
 
-    def close(self, power_w: FloatArray) -> Operated | None:
-        """End the interval. If it ends the day, return how the units have run."""
+        self._say(f"day {len(self.planned)} of {len(self._days)}: committing units again at {now.time}")
+        return market.ahead.planned_day(periods, begin, known)
+
+    def expected(self, number: int) -> list[Expected]:
+        """Return the periods after that of the open interval, up to the end of the plan's look-ahead."""
+        latest = self._latest
+        market = self._setting.market.ahead or self._setting.market
+        periods = range(number // self._parts + 1, latest.first + next(iter(latest.day.inputs.values())).horizon)
+        for period in periods:
+            if period not in latest.expected:
+                interval = with_outages(market.intervals[period], latest.outages)
+                latest.expected[period] = Expected(interval, list(self._expected_offers(period)))
+        return [latest.expected[period] for period in periods]
+
+    def _expected_offers(self, period: int) -> Iterator[Offer]:
+        day = self._latest.day
+        place = period - self._latest.first
+        is_today = place < len(day.intervals)
+        for inputs in day.inputs.values():
+            offers = [*inputs.offers, *(inputs.ahead.offers if inputs.ahead else ())][place]
+            yield from (offer for offer in offers if not offer.id.startswith(STORES))
+        for schedule in self._latest.schedules:
+            name = schedule.unit.name
+            if is_today and not self.has_positions:
+                curve = as_curve(day.outputs[name][place])
+            elif schedule.on[place]:
+                curve = as_curve(schedule.running_output(place))
+                curve = held(curve, self.bidders[name].course.positions[period * self._parts]) if is_today else curve
+            else:
+                curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules))
+            yield curve.offer(name, schedule.site)
+
+    def close(self, power_w: FloatArray, price: FloatArray, paid_per_h: FloatArray) -> Due:
+        """End the interval, and settle it. The arguments are those of `DayAccounts.close`."""
         self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
         for name, running in self._running.items():
             running.close(round(power_w[self._place[name]]))
-        if self._opened != self._numbers[-1]:
-            return None
-        self._sums["planned_cost"] += self._planned_costs[0]
-        self._planned_flexed_cost += self._planned_costs[1]
-        units = ((region, self.units[unit.name]) for region, unit, _ in self.planned[-1].units)
-        return [(region, unit.model, unit.operated) for region, unit in units]
+        operated = None
+        if self.has_positions and self._opened == self._numbers[-1]:
+            self._sums["planned_cost"] += self._planned_costs[0]
+            self._planned_flexed_cost += self._planned_costs[1]
+            units = ((region, self.units[unit.name]) for region, unit, _ in self.day.units)
+            operated = [(region, unit.model, unit.operated) for region, unit in units]
+        timed = self._setting.market.intervals[self._opened]
+        return self.accounts.close(timed, power_w, price, paid_per_h, operated=operated)
 
     def totals(self, real_cost: float) -> dict[str, float]:
         """Return the sums that only two stages have. `real_cost` is that of production and of flexed demand."""
@@ -236,3 +370,11 @@ class TwoStages:
             timed.start_s: {name: own[number].offer(name, sites[self._place[name]]) for name, own in curves.items()}
             for number, timed in enumerate(intervals)
         }
+
+
+def _kept_on(unit: Unit, sold_on: Sequence[bool], duration_s: int) -> Unit:
+    """Return a unit that must run in the periods for which it has sold, if its rules still allow that."""
+    first = 0 if unit.before.on else unit.min_down - unit.before.intervals
+    periods = {period for period, is_on in enumerate(sold_on) if is_on and period >= first}
+    kept = replace(unit, must_run_in=tuple(sorted({*unit.must_run_in, *periods})))
+    return kept if is_possible(kept, len(sold_on), duration_s) else unit

@@ -5,49 +5,86 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, CommittedStore, as_curve
-from actors.fleet.plan import Course
+from actors.fleet.plan import Course, Position
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import start_cost_micro
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, State, Store, Unit, UnitPlan
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules, Step
-from topology.arrays import FloatArray
+from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W
+from gridaccord.simulation.day.schedules import Schedule
+from topology.grid import UnitRules
 
 _OFF = Curve(0, ())
-_LEAST_SAVING_PER_H = 0.01
-Trial = Callable[[], tuple[float, FloatArray]]
-"""Clears the present offers of the next interval. Returns their cost per hour, and the price per MWh at each site."""
+_FAST_START_H = 3.0
+_RAMP_ROOM_W = 1000
+"""A corridor leaves this much of a ramp unused if it can, so that the next interval has a marginal unit."""
+
+
+def is_fast_start(rules: UnitRules) -> bool:
+    """Return whether a unit may start in real time just to save money."""
+    return max(rules.min_up_h, rules.min_down_h) <= _FAST_START_H if rules.quick is None else rules.quick
 
 
 class RunningUnit:
-    """A unit that starts and stops as planned, as far as its real state allows. A quick one may also run unplanned."""
+    """A unit that starts and stops as scheduled, as far as its real state allows, unless it is told to `switch`.
 
-    def __init__(self, duration_s: int, *, is_quick: bool) -> None:
-        self._duration_s, self._is_quick = duration_s, is_quick
+    `model` has the actual limits of the whole day. Decisions use only those of the next interval.
+    """
+
+    def __init__(self, site: int, duration_s: int, parts: int, *, is_fast_start: bool) -> None:
+        """A period of the plans has `parts` intervals."""
+        self.site = site
+        self._duration_s = duration_s
+        self._parts = parts
+        self._is_fast_start = is_fast_start
         self._curves: dict[int, Curve] = {}
+        self._on: list[bool] = []
         self.bidder = Committed(self._curves, Course())
         self.is_on = False
 
-    def begin_day(self, first: int, model: Unit, planned_on: Sequence[bool], *, is_continued: bool) -> None:
-        """`model` and `planned_on` describe the intervals of real time, from the one with the number `first` on."""
-        self.model = replace(model, before=self.state) if is_continued else model
-        self.state: State = self.model.before
-        self._first, self._planned_on = first, list(planned_on)
-        self._wanted = [
-            model.has_to_run(place) or (is_on and model.output(place) is not None)
-            for place, is_on in enumerate(planned_on)
-        ]
-        self._on: list[bool] = []
+    def begin_day(self, first: int, model: Unit, sold: UnitPlan, *, is_continued: bool) -> None:
+        """`model` describes the intervals of real time, from the one with the number `first` on."""
+        self.state: State = self.state if is_continued else model.before
+        if not is_continued and self._parts > 1 and self.state.power_w and sold.on[0]:
+            # The case gives the power a whole period earlier, so the unit has had time to reach its position.
+            self.state = replace(self.state, power_w=(sold.power_w[0], sold.power_w[0]))
+        self.model = replace(model, before=self.state)
+        self._first = first
+        self._sold_on = sold.on
+        self._wanted: list[bool] = []
+        self._on = []
         self._power_w: list[int] = []
         self.bidder.last_w = self.state.power_w[0] if self.state.power_w else None
         before_w = self.bidder.course.before_w if first else self.bidder.last_w
         ramps_w = (model.ramp_up_w, model.ramp_down_w)
         self.bidder.course = replace(self.bidder.course, ramps_w=ramps_w, before_w=before_w)
+
+    def follow(self, schedule: Schedule, first: int) -> None:
+        """Take a schedule that begins with the interval of this number."""
+        self._schedule = schedule
+        self._scheduled_from = first - self._first
+        self._runs_for_free = _runs_for_free(schedule.unit)
+        wanted = [is_on or self._runs_for_free for is_on in schedule.on for _ in range(self._parts)]
+        self._wanted[self._scheduled_from :] = wanted
+
+    @property
+    def _place(self) -> int:
+        return len(self._on)
+
+    @property
+    def position(self) -> Position:
+        """What the unit has sold for the next interval."""
+        return self.bidder.course.positions[self._first + self._place]
+
+    @property
+    def state_in_periods(self) -> State:
+        """The state for a plan that begins with the present period."""
+        return replace(self.state, intervals=max((self.state.intervals - self._place % self._parts) // self._parts, 1))
 
     @property
     def operated(self) -> UnitPlan:
@@ -56,61 +93,103 @@ class RunningUnit:
 
     @property
     def starts_unplanned(self) -> bool:
-        return self.is_on and not self.state.on and not self._wanted[len(self._on)]
+        """Whether the unit starts although the day-ahead plan leaves it off."""
+        is_due = self._sold_on[self._place // self._parts] or self._runs_for_free or self.model.has_to_run(self._place)
+        return self.is_on and not self.state.on and not is_due
 
-    def open(self) -> None:
-        """Decide about the next interval without regard to its prices."""
-        place = len(self._on)
-        if self.model.output(place) is None:
-            self.switch(False)
-        elif self._wanted[place]:
-            self.switch(self.state.on or self._may_switch())
+    def open(self, error_w: int | None) -> None:
+        """Decide about the next interval without regard to its prices.
+
+        Given the system's forecast error, the unit keeps to a corridor from which it can follow its schedule.
+        """
+        place = self._place
+        self._corridor_w = None if error_w is None else self._corridor(error_w)
+        if self._wanted[place] or self.model.has_to_run(place):
+            self.switch(self._may_be_on)
         else:
-            runs_unplanned = self._is_quick and place > 0 and not self._wanted[place - 1]
-            self.switch(self.state.on and (runs_unplanned or not self._may_switch()))
+            runs_unplanned = self._is_fast_start and place > 0 and not self._wanted[place - 1]
+            self.switch(self.state.on and self._may_be_on and (runs_unplanned or not self._may_pause))
 
-    def switch(self, is_on: bool) -> None:
-        """Let the unit run in the next interval, or not."""
+    def switch(self, is_on: bool, *, is_released: bool = False) -> None:
+        """Let the unit run in the next interval, or not. One that `is_released` takes no heed of its later schedule."""
+        number = self._first + self._place
         self.is_on = is_on
-        self._curves[self._first + len(self._on)] = as_curve(self._output()) if is_on else _OFF
+        self._is_released = is_released
+        self._curves[number] = as_curve(self._output(is_released=is_released)) if is_on else _OFF
+        corridor_w = self._corridor_w if is_on and not is_released else None
+        if corridor_w != self.position.corridor_w:
+            self.bidder.course.positions[number] = replace(self.position, corridor_w=corridor_w)
+
+    @property
+    def is_restricted(self) -> bool:
+        """Whether the unit offers less than it can reach, for the sake of its later schedule."""
+        if not self.is_on or self._is_released:
+            return False
+        return self._corridor_w is not None or self._output() != self._output(is_released=True)
+
+    @property
+    def may_switch(self) -> bool:
+        """Whether the unit may do the opposite of `is_on` in the next interval."""
+        return self._may_pause if self.is_on else self._may_be_on
 
     @property
     def has_choice(self) -> bool:
-        """Whether the unit may either run or not in the next interval."""
-        place = len(self._on)
-        is_free = self._is_quick and not self._wanted[place] and self.model.output(place) is not None
-        return is_free and self._may_switch()
+        """Whether prices decide if the unit runs in the next interval."""
+        return self._is_fast_start and not self._wanted[self._place] and self.may_switch
+
+    @property
+    def may_be_off(self) -> bool:
+        """Whether the unit's rules let it be off in the next interval."""
+        state = self.state
+        is_low = state.power_w is None or state.power_w[1] <= self.model.stop_w
+        may_stop = state.intervals >= self.model.min_up and is_low
+        return (may_stop or not state.on) and not self.model.has_to_run(self._place)
+
+    @property
+    def _may_pause(self) -> bool:
+        """Whether the unit may be off, and can then be back for the next interval in which it is scheduled."""
+        return self.may_be_off and (not self.state.on or self._has_time_to_rest(self._place))
+
+    def _has_time_to_rest(self, stop: int) -> bool:
+        return not any(self._wanted[stop + 1 : stop + self.model.min_down])
+
+    @property
+    def _may_be_on(self) -> bool:
+        model = self.model
+        if (output := model.output(self._place)) is None:
+            return False
+        return self.state.on or (self.state.intervals >= model.min_down and output.min_w <= model.start_w)
 
     def gains_by_running(self, price_per_mwh: float) -> bool:
-        """Return whether running at a price earns more than the `burden_per_h`."""
+        """Return whether running at a price earns more than the `start_cost_per_h`."""
         margin_per_h = _best_margin_micro_per_h(self._output(), price_per_mwh * MILLION) / MILLION
-        return margin_per_h > 0 and margin_per_h > self.burden_per_h
+        return margin_per_h > 0 and margin_per_h > self.start_cost_per_h
 
     @property
     def cost_per_mwh(self) -> float:
-        """The average cost at full power, with the `burden_per_h`."""
+        """The average cost at full power, with the `start_cost_per_h`."""
         output = self._output()
         cost_micro_per_h = output.min_cost_micro_per_h + sum(width * price for width, price in output.steps) / MILLION
-        return (cost_micro_per_h + self.burden_per_h * MILLION) / max(output.max_w, 1)
+        return (cost_micro_per_h + self.start_cost_per_h * MILLION) / max(output.max_w, 1)
 
     @property
-    def burden_per_h(self) -> float:
-        """What a start costs, spread over its first hour.
+    def start_cost_per_h(self) -> float:
+        """What a start costs, amortized over its first hour.
 
         This includes the stop, and the losses at day-ahead prices for as long as the unit then has to run. If it would
         run until its planned start, that start is saved.
         """
         if self.state.on:
             return 0.0
-        model, place, hours = self.model, len(self._on), self._duration_s / SECONDS_PER_HOUR
+        model, place, hours = self.model, self._place, self._duration_s / SECONDS_PER_HOUR
         spread, end = max(SECONDS_PER_HOUR // self._duration_s, 1), place + model.min_up
         cost_micro: float = start_cost_micro(model, self.state.intervals) + model.stop_cost_micro
         if (planned := _next(self._wanted, True, place)) is not None and planned - end < model.min_down:
             cost_micro, end = 0, planned
         for later in range(place + spread, end):
-            known = min(later, len(self._wanted) - 1)
+            known = min(later, len(self._sold_on) * self._parts - 1)
             price = self.bidder.course.positions[self._first + known].price >> PRICE_BITS
-            cost_micro -= min(_best_margin_micro_per_h(model.output(known) or Output(0), price), 0) * hours
+            cost_micro -= min(_best_margin_micro_per_h(model.output(place) or Output(0), price), 0) * hours
         return cost_micro / MILLION / (spread * hours)
 
     def close(self, power_w: int) -> None:
@@ -120,51 +199,45 @@ class RunningUnit:
         lasted, last_w = self.state.intervals if self.is_on == self.state.on else 0, self.bidder.last_w or 0
         self.state = State(self.is_on, lasted + 1, (last_w, last_w) if self.is_on else None)
 
-    def _may_switch(self) -> bool:
-        """Return whether the unit can leave its state now. A stop must not delay the next planned start."""
-        model, state, place = self.model, self.state, len(self._on)
-        if not state.on:
-            return state.intervals >= model.min_down and (model.output(place) or Output(0)).min_w <= model.start_w
-        planned = _next(self._wanted, True, place)
-        is_low = state.power_w is None or state.power_w[1] <= model.stop_w
-        return state.intervals >= model.min_up and is_low and (planned is None or planned - place >= model.min_down)
-
-    def _output(self) -> Output:
-        """Return the power from which the unit can still make its planned stop."""
-        model, state, place = self.model, self.state, len(self._on)
-        output = model.output(place) or Output(0)
-        high_w = output.max_w if state.on else min(output.max_w, model.start_w)
-        stop = _next(self._planned_on, False, place) if self._planned_on[place] else place + 1
-        if stop is not None and (self._planned_on[place] or not (self._is_quick or self._wanted[place])):
-            reach_w = state.power_w[1] - model.ramp_down_w if state.power_w else 0
-            high_w = min(high_w, max(model.stop_w + (stop - place - 1) * model.ramp_down_w, reach_w))
+    def _output(self, *, is_released: bool = False) -> Output:
+        """Return the power of the running unit. Unless it is released, it can make its next stop from there."""
+        model = self.model
+        output = model.output(self._place) or Output(0)
+        high_w = output.max_w if self.state.on else min(output.max_w, model.start_w)
+        if not is_released and model.stop_w < high_w and (stop := self._next_stop()) is not None:
+            reach_w = self.state.power_w[1] - model.ramp_down_w if self.state.power_w else 0
+            high_w = min(high_w, max(model.stop_w + (stop - self._place - 1) * model.ramp_down_w, reach_w))
         return output if high_w == output.max_w else within(output, Band(output.min_w, max(high_w, output.min_w)))
 
+    def _next_stop(self) -> int | None:
+        """Return the first later place of the day at which the schedule and the minimum times let the unit stop."""
+        place = self._place
+        if not self._wanted[place] and (self._is_fast_start or self.model.has_to_run(place)):
+            return None
+        still_on = max(self.model.min_up - self.state.intervals * self.state.on, 1)
+        places = range(place + still_on, len(self._sold_on) * self._parts)
+        return next((stop for stop in places if not self._wanted[stop] and self._has_time_to_rest(stop)), None)
 
-def loses_by_running(unit: Unit) -> bool:
-    """Return whether a unit has any reason to be off. One without, such as a wind farm, runs whenever it can."""
+    def _corridor(self, error_w: int) -> tuple[int, int] | None:
+        """Return the power from which the unit reaches its next planned power, widened by the forecast error."""
+        model = self.model
+        output = model.output(self._place) or Output(0)
+        if min(model.ramp_up_w, model.ramp_down_w) + error_w >= output.max_w - output.min_w:
+            return None
+        now_w = self._schedule.target_w(self._place - self._scheduled_from, self._parts)
+        next_w = self._schedule.target_w(self._place - self._scheduled_from + 1, self._parts)
+        if now_w is None or next_w is None:
+            return None
+        low_w = min(next_w - model.ramp_up_w + _RAMP_ROOM_W, now_w - RAMP_TOLERANCE_W // 2)
+        high_w = max(next_w + model.ramp_down_w - _RAMP_ROOM_W, now_w + RAMP_TOLERANCE_W // 2)
+        return low_w - error_w, high_w + error_w
+
+
+def _runs_for_free(unit: Unit) -> bool:
+    """Return whether a unit has no reason to be off. Such a unit, like a wind farm, runs whenever it can."""
     costs = (unit.stop_cost_micro, *(cost for _, cost in unit.start_costs))
-    has_minimum = any(one.min_w or one.min_cost_micro_per_h > 0 for one in unit.outputs if one)
-    return has_minimum or any(costs) or max(unit.min_up, unit.min_down) > 1
-
-
-def switch_quick_units(units: Iterable[tuple[RunningUnit, int]], tried: Trial) -> None:
-    """Start or stop, one by one, the units that have a choice, if that lowers the cost. Each comes with its site.
-
-    A unit is tried once, and only if the price at its site speaks for it. The cheapest starts come first.
-    """
-    untried = {unit: site for unit, site in units if unit.has_choice}
-    if not untried:
-        return
-    cost_per_h, prices = tried()
-    while wanting := [unit for unit, site in untried.items() if unit.gains_by_running(prices[site]) != unit.is_on]:
-        del untried[unit := min(wanting, key=lambda one: one.cost_per_mwh)]
-        unit.switch(not unit.is_on)
-        found = tried()
-        if found[0] + unit.burden_per_h < cost_per_h - _LEAST_SAVING_PER_H:
-            cost_per_h, prices = found
-        else:
-            unit.switch(not unit.is_on)
+    has_minimum = any(output.min_w or output.min_cost_micro_per_h > 0 for output in unit.outputs if output)
+    return any(unit.outputs) and not (has_minimum or any(costs) or max(unit.min_up, unit.min_down) > 1)
 
 
 def _next(values: list[bool], wanted: bool, place: int) -> int | None:

@@ -61,7 +61,7 @@ def test_reserve_is_called_before_demand_is_shed():
 
 
 @pytest.mark.parametrize(
-    ("minutes", "coal_mw"), [(60, [50, 70, 90, 70]), (30, [50, 50, 60, 70, 80, 90, 80, 70])], ids=["hours", "halves"]
+    ("minutes", "coal_mw"), [(60, [50, 70, 90, 70]), (30, [50, 60, 70, 80, 90, 100, 90, 80])], ids=["hours", "halves"]
 )
 def test_a_unit_ramps_from_its_last_output(minutes, coal_mw):
     units = WIND | {"coal": ("north", 0, 200, 20), "gas": ("south", 0, 200, 50)}
@@ -101,7 +101,7 @@ def test_a_quick_unit_starts_runs_its_minimum_time_and_is_kept_from_a_loss():
 
 
 @pytest.mark.parametrize(
-    ("rules", "shed_mwh"),
+    ("rules", "oil_mwh"),
     [
         ({"quick": False}, 50),
         ({"min_up_h": 4}, 50),
@@ -109,7 +109,13 @@ def test_a_quick_unit_starts_runs_its_minimum_time_and_is_kept_from_a_loss():
         ({"min_down_h": 3, "hours_before": 1}, 50),
     ],
 )
-def test_only_a_quick_unit_that_has_rested_starts(rules, shed_mwh):
+def test_only_a_quick_unit_that_has_rested_starts_to_save_money(rules, oil_mwh):
+    assert calm(rules, oil_cost=900).dispatch["oil"].sum() == oil_mwh
+
+
+@pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+@pytest.mark.parametrize(("rules", "shed_mwh"), [({"min_up_h": 4}, 0), ({"min_down_h": 3, "hours_before": 1}, 50)])
+def test_any_unit_that_has_rested_starts_before_demand_is_shed(rules, shed_mwh):
     assert calm(rules).totals["shed_mwh"] == shed_mwh
 
 
@@ -123,10 +129,10 @@ def test_a_quick_unit_starts_only_if_that_saves_money(start_cost, starts):
 def test_the_next_day_is_planned_from_the_real_output():
     units = WIND | {"coal": ("north", 0, 200, 20), "gas": ("south", 0, 200, 50)}
     rules = {"coal": {"ramp_up_mw_per_h": 40, "ramp_down_mw_per_h": 10, "must_run": True}}
-    forecast, actual = {"demand:south": 150, "available:wind": [100] * 26}, [*[100] * 23, 0, 100, 100]
+    forecast, actual = {"demand:south": 150, "available:wind": [100] * 18}, [*[100] * 15, 0, 100, 100]
     result = simulated(two_areas(units, forecast, {"available:wind": actual}, rules=rules))
-    assert_columns(result.dispatch.iloc[22:], coal=[50, 90, 80, 70])
-    assert_columns(result.positions.iloc[22:], coal=[50, 50, 80, 70])
+    assert_columns(result.dispatch.iloc[14:], coal=[50, 90, 80, 70])
+    assert_columns(result.positions.iloc[14:], coal=[50, 50, 80, 70])
 
 
 def test_an_outage_cuts_a_unit_off_and_it_buys_its_position_back():
@@ -226,8 +232,6 @@ def test_bad_input_is_refused_by_name(actual, keys, message):
 def test_unused_actual_values_get_a_warning():
     with pytest.warns(UserWarning, match=r"actual.csv\) are not used; they are for a market with `day_ahead`"):
         assert ga.Study(windy()).simulate().totals["production_cost"] == 19700
-    with pytest.warns(UserWarning, match="`forecast_errors` replaces them"):
-        assert simulated(windy(), forecast_errors={}).totals["production_cost"] == 19700
     with pytest.raises(ga.GridAccordError, match="add `day_ahead: true`"):
         ga.Study(windy(), forecast_errors={"demand": 0.1})
 

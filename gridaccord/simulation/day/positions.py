@@ -1,0 +1,95 @@
+"""What resources offer a day ahead, and the positions that they take into real time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import replace
+
+from actors.fleet.bidders import HELD_MICRO_PER_MWH, as_curve, as_output
+from actors.fleet.plan import Position
+from actors.fleet.production import operation
+from coordinator.commitment.costs import day_cost_micro
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.pricing.settlement import payments
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MarketRules, Offer
+from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+
+_SAME_MICRO_PER_MWH = 2 * HELD_MICRO_PER_MWH
+
+
+def with_strategies(day: RegionDay, strategic: Collection[str], ask: Callable[[str, int, Curve], Curve]) -> RegionDay:
+    """Return a day with the offers of strategies. Its look-ahead keeps the true costs.
+
+    `ask` takes a resource, a period and the true cost, and returns the offer.
+    """
+
+    def offered_unit(unit: Unit) -> Unit:
+        costs = enumerate(map(unit.output, range(day.assets.count)))
+        outputs = (cost and as_output(ask(unit.name, period, as_curve(cost))) for period, cost in costs)
+        return replace(unit, outputs=tuple(outputs))
+
+    def offered(period: int, cost: Offer) -> Offer:
+        return ask(cost.id, period, Curve.of(cost)).offer(cost.id, cost.bus) if cost.id in strategic else cost
+
+    units = tuple(offered_unit(unit) if unit.name in strategic else unit for unit in day.assets.units)
+    offers = [[offered(period, cost) for cost in costs] for period, costs in enumerate(day.offers)]
+    curved = {name: costs for name, costs in day.curved.items() if name not in strategic}
+    return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
+
+
+def planned_costs(day: PlannedDay, true: Mapping[str, RegionDay]) -> tuple[float, float]:
+    """Return what the positions would cost in production, and in flexed demand. `true` has no strategies."""
+    production_cost = 0.0
+    flexed_cost = 0.0
+    sold_w = {sold.name: sold.power_w for priced in day.priced.values() for sold in priced.positions}
+    for region, inputs in true.items():
+        for period, (timed, offers) in enumerate(zip(day.intervals, inputs.offers, strict=True)):
+            done = operation((offer.id, Curve.of(offer), sold_w[offer.id][period]) for offer in offers)
+            production_cost += done.production_cost * timed.hours
+            flexed_cost += done.flexed_cost * timed.hours
+        for unit, plan in zip(inputs.assets.units, day.stage.planned[region].plan.units, strict=True):
+            production_cost += day_cost_micro(unit, plan.on, sold_w[unit.name], inputs.assets.duration_s) * day.scale
+    return production_cost, flexed_cost
+
+
+def positions(
+    day: PlannedDay, true: Mapping[str, RegionDay], names: Collection[str], rules: MarketRules
+) -> Iterator[tuple[str, int, Position]]:
+    """Yield the position of each of these resources in each period."""
+    duration_s = day.intervals[0].duration_s
+    offered = {unit.name: unit for _, unit, _ in day.units}
+    for region, inputs in true.items():
+        priced = day.priced[region]
+        prices = dict(priced.prices)
+        for period, offers in enumerate(inputs.offers):
+            paid = payments(priced, period * duration_s, duration_s, lambda _: 0)
+            most_w = {offer.id: Curve.of(offer).highest_w for offer in offers if offer.id in names}
+            most_w |= {unit.name: (unit.output(period) or Output(0)).max_w for unit in inputs.assets.units}
+            for sold in (sold for sold in priced.positions if sold.name in names):
+                position = Position(
+                    sold.power_w[period],
+                    prices[sold.site][period] << PRICE_BITS,
+                    most_w.get(sold.name, 0),
+                    paid[sold.name].reserve * SECONDS_PER_HOUR // duration_s,
+                    tolerance_w=RAMP_TOLERANCE_W,
+                )
+                if sold.name in offered and (position.power_w or sold.up_w[period]):
+                    position = _held(position, offered[sold.name].output(period) or Output(0), rules)
+                yield sold.name, period, position
+
+
+def _held(position: Position, offered: Output, rules: MarketRules) -> Position:
+    """Return a position that says whether the unit would rather have sold more or less at its price."""
+    price = position.price >> PRICE_BITS
+    least_w, most_w = (
+        offered.min_w + sum(width_w for width_w, asked in offered.steps if asked < price + slack)
+        for slack in (-_SAME_MICRO_PER_MWH, _SAME_MICRO_PER_MWH)
+    )
+    floor = rules.price_floor_micro_per_mwh + HELD_MICRO_PER_MWH
+    cap = rules.price_cap_micro_per_mwh - HELD_MICRO_PER_MWH
+    held = (position.power_w > most_w) - (position.power_w < least_w)
+    return replace(position, held=held, held_micro_per_mwh=min(max(price, floor), cap)) if held else position

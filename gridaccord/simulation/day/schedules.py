@@ -1,0 +1,67 @@
+"""What a plan says about each unit, and the offers that it leads the market to expect."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from coordinator.commitment.bands import Band, own_limits, within
+from coordinator.commitment.costs import cost_micro_per_h
+from coordinator.commitment.disclosure import disclosed_order
+from coordinator.commitment.horizon import joined
+from coordinator.commitment.model import MILLION, Output, Unit
+from coordinator.market.offers import MarketRules
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+
+
+class Schedule(NamedTuple):
+    """A unit in the periods of a plan. `unit` and `on` include the look-ahead, and `power_w` ends with the day."""
+
+    unit: Unit
+    site: str
+    on: tuple[bool, ...]
+    power_w: Sequence[int]
+
+    def target_w(self, place: int, parts: int) -> int | None:
+        """Return the planned power in an interval of real time, on a straight line between the middles of periods.
+
+        `place` counts these intervals from the start of the plan. None means that the plan does not tell.
+        """
+        period, part = divmod(place, parts)
+        offset = (part + 0.5) / parts - 0.5
+        neighbour = period + (offset > 0) - (offset < 0)
+        if not all(0 <= number < len(self.power_w) and self.on[number] for number in (period, neighbour)):
+            return None
+        return round(self.power_w[period] + abs(offset) * (self.power_w[neighbour] - self.power_w[period]))
+
+    def running_output(self, period: int) -> Output:
+        """Return what the unit can reach in a period in which it runs, if it keeps to the plan before."""
+        unit = self.unit
+        low_w, high_w = own_limits(unit, self.on, period)
+        if 0 < period <= len(self.power_w) and self.on[period - 1]:
+            low_w = max(low_w, min(self.power_w[period - 1] - unit.ramp_down_w, high_w))
+            high_w = min(high_w, self.power_w[period - 1] + unit.ramp_up_w)
+        return within(unit.output(period) or Output(0), Band(low_w, max(high_w, low_w)))
+
+    def standby_output(self, period: int, rules: MarketRules) -> Output:
+        """Return the power with which an idle unit could start in a period, from 0 W on at its average cost."""
+        unit = self.unit
+        output = unit.output(period) or Output(0)
+        high_w = min(output.max_w, unit.start_w)
+        last_on = -1 if unit.before.on else -1 - unit.before.intervals
+        last_on = max((number for number in range(period) if self.on[number]), default=last_on)
+        if high_w < max(output.min_w, 1) or 0 < period - last_on - 1 < unit.min_down:
+            return Output(0)
+        average = cost_micro_per_h(output, high_w) * MILLION // high_w
+        return Output(0, ((high_w, min(max(average, rules.price_floor_micro_per_mwh), rules.price_cap_micro_per_mwh)),))
+
+
+def schedules(day: PlannedDay) -> Iterator[Schedule]:
+    """Yield the schedule of each planned unit."""
+    for region, inputs in day.inputs.items():
+        planned = day.stage.planned[region]
+        decision = next(decision for decision in planned.turn.decisions if decision.region == region)
+        on = dict(zip(disclosed_order(inputs), decision.on, strict=False))
+        assets = joined(inputs.assets, inputs.ahead.assets) if inputs.ahead else inputs.assets
+        for unit, plan in zip(assets.units, planned.plan.units, strict=True):
+            yield Schedule(unit, inputs.site_of[unit.name], on[unit.name], plan.power_w)

@@ -1,0 +1,105 @@
+"""The starts and stops that no plan has foreseen. Trial clearings of the next interval decide them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from coordinator.market.offers import MarketRules
+from coordinator.market.sites import values_at_sites
+from gridaccord.simulation.book import Book, shed_w
+from gridaccord.simulation.clearing import Dispatch
+from gridaccord.simulation.day.operating import RunningUnit
+from topology.arrays import FloatArray
+from topology.dc import DcNetwork
+
+_LEAST_SAVING_PER_H = 0.01
+_ROUNDING_W = 20
+
+
+class Trial(NamedTuple):
+    """A clearing that binds nobody. `prices` is per MWh, by site.
+
+    `shortage_w` is the shed demand and the overloads. `surplus_w` is what units lack of their lowest power.
+    """
+
+    cost_per_h: float
+    prices: FloatArray
+    shortage_w: float
+    surplus_w: float
+
+    @staticmethod
+    def of(book: Book, cleared: Dispatch, network: DcNetwork, rules: MarketRules) -> Trial:
+        return Trial(
+            cleared.objective_per_h(book, rules),
+            values_at_sites(network, cleared.lmp),
+            shed_w(book, cleared.power_w).sum() + sum(limit.overload_w for limit in cleared.limits),
+            np.maximum(book.fixed_w - cleared.power_w, 0).sum(),
+        )
+
+    @property
+    def has_surplus(self) -> bool:
+        return self.surplus_w > _ROUNDING_W
+
+    @property
+    def is_balanced(self) -> bool:
+        return max(self.shortage_w, self.surplus_w) <= _ROUNDING_W
+
+    def relieves(self, before: Trial, *, may_add_surplus: bool) -> bool:
+        """Return whether there is less shortage than before, or else less surplus."""
+        if self.shortage_w < before.shortage_w - _ROUNDING_W:
+            return may_add_surplus or self.surplus_w <= before.surplus_w + _ROUNDING_W
+        return self.shortage_w <= before.shortage_w and self.surplus_w < before.surplus_w - _ROUNDING_W
+
+
+Clear = Callable[[], Trial]
+"""Clears the present offers of the next interval."""
+
+
+def switch_fast_start_units(units: Iterable[RunningUnit], clear: Clear, trial: Trial) -> Trial:
+    """Start or stop, one by one, the units that have a choice, if that lowers the cost. Return the last trial.
+
+    A unit is tried once, and only if the price at its site speaks for it. The cheapest starts come first.
+    """
+    untried = [unit for unit in units if unit.has_choice]
+    while wanting := [unit for unit in untried if unit.gains_by_running(trial.prices[unit.site]) != unit.is_on]:
+        unit = min(wanting, key=lambda unit: unit.cost_per_mwh)
+        untried.remove(unit)
+        unit.switch(not unit.is_on)
+        switched = clear()
+        if switched.cost_per_h + unit.start_cost_per_h < trial.cost_per_h - _LEAST_SAVING_PER_H:
+            trial = switched
+        else:
+            unit.switch(not unit.is_on)
+    return trial
+
+
+def restore_balance(units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
+    """Let any unit leave its plan, within its rules, to relieve a shortage or a surplus. Return the last trial.
+
+    Running units first offer all that they can reach. Then the cheapest units start, and the dearest stop.
+    """
+    if not trial.is_balanced and (restricted := [unit for unit in units if unit.is_restricted]):
+        for unit in restricted:
+            unit.switch(True, is_released=True)
+        if (released := clear()).relieves(trial, may_add_surplus=True):
+            trial = released
+        else:
+            for unit in restricted:
+                unit.switch(True)
+    # The last pass stops units to make room for those that the second has started.
+    for may_add_surplus in (False, True, False):
+        if trial.is_balanced:
+            break
+        able = sorted((unit for unit in units if unit.may_switch), key=lambda unit: unit.cost_per_mwh)
+        for unit in [unit for unit in able if not unit.is_on] + [unit for unit in reversed(able) if unit.is_on]:
+            if trial.is_balanced or (trial.prices[unit.site] > 0) == unit.is_on:
+                continue
+            unit.switch(not unit.is_on, is_released=True)
+            if (switched := clear()).relieves(trial, may_add_surplus=may_add_surplus):
+                trial = switched
+            else:
+                unit.switch(not unit.is_on, is_released=True)
+    return trial
