@@ -66,7 +66,7 @@ from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
 from topology.errors import suggestion
 from topology.grid import Case, Convention, Grid
-from topology.plausibility import convention_warnings, outage_warnings
+from topology.plausibility import convention_warnings, outage_warnings, warnings_with_stores
 from topology.regions import RegionCut, check_feeders, cut_network
 from topology.validation import counted
 from topology.varying import Emissions, Values, varied_grid, with_feeder_values
@@ -399,7 +399,7 @@ def _market(
     )
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
-    notes = tuple(_notes(scenario, case, network, parameters.rules, len(regions)))
+    notes = tuple(_notes(scenario, case, network, parameters, len(regions)))
     market = ScenarioMarket(
         case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices), is_saved
     )
@@ -445,8 +445,18 @@ def _check_keys(scenario: Scenario, on_chains: bool) -> None:
             raise ConfigurationError(f"{key}: {problem}; remove the key, or use a sweep or a study from Python")
 
 
-def _notes(scenario: Scenario, case: Case, network: DcNetwork, rules: MarketRules, regions: int) -> Iterator[str]:
-    yield from (*case.warnings, *convention_warnings(case.grid), *outage_warnings(case.grid, network))
+def _notes(
+    scenario: Scenario, case: Case, network: DcNetwork, parameters: FleetParameters, regions: int
+) -> Iterator[str]:
+    rules = parameters.rules
+    of_case = {CaseStore.of(row).resource for row in case.stores}
+    added = (site.store for site in parameters.stores if site.store.name not in of_case)
+    added_w = sum(
+        max(limits.charge_w if store.direction > 0 else limits.discharge_w + limits.solar_w for limits in store.limits)
+        for store in added
+    )
+    yield from warnings_with_stores(case, added_w / MILLION)
+    yield from (*convention_warnings(case.grid), *outage_warnings(case.grid, network))
     yield from feeder_warnings(case.grid, network)
     if case.stores and scenario.idle_stores and not scenario.commitment:
         problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"

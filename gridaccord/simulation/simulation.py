@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from copy import copy, deepcopy
 from dataclasses import dataclass
@@ -30,6 +30,8 @@ from gridaccord.simulation.commitment import DayAccounts, Due, Sold
 from gridaccord.simulation.connections import Connections
 from gridaccord.simulation.day.market_days import MarketDays
 from gridaccord.simulation.day.switching import Trial
+from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
+from gridaccord.simulation.incidents.monitor import DAY_AHEAD_MARKET, ZONAL_MARKET, Monitor
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
@@ -39,7 +41,6 @@ from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.units import W_PER_MW
-from topology.validation import counted
 from topology.varying import Values, of_network, varied_grid
 
 
@@ -152,7 +153,10 @@ class Simulation:
         self.accounts = self.days.accounts if self.days else DayAccounts((), ())
         self._money = np.zeros((3, len(setting.resources)))
         self._sums = defaultdict[str, float](float)
-        self._overload_w: Counter[str] = Counter()
+        stores = (site.store for site in setting.market.parameters.stores)
+        self.monitor = Monitor(
+            Roster(setting.tables.names, setting.market.parameters.rules, stores, setting.market.case)
+        )
         self._connections = Connections(setting)
         self._network: _Network | None = None
         self._zonal: tuple[Values, DcNetwork] | None = None
@@ -280,7 +284,22 @@ class Simulation:
         if settlement.zonal:
             self._sums["redispatch_cost"] += float(extra.sum() + price_paid @ redispatch_mw) * hours
         self._count(outcome, hours)
+        self._watch(self.number - 1, network.venue.network, outcome)
         return outcome
+
+    def _watch(self, number: int, network: DcNetwork, outcome: ClearedOutcome) -> None:
+        """Let the monitor check an interval."""
+        timed = self.setting.market.intervals[number]
+        if self.days:
+            day = self.days.day
+            self.monitor.follow_plan(day.intervals[0].start_s, (region.assets for region in day.inputs.values()))
+        results = (outcome.cleared.power_w, outcome.lmp, outcome.cleared.limits, outcome.stored_mwh)
+        cleared = ClearedInterval(number, timed, network, self.setting.site, outcome.book, outcome.honest, *results)
+        self.monitor.check(cleared, has_shed=outcome.shed_mwh > 0)
+        if outcome.sold:
+            self.monitor.check_earlier_prices(cleared, outcome.sold.prices, DAY_AHEAD_MARKET)
+        if outcome.zonal:
+            self.monitor.check_earlier_prices(cleared, outcome.prices, ZONAL_MARKET)
 
     def _open(self) -> _Network:
         """Return the network of the next interval. With planned days, also decide once which units run in it."""
@@ -349,7 +368,6 @@ class Simulation:
         sums["redispatch_mwh"] += float(np.abs(outcome.redispatch_mw).sum()) * hours
         for limit in (one for one in outcome.cleared.limits if one.overload_w):
             sums["overload_mwh"] += limit.overload_w / W_PER_MW * hours
-            self._overload_w[limit.name] = max(self._overload_w[limit.name], limit.overload_w)
 
     @property
     def totals(self) -> dict[str, float]:
@@ -377,18 +395,17 @@ class Simulation:
             "net_cost": cost.sum() + sums["flexed_cost"] - stored_value - withdrawal_value,
             "redispatch_cost": sums["redispatch_cost"],
             "co2_t": sums["co2_t"],
+            "missing_mwh": self.monitor.missing_mwh,
         }
         totals |= self.stages.totals(cost.sum() + sums["flexed_cost"]) if self.stages else {}
         return {name: float(total) + 0.0 for name, total in (totals | self._connections.totals).items()}
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """The warnings of the setting, and one if the intervals so far have overloaded a limit."""
-        worst = self._overload_w.most_common()
-        problem = f"limits that are overloaded, by up to {max(self._overload_w.values(), default=0) / W_PER_MW:,.6g} MW"
+        """The warnings of the setting, and those about the intervals so far."""
         planned = self.days.warnings if self.days else ()
         own = (*planned, *self._connections.warnings)
-        return (*self.setting.warnings, *own, *([counted(problem, [name for name, _ in worst])] if worst else ()))
+        return (*self.setting.warnings, *own, *self.monitor.warnings)
 
 
 def _own_object(unit: str, given: object) -> object:
