@@ -9,13 +9,13 @@ from coordinator.commitment.bands import Band, own_limits, within
 from coordinator.commitment.costs import cost_micro_per_h
 from coordinator.commitment.disclosure import disclosed_order
 from coordinator.commitment.horizon import joined
-from coordinator.commitment.model import MILLION, Output, Unit
+from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
 from coordinator.market.offers import MarketRules
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 
 
 class Schedule(NamedTuple):
-    """A unit in the periods of a plan. `unit` and `on` include the look-ahead, and `power_w` ends with the day."""
+    """A unit in the periods of a plan. `unit` and `on` include the look-ahead, and `power_w` at most its start."""
 
     unit: Unit
     site: str
@@ -30,9 +30,13 @@ class Schedule(NamedTuple):
         period, part = divmod(place, parts)
         offset = (part + 0.5) / parts - 0.5
         neighbour = period + (offset > 0) - (offset < 0)
-        if not all(0 <= number < len(self.power_w) and self.on[number] for number in (period, neighbour)):
+        if not self._has_power(period):
             return None
+        neighbour = neighbour if self._has_power(neighbour) else period
         return round(self.power_w[period] + abs(offset) * (self.power_w[neighbour] - self.power_w[period]))
+
+    def _has_power(self, period: int) -> bool:
+        return 0 <= period < len(self.power_w) and self.on[period]
 
     def running_output(self, period: int) -> Output:
         """Return what the unit can reach in a period in which it runs, if it keeps to the plan before."""
@@ -64,4 +68,13 @@ def schedules(day: PlannedDay) -> Iterator[Schedule]:
         on = dict(zip(disclosed_order(inputs), decision.on, strict=False))
         assets = joined(inputs.assets, inputs.ahead.assets) if inputs.ahead else inputs.assets
         for unit, plan in zip(assets.units, planned.plan.units, strict=True):
-            yield Schedule(unit, inputs.site_of[unit.name], on[unit.name], plan.power_w)
+            yield Schedule(unit, inputs.site_of[unit.name], on[unit.name], plan.power_w + _next_power_w(unit, plan))
+
+
+def _next_power_w(unit: Unit, plan: UnitPlan) -> tuple[int, ...]:
+    """Return the first power of the look-ahead, if it limits the range in which the day ends."""
+    last = unit.output(len(plan.on) - 1)
+    if plan.end_w is None or last is None:
+        return ()
+    low_w, high_w = plan.end_w
+    return (low_w + unit.ramp_up_w if low_w > last.min_w else high_w - unit.ramp_down_w,)
