@@ -6,17 +6,20 @@ This is the market's ordinary coupling, so it covers whatever the market enforce
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import numpy as np
 
 from coordinator.commitment.bands import offers as band_offers
 from coordinator.commitment.disclosure import Bounds, GridState, PrivateRows, RegionDay
-from coordinator.commitment.model import MILLION, Output, Plan, Unit
+from coordinator.commitment.model import MILLION, NO_LIMIT_W, Output, Plan, Unit
+from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import RegionLimits
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.session import CouplingSession
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, Offer, Step, StepTable, build_book, tabulate
 from coordinator.market.sites import values_at_sites
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -38,6 +41,13 @@ class Rehearsed:
     public: PublicNetwork
     limits: RegionLimits
     loss_w: FloatArray
+    loss_rows: RegionLimits | None = None
+    losses: Losses | None = None
+
+    @staticmethod
+    def of(grid: RegionGrid, public: PublicNetwork, agent: RegionAgent, clearing: Clearing) -> Rehearsed:
+        loss_rows = None if clearing.losses is None else agent.limits(of_losses=True)
+        return Rehearsed(grid, public, agent.limits(), clearing.loss_w.astype(np.float64), loss_rows, clearing.losses)
 
 
 def planned_outputs(day: RegionDay, plan: Plan) -> dict[str, list[Output]]:
@@ -97,7 +107,7 @@ def rehearse(sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal])
         steps = [step_table(one.offers[number], grid, session.rules) for one, grid in zip(requests, grids, strict=True)]
         outcome = session.couple(pb.Interval(start_s=number, duration_s=1), steps)
         for own, grid, agent, clearing in zip(found, grids, session.regions, outcome.clearings, strict=True):
-            own.append(Rehearsed(grid, session.public, agent.limits(), clearing.loss_w.astype(np.float64)))
+            own.append(Rehearsed.of(grid, session.public, agent, clearing))
     return found
 
 
@@ -108,9 +118,11 @@ class KnownGrid:
         self._first: dict[object, Rehearsed] = {}
         self._limits: dict[object, dict[Bounds, tuple[FloatArray, float]]] = {}
         self.states: list[GridState] = []
+        self._latest: Sequence[Rehearsed] = ()
 
     def learn(self, intervals: Sequence[Rehearsed]) -> None:
         """Take in a rehearsal of the first intervals. Later ones keep the losses that they had."""
+        self._latest = intervals
         states = []
         for one in intervals:
             key, limits = id(one.grid), one.limits
@@ -125,6 +137,19 @@ class KnownGrid:
     def networks(self) -> list[PrivateRows]:
         return list(self._networks())
 
+    @property
+    def has_losses(self) -> bool:
+        return any(rehearsed.losses is not None for rehearsed in self._latest)
+
+    def with_marginal_losses(self, regions: Sequence[str]) -> tuple[list[PrivateRows], list[GridState]]:
+        """Return networks and states in which the losses of these regions follow the flows, as last rehearsed."""
+        networks = self.networks
+        states = list(self.states)
+        for number, rehearsed in enumerate(self._latest):
+            networks.append(_with_loss_rows(networks[states[number].network], rehearsed, regions))
+            states[number] = GridState(len(networks) - 1, rehearsed.loss_w)
+        return networks, states
+
     def _networks(self) -> Iterator[PrivateRows]:
         for key, first in self._first.items():
             grid, public, limits = first.grid, first.public, self._limits[key]
@@ -132,18 +157,52 @@ class KnownGrid:
             component = public.component_of(grid.index, network.components[grid.boundary])[network.components]
             balances = values_at_sites(network, (component == np.arange(count)[:, None]).astype(np.float64))
             factors = np.vstack([balances, *(factors for factors, _ in limits.values())])
-            link_factors = np.zeros((len(factors), len(shared.link_ids)))
-            for end in grid.link_ends:
-                link_factors[:, end.link] += end.sign * factors[:, end.bus]
             yield PrivateRows(
                 _site_position(grid),
                 count,
                 (*[Bounds("balance", 0, 0)] * count, *limits),
                 tuple(map(Bounds, shared.link_ids, shared.link_min_w.tolist(), shared.link_max_w.tolist())),
                 factors,
-                link_factors,
+                _link_factors(grid, factors, len(shared.link_ids)),
                 np.array([*[0.0] * count, *(fixed_w for _, fixed_w in limits.values())]),
             )
+
+
+def _with_loss_rows(network: PrivateRows, rehearsed: Rehearsed, regions: Sequence[str]) -> PrivateRows:
+    """Add the market's equation for each loss zone, and a link that withdraws what the zone loses beyond the rehearsal.
+
+    The constant of an equation belongs to the zone's region, which thus gets the surplus of its loss prices.
+    """
+    rows = rehearsed.loss_rows
+    losses = rehearsed.losses
+    assert rows is not None
+    assert losses is not None, "all intervals of a day have losses, or none"
+    public = rehearsed.public
+    owners = np.array([zone.region for zone in public.loss_zones])
+    zones = np.flatnonzero([public.interconnection.region_names[owner] in regions for owner in owners])
+    own_zones = np.flatnonzero(owners[zones] == rehearsed.grid.index)
+    own_rows = len(network.rows) + own_zones
+    factors = np.vstack([network.site_factors, rows.factors[zones]])
+    zone_factors = np.zeros((len(factors), len(zones)))
+    zone_factors[:, own_zones] = -factors[:, : len(losses.zone)] @ losses.shares()
+    zone_factors[own_rows, own_zones] -= 1
+    fixed_w = np.append(network.fixed_w, rows.fixed_w[zones])
+    fixed_w[own_rows] -= losses.loss_w + losses.limit_w
+    return replace(
+        network,
+        rows=(*network.rows, *(Bounds(rows.names[zone], 0, 0) for zone in zones)),
+        links=(*network.links, *(Bounds(rows.names[zone], -NO_LIMIT_W, NO_LIMIT_W) for zone in zones)),
+        site_factors=factors,
+        link_factors=np.hstack([_link_factors(rehearsed.grid, factors, len(network.links)), zone_factors]),
+        fixed_w=fixed_w,
+    )
+
+
+def _link_factors(grid: RegionGrid, site_factors: FloatArray, link_count: int) -> FloatArray:
+    factors = np.zeros((len(site_factors), link_count))
+    for end in grid.link_ends:
+        factors[:, end.link] += end.sign * site_factors[:, end.bus]
+    return factors
 
 
 def _site_position(grid: RegionGrid) -> dict[str, int]:

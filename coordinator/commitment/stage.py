@@ -62,6 +62,7 @@ def region_stage(
     *,
     is_plain: bool = False,
     refines: bool = False,
+    prices_losses: bool = True,
 ) -> Generator[Rehearsal | Refinement | bytes, Any, Planned]:
     """Take one region through the stage. `order` names the regions that take part, in the order of their turns.
 
@@ -71,6 +72,7 @@ def region_stage(
 
     A stage that `is_plain` has no proposals and no bound, so that regions with an earlier release can take part.
     One that `refines` yields a `Refinement` before it finds prices, and then receives a `Focus`.
+    Unless it `prices_losses`, losses stay a fixed demand, as in earlier releases.
 
     Raises MessageError, CommitmentError, InfeasibleError, SolverError.
     """
@@ -99,16 +101,20 @@ def region_stage(
     planned = Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
     if day.reserves is None:
         return planned
-    leader, grid = order[0], (known.networks, known.states)
+    leader = order[0]
+    has_loss_rows = prices_losses and known.has_losses
+    grid = known.with_marginal_losses(order) if has_loss_rows else (known.networks, known.states)
     if refines:
         focus_w = yield Refinement(day, grid, turn.plans[sorted(order).index(day.region)])
         day, planned = with_focus(day, focus_w, rules), planned._replace(focus_w=focus_w)
-        messages = yield disclose(day, *grid)
+        messages = yield disclose(day, known.networks, known.states)
         disclosures, is_leader = read_disclosures(messages, day.region, rules), day.region == leader
         heard = yield dispatch_again(leader, messages, turn.encode(), rules, has_new_steps=True) if is_leader else b""
         # The focus fits how the earlier plans end the day, so they stay.
         again = Turn.decode(heard[leader])
         turn = replace(turn, cost_micro=again.cost_micro, bound_micro=again.bound_micro)
+    if has_loss_rows:
+        disclosures = read_disclosures((yield disclose(day, *grid)), day.region, rules)
     priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules)
     turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
     return planned._replace(plan=with_positions(planned.plan, priced.positions), turn=turn, priced=priced)

@@ -53,6 +53,7 @@ def talk(
     ties_out: Sequence[tuple[str, ...]],
     joined: Collection[str],
     looking: Looking | None = None,
+    prices_losses: bool = False,
 ) -> Generator[bytes, Heard, Outcome]:
     """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
 
@@ -64,7 +65,7 @@ def talk(
     left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
     while True:
         present = [name for name in names if name not in left_out]
-        attempt = _attempt(known, day, ties_out, present, looking)
+        attempt = _attempt(known, day, ties_out, present, looking, prices_losses)
         try:
             said = next(attempt)
             while True:
@@ -87,6 +88,7 @@ def _attempt(
     ties_out: Sequence[tuple[str, ...]],
     present: Sequence[str],
     looking: Looking | None,
+    prices_losses: bool,
 ) -> Generator[bytes, Heard, tuple[Planned, RegionDay]]:
     if looking is not None:
         heard = yield _Foresight(len(ties_out) - day.assets.count).encode()
@@ -94,7 +96,7 @@ def _attempt(
     # The stage tells networks apart by the identity of their grid.
     networks = {ties: (copy(known.grid), known.public.without_ties(ties)) for ties in dict.fromkeys(ties_out)}
     hours = [_Coupling(known, number, *networks[ties], present) for number, ties in enumerate(ties_out)]
-    stage = region_stage(day, present, known.rules, is_plain=looking is None)
+    stage = region_stage(day, present, known.rules, is_plain=looking is None, prices_losses=prices_losses)
     reply: Any = None
     while True:
         try:
@@ -194,7 +196,7 @@ class _Coupling:
                 agent.open_round(decision.opening)
                 if decision.agreement:
                     agent.close()
-                    return Rehearsed(self._grid, self._public, agent.limits(), agent.clearing.loss_w.astype(float))
+                    return Rehearsed.of(self._grid, self._public, agent, agent.clearing)
             for name, vote in heard.items():
                 if not pb.Vote.FromString(vote).intervals[0].accept:
                     raise MessageError(name, f"it still objects after {DEFAULT_ROUND_LIMIT} rounds")

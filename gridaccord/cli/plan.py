@@ -278,7 +278,8 @@ class _Operator:
             if not (alone or number % 10):
                 self._say(f"round {number}: {', '.join(regions)}")
 
-        return await rounds.talk(partial(talk, known, day, ties_out, looking=looking), show, alone=alone)
+        begin = partial(talk, known, day, ties_out, looking=looking, prices_losses=Rule.DAY_AHEAD_LOSSES.applies(view))
+        return await rounds.talk(begin, show, alone=alone)
 
 
 def _offers(case: Case, known: RegionKnowledge, interval: MarketInterval) -> list[Offer]:

@@ -407,15 +407,19 @@ class RegionAgent(OfferingRegion):
         """Compute the region's factors on new flowgates."""
         self._factors.use(replace(self._rows, gates=(*self._rows.gates, *gates)))
 
-    def limits(self) -> RegionLimits:
-        """Return the limits that the hub enforces now. The first region counts the phase shifters of tie-lines."""
+    def limits(self, *, of_losses: bool = False) -> RegionLimits:
+        """Return the limits that the hub enforces now. The first region counts the phase shifters of tie-lines.
+
+        With `of_losses`, return the row of each loss zone instead.
+        """
         rows, factors = self._rows, self._factors.values
         fixed_w = self._factors.loading_w(np.zeros(self._region.network.bus_count, dtype=np.int64))
         if self.index == 0:
             fixed_w += from_fine(integers(gate.base_fine for gate in rows.gates))
         (low_w, high_w), after = rows.bounds_w(), rows.outages.matrix(len(rows.gates))
         factors, fixed_w = np.vstack([factors, after @ factors]), np.append(fixed_w, after @ fixed_w)
-        lines = slice(len(self._public.loss_zones), None)
+        zones = len(self._public.loss_zones)
+        lines = slice(zones) if of_losses else slice(zones, None)
         return RegionLimits(tuple(rows.names[lines]), low_w[lines], high_w[lines], factors[lines], fixed_w[lines])
 
     def submit(self) -> bytes:

@@ -14,6 +14,7 @@ from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.pricing.certificate import TOLERANCE_PRICE
 from coordinator.commitment.pricing.result import Priced
 from coordinator.interval.statements.topics import Interval
+from coordinator.market.flowgate_program import LOSS_ROW
 from coordinator.market.offers import MICRO
 from coordinator.market.outages import OutageFactors
 from coordinator.market.sites import values_at_sites
@@ -91,6 +92,9 @@ class _TrueGrid:
                 continue
             if network.feeders and bounds.name.startswith("stated/"):
                 yield "day-ahead prices and flows in intervals in which a limit of a feeder has a price"
+                return
+            if network.resistance is not None and bounds.name.startswith(LOSS_ROW):
+                yield "day-ahead prices and flows in intervals with marginal losses; no ledger has the rehearsal"
                 return
             if (row := self._row(bounds.name)) is None:
                 yield "", bounds.name, "it has a day-ahead price, but is no limit of the grid"
