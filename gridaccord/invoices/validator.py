@@ -6,12 +6,14 @@ import asyncio
 import io
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 
-from coordinator.ledger.errors import InvalidReadings
+from coordinator.ledger.errors import InvalidReadings, StoreError
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.node.api.submitting import reply_of
 from coordinator.node.between.own_transactions import OwnTransactions
 from coordinator.node.chain.host import ChainHost
@@ -26,6 +28,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _ALONE = Pace(delay_ms=60_000)
 """Nobody waits for this validator, so no block may time out while the process is busy with files."""
+_PATIENCE_S = 120
 
 
 class OwnValidator:
@@ -52,17 +55,19 @@ class OwnValidator:
 
 @asynccontextmanager
 async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
-    """Run a chain's validator while the block of code runs. Raises StoreError."""
+    """Run a chain's validator while the block of code runs. Raises StoreError, also if the chain stands still."""
     signer, name, log = load_key(home.validator_key), validator_of(home.settings.organization), Log(io.StringIO())
     metrics = ChainMetrics(NodeMetrics(), chain)
     host = ChainHost(
         home.genesis(chain), _ALONE, signer, home.chain_folder(chain), _to_nobody, _to_nobody, _to_nobody, metrics, log
     )
+    _undo_interrupted_start(home.chain_folder(chain), host.genesis.chain_id, signer.public_key)
     await host.open()
     own = OwnTransactions(host, signer, name)
     try:
         async with asyncio.TaskGroup() as tasks:
-            running = tasks.create_task(host.run()), tasks.create_task(Invoicing(host, own.submit, name, log).run())
+            duties = host.run(), Invoicing(host, own.submit, name, log).run(), _watch_progress(host)
+            running = [tasks.create_task(duty) for duty in duties]
             yield OwnValidator(home, host, own)
             for task in running:
                 task.cancel()
@@ -70,6 +75,33 @@ async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
         raise first_error(group) from None
     finally:
         await host.close()
+
+
+def _undo_interrupted_start(folder: Path, chain_id: bytes, public_key: bytes) -> None:
+    """Remove the files of a first start that ended before the ledger existed.
+
+    A node takes them as a sign of lost votes, and asks its peers. This validator has none, so it would wait forever.
+    """
+    guard_path = folder / "sign.guard"
+    if (folder / "ledger.sqlite").exists() or not guard_path.exists():
+        return
+    with SignGuard(guard_path, chain_id, public_key) as guard:
+        if not guard.votes() and guard.floor == (0, 0):
+            (folder / "consensus.journal").unlink(missing_ok=True)
+            guard_path.unlink()
+
+
+async def _watch_progress(host: ChainHost) -> None:
+    """Raise StoreError if the chain stops growing. Even an idle chain makes a block each second."""
+    still_s = 0
+    # Unlike a clock, a count leaves out the time in which the process is suspended, or busy with files.
+    while still_s < _PATIENCE_S:
+        height = host.durable_state.header.height
+        await asyncio.sleep(1)
+        still_s = still_s + 1 if host.durable_state.header.height == height else 0
+    problem = f"the ledger has made no block for {_PATIENCE_S} s"
+    remedy = "check this machine's clock and disk; if a file was lost, restore this whole folder from one backup"
+    raise StoreError(f"{host.writer.folder}: {problem}; {remedy}")
 
 
 def _to_nobody(*_: object) -> Any:

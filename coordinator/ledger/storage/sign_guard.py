@@ -115,8 +115,8 @@ class SignGuard(ClosableFile):
         """Return every vote above the floor."""
         return tuple(vote for votes in self._votes.values() for vote in votes)
 
-    def remember(self, votes: Sequence[Vote]) -> None:
-        """Record votes before their signatures are sent. If this raises SigningRefused, no signature may be sent.
+    def check(self, votes: Sequence[Vote]) -> list[Vote]:
+        """Return the votes that are not recorded yet, and record nothing. Raises SigningRefused for a conflict.
 
         The guard accepts a repeat of a recorded vote, because signing it again gives the same bytes.
         """
@@ -126,6 +126,11 @@ class SignGuard(ClosableFile):
             _check(vote, known, self._floor)
             if vote not in known:
                 new.append(vote)
+        return new
+
+    def remember(self, votes: Sequence[Vote]) -> None:
+        """Record votes before their signatures are sent. If this raises SigningRefused, no signature may be sent."""
+        new = self.check(votes)
         if new:
             self._append(b"".join(_record(vote) for vote in new))
         for vote in new:

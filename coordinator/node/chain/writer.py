@@ -3,16 +3,19 @@
 A `Batch` holds writes that the consensus core has asked for, and the messages that may be sent afterwards. A batch is
 written in this order:
 
-1. Votes go to the sign guard, a file that keeps the node from signing conflicting votes. This write is not synced.
-2. Final blocks, if there are any, go to the ledger.
-3. All records, including the votes, go to the journal together with the payloads.
+1. Final blocks, if there are any, go to the ledger.
+2. All records, including the votes, go to the journal together with the payloads.
+3. Votes go to the sign guard, a file that keeps the node from signing conflicting votes. This write is not synced.
 
-The messages are sent once the ledger and the journal are durable. A batch without final blocks needs only one sync.
+The guard checks the votes before the first write, and the messages are sent after the last. A batch without final
+blocks needs only one sync.
 
-A crash between these writes is harmless. If the node crashes after the first write, the guard may hold a vote that was
-never sent. At the next start, the core gets this vote back and signs nothing that conflicts with it. If the node
-crashes after the second write, it keeps the blocks but loses the batch's journal records. It does not need those
-records: they concern either views that are already over, or messages that were never sent.
+A crash between these writes is harmless. After the first write, the node keeps the blocks but loses the batch's journal
+records. It does not need them: they concern either views that are already over, or messages that were never sent. After
+the second write, the next start copies the votes from the journal to the guard.
+
+The guard must come last. A restarted node counts the guard's votes again, and those of a lone validator decide a block.
+If that block were not on the disk, nobody would have it, and the chain could never go on.
 """
 
 from __future__ import annotations
@@ -179,12 +182,13 @@ class Writer:
     def _write(self, batch: Batch) -> float:
         started = time.perf_counter()
         votes = [_guarded(record) for record in batch.records if isinstance(record, VoteRecord)]
-        if votes:
-            self.guard.remember(votes)
+        self.guard.check(votes)
         if batch.finalized:
             self.submit(self._write_ledger, batch.finalized).result()
         self.journal.drop(batch.drop_payloads)
         self.journal.append([encode_record(record) for record in batch.records], batch.payloads)
+        if votes:
+            self.guard.remember(votes)
         self.journal.drop([entry.block.header.payload_digest for entry in batch.finalized])
         if batch.final_round is not None:
             self.guard.raise_floor(*batch.final_round)

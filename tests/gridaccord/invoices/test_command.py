@@ -182,6 +182,50 @@ def test_an_interrupted_command_can_be_repeated(folder, step, stop):
     assert [one["number"] for one in ran.json["invoices"]] == [1, 2, 3, 4]
 
 
+KILLED_AFTER_WRITE = """
+import os, pkgutil, signal, sys
+import gridaccord
+
+folder, kind, method, step = sys.argv[1:]
+kind = pkgutil.resolve_name(f"coordinator.ledger.storage.{kind}")
+write = getattr(kind, method)
+
+def write_and_die(*arguments):
+    write(*arguments)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+def progress(line):
+    if step in line:
+        setattr(kind, method, write_and_die)
+
+progress("start")
+gridaccord.invoice(folder, "2025-06", progress=progress)
+"""
+
+
+@slow
+@pytest.mark.parametrize(
+    "write",
+    [("sign_guard:SignGuard", "remember", "issue the invoices"), ("journal_file:JournalFile", "create", "start")],
+)
+def test_a_command_that_is_killed_between_two_writes_can_be_repeated(folder, write):
+    killed = subprocess.run([sys.executable, "-c", KILLED_AFTER_WRITE, folder, *write], cwd=ROOT, check=False)
+    assert killed.returncode == -signal.SIGKILL
+    assert_right(invoice(folder, "2025-06"), Street.draw("2025-06", 3, 1, months=2, step_s=3600), "2025-06")
+    assert_books_add_up(folder)
+
+
+@slow
+@pytest.mark.parametrize("lost", ["consensus.journal", "ledger.sqlite"])
+def test_a_ledger_that_cannot_grow_ends_the_command_with_one_line(folder, lost, monkeypatch):
+    invoice(folder, "2025-06")
+    ledger_path(folder).with_name(lost).unlink()
+    monkeypatch.setattr("gridaccord.invoices.validator._PATIENCE_S", 1)
+    ran = invoice(folder, "2025-07")
+    assert (ran.code, ran.err.count("\n")) == (1, 1)
+    assert "has made no block" in ran.err
+
+
 @slow
 def test_mistakes_get_one_line_and_lose_nothing(folder):
     def error(*arguments):

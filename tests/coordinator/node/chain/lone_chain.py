@@ -19,14 +19,14 @@ VALIDATOR, PARTICIPANT = "alpha-validator", "alpha"
 SIGNER, PARTICIPANT_SIGNER = Ed25519Signer(b"\1" * 32), Ed25519Signer(b"\2" * 32)
 
 
-def genesis() -> Genesis:
+def genesis(epoch_length: int = 10_000) -> Genesis:
     """Return a genesis document with one validator, which has some money."""
     content = {
         "format": FORMAT,
         "name": "lone",
         "time_ms": int(time.time() * 1000) - 1000,
         "version": 1,
-        "epoch_length": 10_000,
+        "epoch_length": epoch_length,
         "validators": [{"name": VALIDATOR, "public_key": SIGNER.public_key.hex()}],
         "participants": [{"name": PARTICIPANT, "public_key": PARTICIPANT_SIGNER.public_key.hex()}],
         "devices": [],

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from coordinator.consensus.journal import CertifiedRecord, FloorRecord, Record, VoteRecord
 from coordinator.consensus.signing import Ed25519Scheme, VoteKind
-from coordinator.ledger.errors import GuardCorrupt, JournalCorrupt, StoreFull
+from coordinator.ledger.errors import GuardCorrupt, JournalCorrupt, SigningRefused, StoreFull
 from coordinator.ledger.storage.journal_file import JournalFile
+from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.chain.writer import Batch, Recovered, Writer
@@ -192,8 +194,45 @@ def test_a_crash_between_ledger_and_journal_loses_only_unsent_votes(
     found = files.reopen()
     assert files.height == 1
     assert not found.must_rejoin
-    assert found.records == (vote(1), vote(9)), "the guard has the one above the final view"
+    assert found.records == (vote(1),)
     files.writer.close()
+
+
+def test_a_conflicting_vote_reaches_no_file(files: Files) -> None:
+    files.write(vote(1))
+    with pytest.raises(SigningRefused):
+        files.write(replace(vote(1), digest=bytes(32)), blocks=1)
+    assert files.reopen().records == (vote(1),)
+    assert files.height == 0
+    files.writer.close()
+
+
+@pytest.mark.parametrize(("kind", "method"), [(Store, "commit"), (JournalFile, "append"), (SignGuard, "remember")])
+def test_a_lone_validator_goes_on_after_a_crash_behind_any_write(tmp_path, monkeypatch, kind, method) -> None:
+    """A copy of the folder is what a kill would leave. The blocks span the end of an epoch."""
+    chain = genesis(epoch_length=3)
+    write = getattr(kind, method)
+    crashes: list[Path] = []
+
+    def write_and_copy(*arguments: object) -> None:
+        write(*arguments)
+        crashes.append(shutil.copytree(tmp_path / "node", tmp_path / str(len(crashes))))
+
+    async def grow(folder: Path, blocks: int) -> None:
+        async with running(folder, of=chain, heartbeat_ms=0) as host:
+            wanted = host.durable_state.header.height + blocks
+            while host.durable_state.header.height < wanted:
+                await host.new_block.wait()
+
+    (tmp_path / "node").mkdir()
+    with monkeypatch.context() as patch:
+        patch.setattr(kind, method, write_and_copy)
+        asyncio.run(grow(tmp_path / "node", 4))
+    assert crashes
+    for folder in crashes:
+        before = headers_of(folder / "ledger.sqlite")
+        asyncio.run(grow(folder, 2))
+        assert headers_of(folder / "ledger.sqlite")[: len(before)] == before
 
 
 def test_a_verdict_without_its_payload_is_dropped(files: Files) -> None:
