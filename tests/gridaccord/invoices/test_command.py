@@ -8,7 +8,8 @@ import subprocess
 import sys
 import time
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
+from itertools import pairwise
 from random import Random
 
 import pytest
@@ -38,6 +39,22 @@ def test_the_example_gives_its_right_invoices(tmp_path):
     assert not ran.json["warnings"]
     assert not any(one["estimated"] for one in ran.json["invoices"])
     assert len(list(tmp_path.glob("invoices/2025-06/*.html"))) == 6
+
+
+def test_a_weekend_rate_applies_on_local_saturdays_and_sundays(tmp_path):
+    """Each hour of day n takes n kWh. The weekend days of June 2025 add up to 145, and the others to 320."""
+    rates = "[{days: [sat, sun], price: 0.1}, {price: 0.3}]"
+    (tmp_path / "tariffs.yaml").write_text(
+        f"currency: EUR\ntime_zone: Europe/Vienna\nvat_percent: 0\ntariffs:\n  home:\n    per_kwh: {rates}\n"
+    )
+    (tmp_path / "customers.csv").write_text("customer,meter,tariff,from\nC1,M1,home,2025-06-01\n")
+    times = [datetime.fromisoformat("2025-06-01T00:00+02:00") + timedelta(hours=hour) for hour in range(30 * 24 + 1)]
+    rows = [f"{start.isoformat()},{end.isoformat()},{start.day}" for start, end in pairwise(times)]
+    (tmp_path / "meters").mkdir()
+    (tmp_path / "meters/M1.csv").write_text("\n".join(["start,end,import kWh", *rows, ""]))
+    (issued,) = invoice(tmp_path, "2025-06").json["invoices"]
+    assert {line["price"]: line["kwh"] for line in issued["lines"]} == {0.1: 24 * 145, 0.3: 24 * 320}
+    assert issued["total"] == 348 + 2304
 
 
 @slow

@@ -66,6 +66,14 @@ def test_the_ring_has_its_known_values():
     same(result.totals[["production_cost", "redispatch_cost"]], [45_400, 14_500])
 
 
+def test_a_phase_shifter_moves_the_margins():
+    """A shift of 0.05 rad drives 10 MW backwards around the ring, whose reactance is 0.5 pu."""
+    branches = ring()["branches"].assign(shift_deg=[np.degrees(0.05), 0, 0, 0, 0])
+    margins = ga.Study(ring(branches=branches), convention="matpower").simulate(pricing="flow-based").margins
+    same(margins["forward"].iloc[1], [186, 616, 616, 616, 616])
+    same(margins["reverse", "hill-port"], [320, 214, 214])
+
+
 def test_without_the_minimum_margin_less_is_traded():
     study = ga.Study(ring(), pricing="flow-based", min_margin=0)
     for result in (study.simulate(), ga.Study(ring()).simulate(pricing=ga.FlowBased(min_margin=0))):

@@ -89,6 +89,12 @@ def test_a_table_corrects_the_impedance(read, winding, control, table, reactance
     assert case.grid.branches[-1].reactance_pu == pytest.approx(reactance_pu)
 
 
+def test_both_ratios_of_a_transformer_count(read):
+    """The impedance lies between two ideal transformers, so it acts like 0.2 * 1.2 * 1.25 beside the line's 0.2."""
+    case = read(raw({"TRANSFORMER": "1,3,0,'T'\n0,0.2\n1.2\n1.25"}))
+    assert flows(case) == pytest.approx({"L-1-2-1": 0, "L-1-3-1": 60, "T-1-3-T": 40}, abs=1e-4)
+
+
 def test_a_table_of_version_33(read):
     record = "1,3,0,'T'\n0,0.2\n1,0,0,0,0,0,0,0,1.1,0.9,1.1,0.9,33,1\n1"
     case = read(raw({"TRANSFORMER": record, "IMPEDANCE CORRECTION": "1,0.9,2,1,2,1.1,2"}, 33))
