@@ -59,6 +59,7 @@ from gridaccord.scenario.scenario import (
 )
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
+from gridaccord_base.combinations import Option, check_combination
 from topology.ac.feeders import check_has_feeders, feeder_warnings, market_network, with_reactive_of
 from topology.arrays import FloatArray
 from topology.case_files import choose_regions
@@ -411,12 +412,7 @@ def _with_co2_price(
 ) -> tuple[Case, list[MarketInterval]]:
     """Return the case, and some of its intervals, with the price of CO2 in their costs."""
     emissions, price = Emissions(case), scenario.co2_price
-    for is_wrong, problem in (
-        (is_saved, "the units keep their saved dispatch, whatever they cost; set `saved` to false"),
-        (scenario.plan, "PyPSA's results do not know this price; leave out `plan`"),
-    ):
-        if is_wrong:
-            raise ConfigurationError(f"co2_price: {problem}")
+    check_combination(ConfigurationError, {Option.CO2_PRICE: price, Option.SAVED: is_saved, Option.PLAN: scenario.plan})
     priced = [replace(one, changes=emissions.priced_values(one.changes, price)) for one in intervals]
     return emissions.priced_case(price), priced
 
@@ -429,20 +425,19 @@ def pricing_warnings(unused: Sequence[str]) -> list[str]:
 
 def _check_keys(scenario: Scenario, on_chains: bool) -> None:
     """Raise ConfigurationError for a key that chains or the day-ahead stage cannot follow."""
-    if (on_chains or scenario.commitment) and (scenario.segments or 0) > STEPS_MAX:
-        raise ConfigurationError(f"segments: chains and plans take offers of up to {STEPS_MAX} steps; give no more")
-    if scenario.voltage and (scenario.commitment or scenario.day_ahead):
-        raise ConfigurationError(
-            "voltage: the day-ahead stage knows no voltages; leave out `commitment` and `day_ahead`"
-        )
-    for key, is_set, problem in (
-        (f"pricing {scenario.pricing}", scenario.pricing != "nodal", "a chain can verify only nodal prices"),
-        ("min_margin", scenario.min_margin != DEFAULT_MIN_MARGIN, "a chain can verify only nodal prices"),
-        ("plan", scenario.plan, "chains cannot follow PyPSA's results"),
-        ("market.window_per_mwh", scenario.market.window_per_mwh != DEFAULT_WINDOW_PER_MWH, "nodes keep their own"),
-    ):
-        if on_chains and is_set:
-            raise ConfigurationError(f"{key}: {problem}; remove the key, or use a sweep or a study from Python")
+    used = {
+        Option.CHAINS: on_chains,
+        Option.COMMITMENT: scenario.commitment,
+        Option.DAY_AHEAD: scenario.day_ahead,
+        Option.MANY_SEGMENTS: (scenario.segments or 0) > STEPS_MAX,
+        Option.VOLTAGE: scenario.voltage,
+        # A simulation can replace the scenario's rule, so it checks its own.
+        Option.OTHER_PRICING: on_chains and scenario.pricing != "nodal",
+        Option.MIN_MARGIN: scenario.min_margin != DEFAULT_MIN_MARGIN,
+        Option.PLAN: scenario.plan,
+        Option.WINDOW: scenario.market.window_per_mwh != DEFAULT_WINDOW_PER_MWH,
+    }
+    check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {scenario.pricing}`"})
 
 
 def _notes(
@@ -512,8 +507,8 @@ def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
     """Return the intervals to run. A case without series or a load profile has its constant demand in each hour."""
     profile, wanted, source = scenario.load_profile, scenario.intervals, scenario.shown_case
     if profile is not None:
-        if case.series:
-            raise ConfigurationError(f"load_profile: {source} has series.csv; use only one of the two")
+        used = {Option.LOAD_PROFILE: True, Option.SERIES: case.series}
+        check_combination(ConfigurationError, used, {Option.SERIES: f"the series of {source}"})
         case = with_load_profile(case, profile.start, timedelta(minutes=profile.minutes), profile.factors)
     elif not case.series:
         if (wanted or 1) > MOST_UNDATED_HOURS:

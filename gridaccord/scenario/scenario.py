@@ -48,6 +48,7 @@ from gridaccord.scenario.stores import (
     Vehicle,
     WaterPump,
 )
+from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.identities import counted_settings
 from topology.case_files import actual_files, case_files, commitment_files, read_case, regions_file
 from topology.csv_folder import write_csv_folder
@@ -404,19 +405,18 @@ class Scenario(Strict):
 
     @model_validator(mode="after")
     def _day_ahead_commits_units(self) -> Scenario:
-        for key in ("forecast_errors", "real_time_minutes"):
-            if getattr(self, key) is not None and not self.day_ahead:
-                raise ValueError(f"`{key}` needs a market in two stages; add `day_ahead: true`")
         vars(self)["commitment"] |= self.day_ahead
-        if self.look_ahead_h != LOOK_AHEAD_H and not self.commitment:
-            raise ValueError("`look_ahead_h` needs a day-ahead stage; add `commitment: true`")
-        return self
-
-    @model_validator(mode="after")
-    def _one_key_decides_which_units_run(self) -> Scenario:
-        if self.commitment and (self.plan or self.minimums):
-            key, other = "day_ahead" if self.day_ahead else "commitment", "plan" if self.plan else "minimums"
-            raise ValueError(f"`{key}` and `{other}` both decide which units run; give only one")
+        used = {
+            Option.COMMITMENT: self.commitment,
+            Option.DAY_AHEAD: self.day_ahead,
+            Option.FORECAST_ERRORS: self.forecast_errors,
+            Option.REAL_TIME_MINUTES: self.real_time_minutes,
+            Option.LOOK_AHEAD: self.look_ahead_h != LOOK_AHEAD_H,
+            Option.PLAN: self.plan,
+            Option.KEPT_MINIMUMS: self.minimums == "kept",
+            Option.RELAXED_MINIMUMS: self.minimums == "relaxed",
+        }
+        check_combination(ValueError, used)
         return self
 
     @model_validator(mode="after")

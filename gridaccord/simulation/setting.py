@@ -20,6 +20,7 @@ from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, nodal, pricing_rule, rule_name, unused_inputs
+from gridaccord_base.combinations import Option, check_combination
 from topology.arrays import FloatArray
 from topology.errors import suggestion
 from topology.grid import LINK_LOSSES, Case
@@ -70,11 +71,12 @@ class Setting:
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
         market = market.reshaped(tuple(reshapes))
-        if scenario.day_ahead and self.rule is not nodal:
-            problem = f"pricing {rule_name(self.rule)}: `day_ahead` settles both stages at nodal prices"
-            raise ConfigurationError(f"{problem}; use `commitment` with this rule, or nodal pricing")
+        used = {Option.DAY_AHEAD: scenario.day_ahead, Option.OTHER_PRICING: self.rule is not nodal}
+        check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(self.rule)}`"})
         if self.groups is not None:
-            check_supported(market.network_of(market.case.grid), commitment=scenario.commitment)
+            check_supported(
+                market.network_of(market.case.grid), commitment=scenario.commitment, day_ahead=scenario.day_ahead
+            )
         grid, stores = market.case.grid, [site.store for site in market.parameters.stores]
         self.units = {unit.id: grid.resource_names[unit.id] for unit in grid.resources if unit.in_service}
         self.bidding = self.units | {store.name: store.name for store in stores}

@@ -106,7 +106,7 @@ def test_an_address_of_another_machine_is_refused_before_anything_is_written(tmp
         ({"faults": [SILENT | {"region": "nord"}]}, "faults[0].region: there is no region nord; did you mean north?"),
         ({"faults": [KILL | {"validators": "alfa"}]}, "faults[0].validators: there is no organization alfa; did you"),
         ({"faults": [KILL, OUTAGE]}, "faults[1].line: region north has no line 7; use 1"),
-        ({"load_profile": PROFILE}, "load_profile: CASE has series.csv; use only one of the two"),
+        ({"load_profile": PROFILE}, "`load_profile` does not work with the series of CASE"),
     ],
 )
 def test_a_scenario_with_unknown_elements_is_refused(tmp_path: Path, changes: dict[str, object], message: str) -> None:

@@ -220,8 +220,8 @@ def test_real_time_has_the_steps_of_the_actual_values_or_their_means(minutes, wi
         (series({"demand:south": [150_000] * 4}), {}, "actual.csv: .*look like kW"),
         (series({"available:wind": [70] * 240}, minutes=1), {}, "to use their means, set real_time_minutes"),
         (None, {"real_time_minutes": 25}, "real_time_minutes: 25 does not fit"),
-        (None, {"pricing": "zonal"}, "pricing zonal.*`day_ahead` settles both stages at nodal prices"),
-        (None, {"minimums": "kept"}, "`day_ahead` and `minimums`"),
+        (None, {"pricing": "zonal"}, "`pricing: zonal` does not work with `day_ahead`"),
+        (None, {"minimums": "kept"}, "`minimums: kept` does not work with `day_ahead`"),
     ],
 )
 def test_bad_input_is_refused_by_name(actual, keys, message):
@@ -232,7 +232,7 @@ def test_bad_input_is_refused_by_name(actual, keys, message):
 def test_unused_actual_values_get_a_warning():
     with pytest.warns(UserWarning, match=r"actual.csv\) are not used; they are for a market with `day_ahead`"):
         assert ga.Study(windy()).simulate().totals["production_cost"] == 19700
-    with pytest.raises(ga.GridAccordError, match="add `day_ahead: true`"):
+    with pytest.raises(ga.GridAccordError, match="needs `day_ahead`"):
         ga.Study(windy(), forecast_errors={"demand": 0.1})
 
 

@@ -69,8 +69,8 @@ def test_perfect_foresight_lets_a_battery_relieve_the_voltage(tmp_path):
     ("grid", "keys", "problem"),
     [
         (sunny_lane(voltage=ReactiveData()), {}, "voltage: no part of the grid hangs on a single bus"),
-        (sunny_lane(), {"commitment": True}, "voltage: the day-ahead stage knows no voltages"),
-        (sunny_lane(), {"day_ahead": True}, "voltage: the day-ahead stage knows no voltages"),
+        (sunny_lane(), {"commitment": True}, "`voltage`.* the day-ahead stage knows no voltages"),
+        (sunny_lane(), {"day_ahead": True}, "`voltage`.* the day-ahead stage knows no voltages"),
         (
             sunny_lane(buses=tuple(replace(bus, area=bus.id) for bus in sunny_lane().buses)),
             {},
