@@ -22,6 +22,7 @@ from coordinator.day_ahead.books import (
     SidePayments,
 )
 from coordinator.day_ahead.settling import settle
+from coordinator.day_ahead.uplift import DELIVERED_PERCENT as DELIVERED_PERCENT
 from coordinator.day_ahead.uplift import day_lines
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.interval.chain.region import Billed, RegionIntervals, pay

@@ -9,13 +9,13 @@ from coordinator.commitment.disclosure import Turn
 from coordinator.commitment.stage import Planned, Say, Stage, quiet
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.books import DayPlan
-from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.real_time import stored_real_time
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.day_ahead.planning import plans_for_chains as plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
 
 _FILE = "plans.bin"
@@ -38,15 +38,6 @@ class _Days(Record):
 def make_plans(market: ScenarioMarket, say: Say = quiet) -> list[PlannedDay]:
     """Take all regions through the day-ahead stage in this process. Raises CommitmentError, SolverError."""
     return list(market.planned_days(say))
-
-
-def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:
-    """Return each region's plan as its chain takes it."""
-    span = Interval(day.intervals[0].start_s, day.intervals[-1].end_s - day.intervals[0].start_s)
-    return {
-        region: DayPlan(span, own.assets, day.stage.planned[region].plan, tuple(own.reserve_w), day.priced.get(region))
-        for region, own in day.inputs.items()
-    }
 
 
 def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:

@@ -18,7 +18,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.day_ahead import as_planned, make_plans, plans_for_chains, store_plans, stored_plans
 from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
-from gridaccord.runner.real_time import rehearse, store_real_time
+from gridaccord.runner.real_time import rehearse, store_real_time, stored_real_time
 from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals
@@ -99,6 +99,7 @@ def prepare(
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),
+        instructions=stored_real_time(folder).instructions if scenario.day_ahead else (),
     )
 
 

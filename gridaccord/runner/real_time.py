@@ -12,6 +12,7 @@ from pydantic import TypeAdapter, ValidationError
 from actors.fleet.plan import Course
 from coordinator.commitment.model import Unit
 from coordinator.commitment.stage import Say
+from coordinator.day_ahead.books import Instruction
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
@@ -38,6 +39,7 @@ class RealTime:
     curves: dict[str, list[Curve]]
     courses: dict[str, Course]
     units: list[list[tuple[Unit, tuple[bool, ...]]]]
+    instructions: tuple[Instruction, ...] = ()
 
     def applied_to(self, market: ScenarioMarket) -> ScenarioMarket:
         """Return the market whose devices follow these courses."""
@@ -63,6 +65,7 @@ def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay]
         {name: [Curve.of(one[name]) for one in offers] for name in offers[0]},
         {name: replace(one.course, ahead=stages.asked.get(name, {})) for name, one in stages.bidders.items()},
         [[(unit, real.on) for _, unit, real in day.units] for day in stages.accounts.passed],
+        tuple(instruction for day in stages.accounts.passed for instruction in day.instructions),
     )
 
 

@@ -9,21 +9,17 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.costs import (
-    as_operated,
-    day_cost_micro,
-    shares_micro,
-    side_payment_micro,
-    switching_costs_micro,
-)
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Unit, UnitPlan
 from coordinator.commitment.pricing.settlement import Payment, payments
+from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
+from coordinator.day_ahead.uplift import day_lines
+from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.scenario.day_ahead.planning import Account, PlannedDay
+from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.simulation.book import Book
 from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW
+from topology.validation import counted
 
 Operated = Sequence[tuple[str, Unit, UnitPlan]]
 """Each planned unit of a day: its region, its true model in real time, and when and at what power it ran."""
@@ -63,6 +59,7 @@ class RealDay(NamedTuple):
     intervals: Sequence[MarketInterval]
     units: Operated
     accounts: Sequence[Account]
+    instructions: Sequence[Instruction] = ()
 
 
 class Due(NamedTuple):
@@ -76,7 +73,7 @@ class Due(NamedTuple):
 class _Billed(NamedTuple):
     timed: MarketInterval
     power_w: IntArray
-    revenue_micro: FloatArray
+    deliveries: Mapping[str, Delivery]
 
 
 class DayAccounts:
@@ -95,9 +92,10 @@ class DayAccounts:
         """`days` may still grow. `names` and `sites` are those of all resources."""
         self._days = days
         self._place = {name: place for place, name in enumerate(names)}
-        self._regions = np.array([market.region_of_site[site] for site in sites] if market else [])
+        self._regions = [market.region_of_site[site] for site in sites] if market else []
         self._buses = tuple(market.case.grid.bus_position) if market else ()
         self._billed: dict[int, _Billed] = {}
+        self._without_consumers: frozenset[str] = frozenset()
         self.results: dict[int, dict[str, tuple[int, float]]] = {}
         self.passed: list[RealDay] = []
         self.totals = dict.fromkeys(("day_ahead_payments", "reserve_payments", "reserve_cost"), 0.0)
@@ -114,9 +112,15 @@ class DayAccounts:
         """The money of each planned unit on each day that has passed."""
         return [account for day in self.passed for account in day.accounts]
 
+    @property
+    def warnings(self) -> list[str]:
+        """A warning if operators have paid uplift."""
+        problem = "regions whose operator pays the side payments, because they have no consumers"
+        return [counted(problem, sorted(self._without_consumers))] if self._without_consumers else []
+
     def due(self, timed: MarketInterval, power_w: FloatArray, paid_per_h: FloatArray) -> tuple[FloatArray, FloatArray]:
         """Return each resource's cost of starts and stops, and its side payment. Both are zero until a day ends."""
-        return self.close(timed, power_w, np.zeros(len(power_w)), paid_per_h)[:2]
+        return self.close(timed, power_w, _mean_price(power_w, paid_per_h) * (MILLION << PRICE_BITS), paid_per_h)[:2]
 
     def close(
         self,
@@ -124,32 +128,40 @@ class DayAccounts:
         power_w: FloatArray,
         price: FloatArray,
         paid_per_h: FloatArray,
-        book: Book | None = None,
         operated: Operated | None = None,
+        instructions: Sequence[Instruction] = (),
     ) -> Due:
-        """Settle an interval. `price` is by resource, in the unit of schedules, and `book` has the cleared offers.
+        """Settle an interval. `price` is the LMP of each resource, in the unit of schedules.
 
-        If units can leave their plan, give `operated` with the last interval of a day.
+        If units can leave their plan, give `operated` and `instructions` with the last interval of a day.
         """
         due = Due(np.zeros(len(self._place)), np.zeros(len(self._place)))
         if not self._days:
             return due
         day = next(day for day in reversed(self._days) if day.intervals[0].start_s <= timed.start_s)
-        revenue_micro = paid_per_h * timed.duration_s / SECONDS_PER_HOUR * MILLION
+        paid = self._positions_paid(day, timed, price) if day.priced else {}
         if day.priced:
-            paid = self._positions_paid(day, timed, price)
-            for name, payment in paid.items():
-                revenue_micro[self._place[name]] += payment.revenue - payment.reserve_cost
             due = due._replace(sold=self._sold(day, timed, paid, paid_per_h, due))
         else:
-            mean_price = np.divide(paid_per_h * W_PER_MW, power_w, out=np.zeros_like(power_w), where=power_w != 0)
+            mean_price = _mean_price(power_w, paid_per_h)
             places = ((name, self._place[name]) for name in day.outputs)
             self.results[timed.start_s] = {name: (round(power_w[at]), float(mean_price[at])) for name, at in places}
-        self._billed[timed.start_s] = _Billed(timed, np.rint(power_w).astype(np.int64), revenue_micro)
+        # A pricing rule may pay more or less than the LMP, and may even pay a unit that produces nothing.
+        extra_micro_per_h = paid_per_h * MILLION - power_w * price / (MILLION << PRICE_BITS)
+        deliveries = {}
+        for _, unit, _ in day.units:
+            place = self._place[unit.name]
+            earned = round(extra_micro_per_h[place] * timed.duration_s / SECONDS_PER_HOUR)
+            if payment := paid.get(unit.name):
+                earned += payment.revenue - payment.reserve_cost
+            deliveries[unit.name] = Delivery.in_full(
+                round(power_w[place]), round(price[place]), timed.duration_s, earned
+            )
+        self._billed[timed.start_s] = _Billed(timed, np.rint(power_w).astype(np.int64), deliveries)
         if timed.end_s == day.intervals[-1].end_s:
             starts_s = range(day.intervals[0].start_s, timed.end_s, timed.duration_s)
             if all(start_s in self._billed for start_s in starts_s):
-                self._end_day(day, [self._billed.pop(start_s) for start_s in starts_s], operated, due)
+                self._end_day(day, [self._billed.pop(start_s) for start_s in starts_s], operated, instructions, due)
         return due
 
     def _positions_paid(self, day: PlannedDay, timed: MarketInterval, price: FloatArray) -> dict[str, Payment]:
@@ -191,7 +203,14 @@ class DayAccounts:
             due.switching_cost,
         )
 
-    def _end_day(self, day: PlannedDay, billed: Sequence[_Billed], operated: Operated | None, due: Due) -> None:
+    def _end_day(
+        self,
+        day: PlannedDay,
+        billed: Sequence[_Billed],
+        operated: Operated | None,
+        instructions: Sequence[Instruction],
+        due: Due,
+    ) -> None:
         """Enter the costs of starts and stops, and the side payments, into `due`."""
         power_w = np.array([interval.power_w for interval in billed]).T
         duration_s = billed[0].timed.duration_s
@@ -199,18 +218,27 @@ class DayAccounts:
             (region, unit, replace(plan, power_w=tuple(power_w[self._place[unit.name]].tolist())))
             for region, unit, plan in day.units
         ]
-        accounts = []
-        for (region, unit, real), (_, offered, plan) in zip(operated, day.units, strict=True):
-            place = self._place[unit.name]
-            revenue = round(sum(interval.revenue_micro[place] for interval in billed))
-            cost = day_cost_micro(unit, real.on, real.power_w, duration_s)
-            paid = side_payment_micro(*as_operated(offered, plan.on, real.power_w), real.power_w, duration_s, revenue)
-            if day.priced:
-                withdrawn_w = (np.maximum(-power_w, 0).sum(axis=1) * (self._regions == region)).tolist()
-                paid *= any(withdrawn_w)
-                due.side_payment[:] -= np.array(shares_micro(paid, withdrawn_w)) * day.scale
-            money = (cost, sum(switching_costs_micro(unit, real.on)), revenue, paid)
-            accounts.append(account := Account(unit.name, region, *(amount * day.scale for amount in money)))
-            due.switching_cost[place] = account.switching_cost
-            due.side_payment[place] += account.side_payment
-        self.passed.append(RealDay(day, [interval.timed for interval in billed], operated, accounts))
+        withdrawn_wh = (np.maximum(-power_w, 0).sum(axis=1) * duration_s // SECONDS_PER_HOUR).tolist()
+        credit_of: dict[str, SidePayment] = {}
+        for region, planned in plans_for_chains(day).items():
+            names = [unit.name for unit in planned.assets.units]
+            deliveries = [Deliveries(tuple(interval.deliveries[name] for name in names)) for interval in billed]
+            members = (pair for pair in self._place.items() if not self._regions or self._regions[pair[1]] == region)
+            for line in day_lines(
+                planned, deliveries, {name: withdrawn_wh[place] for name, place in members}, instructions
+            ):
+                if line.resource:
+                    credit_of[line.resource] = line
+                if name := line.resource or line.owner:
+                    due.side_payment[self._place[name]] += line.amount * day.scale
+                else:
+                    self._without_consumers |= {region}
+        accounts = [day.account(region, unit, real, credit_of[unit.name]) for region, unit, real in operated]
+        for account in accounts:
+            due.switching_cost[self._place[account.unit]] = account.switching_cost
+        self.passed.append(RealDay(day, [interval.timed for interval in billed], operated, accounts, instructions))
+
+
+def _mean_price(power_w: FloatArray, paid_per_h: FloatArray) -> FloatArray:
+    """Return what each resource gets per MWh."""
+    return np.asarray(np.divide(paid_per_h * W_PER_MW, power_w, out=np.zeros_like(power_w), where=power_w != 0))

@@ -9,14 +9,18 @@ from statistics import fmean
 from typing import NamedTuple
 
 from coordinator.commitment.bands import continued, state_after
-from coordinator.commitment.costs import day_cost_micro, side_payment_micro, switching_costs_micro
+from coordinator.commitment.costs import day_cost_micro, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay, Turn
 from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
 from coordinator.commitment.pricing.refinement import with_focus
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.rehearsal import planned_outputs
 from coordinator.commitment.stage import MOST_REHEARSALS, Say, Stage, plan_day, quiet
+from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, SidePayment
+from coordinator.day_ahead.uplift import day_lines
+from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.session import CouplingSession
+from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import days
@@ -115,15 +119,25 @@ class PlannedDay:
 
     def accounts(self, results: Results) -> Iterator[Account]:
         """Yield the money of each planned unit, once the market has cleared the whole day."""
-        duration_s, scale = self.intervals[0].duration_s, self.scale
-        for region, unit, plan in self.units:
-            cleared = [results[one.start_s][unit.name] for one in self.intervals]
-            power_w = [power for power, _ in cleared]
-            revenue = round(sum(power * price for power, price in cleared) * duration_s / SECONDS_PER_HOUR)
-            cost = day_cost_micro(unit, plan.on, power_w, duration_s)
-            paid = side_payment_micro(unit, plan.on, power_w, duration_s, revenue)
-            switching = sum(switching_costs_micro(unit, plan.on))
-            yield Account(unit.name, region, cost * scale, switching * scale, revenue * scale, paid * scale)
+
+        def delivery(timed: MarketInterval, unit: Unit) -> Delivery:
+            power_w, price = results[timed.start_s][unit.name]
+            return Delivery.in_full(power_w, round(price * (MILLION << PRICE_BITS)), timed.duration_s)
+
+        for region, planned in plans_for_chains(self).items():
+            units = planned.assets.units
+            billed = [Deliveries(tuple(delivery(timed, unit) for unit in units)) for timed in self.intervals]
+            credit_of = {line.resource: line for line in day_lines(planned, billed, {})}
+            for unit, plan in zip(units, planned.plan.units, strict=True):
+                power_w = tuple(results[timed.start_s][unit.name][0] for timed in self.intervals)
+                yield self.account(region, unit, replace(plan, power_w=power_w), credit_of[unit.name])
+
+    def account(self, region: str, unit: Unit, real: UnitPlan, credit: SidePayment) -> Account:
+        """Return a unit's money, with the true costs of how it has run."""
+        duration_s = (self.intervals[-1].end_s - self.intervals[0].start_s) // len(real.on)
+        cost = day_cost_micro(unit, real.on, real.power_w, duration_s)
+        money = (cost, sum(switching_costs_micro(unit, real.on)), credit.revenue, credit.amount)
+        return Account(unit.name, region, *(amount * self.scale for amount in money))
 
     def __deepcopy__(self, memo: object) -> PlannedDay:
         return self
@@ -159,6 +173,15 @@ def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[str]:
         yield line(unsettled, f"limits or losses still changed after {MOST_REHEARSALS} rehearsals")
     if cut := [day for day in planned if day.cut_off]:
         yield line(cut, counted("units whose series break a ramp or minimum time at once", cut[0].cut_off))
+
+
+def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:
+    """Return each region's plan as its chain takes it."""
+    span = Interval(day.intervals[0].start_s, day.intervals[-1].end_s - day.intervals[0].start_s)
+    return {
+        region: DayPlan(span, own.assets, day.stage.planned[region].plan, tuple(own.reserve_w), day.priced.get(region))
+        for region, own in day.inputs.items()
+    }
 
 
 class DayPlans(Mapping[int, Mapping[str, Offer]]):

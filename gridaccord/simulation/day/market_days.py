@@ -23,6 +23,7 @@ from coordinator.commitment.model import CommitmentError, Unit
 from coordinator.commitment.pricing.refinement import with_focus
 from coordinator.commitment.stage import Say, quiet
 from coordinator.commitment.unit_rows import is_possible
+from coordinator.day_ahead.books import Instruction
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import Offer
@@ -34,6 +35,7 @@ from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
 from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.commitment import RealDay as RealDay
 from gridaccord.simulation.commitment import Sold as Sold
+from gridaccord.simulation.day.instructions import instructions
 from gridaccord.simulation.day.operating import RunningStore, RunningUnit, is_fast_start
 from gridaccord.simulation.day.positions import planned_costs, positions, with_strategies
 from gridaccord.simulation.day.schedules import Schedule, schedules
@@ -147,7 +149,7 @@ class MarketDays:
     @property
     def warnings(self) -> tuple[str, ...]:
         """What the plans so far could not achieve."""
-        return (*plan_warnings(self.planned), *self._failures[:1])
+        return (*plan_warnings(self.planned), *self._failures[:1], *self.accounts.warnings)
 
     def open(self, number: int, strategies: Mapping[str, Strategic], clear: Clear) -> None:
         """Decide which units run in the next interval. If it begins a day, plan that first."""
@@ -346,14 +348,18 @@ class MarketDays:
         self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
         for name, running in self._running.items():
             running.close(round(power_w[self._place[name]]))
+        timed = self._setting.market.intervals[self._opened]
         operated = None
+        instructed: list[Instruction] = []
         if self.has_positions and self._opened == self._numbers[-1]:
             self._sums["planned_cost"] += self._planned_costs[0]
             self._planned_flexed_cost += self._planned_costs[1]
             units = ((region, self.units[unit.name]) for region, unit, _ in self.day.units)
             operated = [(region, unit.model, unit.operated) for region, unit in units]
-        timed = self._setting.market.intervals[self._opened]
-        return self.accounts.close(timed, power_w, price, paid_per_h, operated=operated)
+            first = Interval(self.day.intervals[0].start_s, timed.duration_s)
+            for _, offered, sold in self.day.units:
+                instructed += instructions(self.units[offered.name], offered, sold, self._numbers, first)
+        return self.accounts.close(timed, power_w, price, paid_per_h, operated, instructed)
 
     def totals(self, real_cost: float) -> dict[str, float]:
         """Return the sums that only two stages have. `real_cost` is that of production and of flexed demand."""

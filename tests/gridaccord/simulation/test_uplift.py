@@ -1,0 +1,154 @@
+"""Uplift covers what a unit loses by following the market, and nothing else. All values are worked out by hand."""
+
+import pandas as pd
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.simulation.stages import series, two_areas
+
+pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+OIL = {"oil": ("south", 0, 200, 300)}
+
+
+class InRealTime(ga.Strategy):
+    """Sells at cost a day ahead. In real time, it offers a share of its power at another price."""
+
+    def __init__(self, price, share=1):
+        self.price = price
+        self.share = share
+
+    def offer(self, unit):
+        return unit.cost if unit.stage == "day_ahead" else [(mw * self.share, self.price) for mw, _ in unit.cost]
+
+
+class Dear(InRealTime):
+    def __init__(self):
+        super().__init__(500)
+
+
+class Free(InRealTime):
+    def __init__(self):
+        super().__init__(0)
+
+
+class Withholding(InRealTime):
+    def __init__(self):
+        super().__init__(20, 0.5)
+
+
+def coal(actual=None, **more):
+    """The unit sells 90 MW at its cost of 20, for three hours."""
+    return two_areas({"it": ("south", 20, 100, 20)} | OIL, {"demand:south": [90] * 3}, actual, **more)
+
+
+def gas(actual=None, bus="south", demand_mw=120):
+    """The unit starts for 1,000, and runs at its minimum of 50 MW for two hours. It costs 50, and the price is 20."""
+    units = {"coal": ("north", 0, 100, 20), "it": (bus, 50, 100, 50)} | OIL
+    rules = {"it": {"on_before": False}}
+    return two_areas(units, {"demand:south": [demand_mw] * 2}, actual, rules=rules, starts={"it": 1000})
+
+
+def wind():
+    forecast = {"demand:south": [90] * 2, "available:it": 100}
+    rules = {"it": {"ramp_up_mw_per_h": 1000}}
+    return two_areas({"it": ("south", 0, 100, 2)} | OIL, forecast, {"available:it": [100, 60]}, rules=rules)
+
+
+def priced_reserve():
+    """The unit holds 10 MW, for which it asks 7 and gets 7."""
+    frames = gas() | {"commitment/series": series({"reserve:all": [10, 10]})}
+    frames["commitment/reserve_offers"] = pd.DataFrame({"up_price": {"it": 7}})
+    return frames
+
+
+def slow_gas():
+    """Coal fails for an hour. The unit then has to run for four hours, at its minimum in three of them."""
+    units = {"coal": ("south", 10, 100, 20), "it": ("south", 50, 100, 50)} | OIL
+    rules = {"it": {"on_before": False, "min_up_h": 4, "min_down_h": 4}}
+    actual = {"unit_in_service:coal": [1, 0, 1, 1, 1]}
+    return two_areas(units, {"demand:south": [80] * 5}, actual, rules=rules, starts={"it": 1000})
+
+
+def repaired():
+    """The second day is sold without the unit, which has failed. It is back an hour after midnight."""
+    frames = coal(rules={"it": {"on_before": False}}, starts={"it": 700})
+    first = "2025-04-07T23:00:00+00:00"
+    return frames | {
+        "series": series({"demand:south": [0, 90, 90]}, first=first),
+        "actual": series({"unit_in_service:it": [0, 0, 1]}, first=first),
+    }
+
+
+RAMP = {"it": {"ramp_up_mw_per_h": 30, "ramp_down_mw_per_h": 100}}
+CASES = {
+    # The case, the key, the unit's strategy, its uplift, and its profit.
+    "fails": (coal({"unit_in_service:it": [1, 0, 0]}), "day_ahead", None, 0, -180 * 280),
+    "restarts": (
+        coal({"unit_in_service:it": [1, 0, 1]}, rules={"it": {"on_before": True}}, starts={"it": 700}),
+        "day_ahead",
+        None,
+        0,
+        -90 * 280 - 700,
+    ),
+    "raises its offer": (coal(), "day_ahead", Dear, 0, -210 * 280),
+    "withholds": (coal(), "day_ahead", Withholding, 0, -90 * 280),
+    "errs in its forecast": (wind(), "day_ahead", None, 0, -30 * 298),
+    "ramps back from a derating": (coal({"available:it": [30, 100, 100]}, rules=RAMP), "day_ahead", None, 0, -90 * 280),
+    "ramps back from low demand": (coal({"demand:south": [30, 90, 90]}, rules=RAMP), "day_ahead", None, 30 * 280, 0),
+    "is committed": (gas(), "commitment", None, 4000, 0),
+    "has sold ahead": (gas(), "day_ahead", None, 4000, 0),
+    "fails after its start": (gas({"unit_in_service:it": [1, 0]}), "day_ahead", None, 2500, -50 * 280),
+    "lowers its offer": (gas(), "day_ahead", Free, 4000, -100 * 30),
+    "lowers its offer in its band": (gas(), "commitment", Free, 4000, -100 * 30),
+    "is started in real time": (gas({"demand:south": [120, 120]}, demand_mw=90), "day_ahead", None, 4000, 0),
+    "replaces a failed unit": (slow_gas(), "day_ahead", None, 1000 + 150 * 30, 0),
+    "is stopped for low demand": (coal({"demand:south": [90, 90, 10]}), "day_ahead", None, 90 * 280, 0),
+    "is repaired early": (repaired(), "day_ahead", None, 700, 0),
+    "asks a price for reserve": (priced_reserve(), "day_ahead", None, 4000, 140),
+}
+
+
+def study_of(name):
+    frames, key, strategy, uplift, profit = CASES[name]
+    study = ga.Study(frames, devices={"meters": 8, "flexible_share": 0}, **{key: True})
+    return study, study.simulate({"it": strategy} if strategy else {}), uplift, profit
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_consumers_pay_a_unit_for_following_the_market(name):
+    _, result, uplift, profit = study_of(name)
+    assert result.totals["extra_payments"] == pytest.approx(uplift, abs=0.1)
+    assert result.profits["it"].sum() == pytest.approx(profit, abs=0.1)
+    assert result.totals["operator_surplus"] == pytest.approx(0, abs=0.01)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", CASES)
+def test_chains_pay_the_same(name, tmp_path):
+    study, _, uplift, _ = study_of(name)
+    assert_paid(study.run(output=tmp_path / "run", in_process=True), uplift)
+
+
+def assert_paid(run, uplift):
+    assert run.verified, [*run.verification.failures]
+    lines = run.tables["side_payments"].to_pandas()
+    assert lines["amount_micro"].sum() == 0
+    assert lines.loc[lines["resource"] == "unit-it", "amount_micro"].sum() / 1e6 == pytest.approx(uplift, abs=0.1)
+
+
+@pytest.mark.parametrize("key", ["commitment", "day_ahead"])
+def test_consumer_payments_include_uplift(key):
+    assert ga.Study(gas(), **{key: True}).simulate().totals["consumer_payments"] == pytest.approx(240 * 20 + 4000)
+
+
+def test_the_operator_of_a_region_without_consumers_pays():
+    with pytest.warns(match="operator pays the side payments.*north"):
+        result = ga.Study(gas(bus="north"), commitment=True).simulate()
+    assert result.profits["it"].sum() == pytest.approx(0, abs=0.01)
+    assert result.totals["operator_surplus"] == pytest.approx(-4000)
+
+
+@pytest.mark.slow
+def test_that_operator_also_pays_on_its_chain(tmp_path):
+    study = ga.Study(gas(bus="north"), commitment=True, devices={"meters": 8, "flexible_share": 0})
+    assert_paid(study.run(output=tmp_path / "run", in_process=True), 4000)
