@@ -8,7 +8,8 @@ plan        the resources, meters and faults of a fleet; `shards` divides a plan
 curves      the offers of one resource in many intervals, packed into arrays
 production  the production cost, and the value of stored energy
 area_price  the price of an area: one definition for all commands
-storage     computes what a store, such as a battery or a heat pump, offers to buy and sell
+storage     the energy in a store, such as a battery or a heat pump, and the offer of a price taker
+store_offers  the offer of a store that follows the look-ahead
 strategies  user-defined classes that decide what units offer
 bidders     the offers of one resource, derived from its plan, its stored energy or a strategy
 resources   the offers and the state of all resources

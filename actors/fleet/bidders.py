@@ -2,7 +2,7 @@
 
 Bidder     a load, or a unit that offers at cost; its offers are fixed in advance in the fleet's plan
 Store      a store, whose offer follows from the value of its stored energy
-Committed  a unit that has sold a day ahead, and moves within its ramps in real time; `CommittedStore` is a store
+Committed  a unit that has sold a day ahead, and moves within its ramps in real time
 Strategic  a unit or store whose offers come from a user-defined class (`strategies`)
 
 `number` is the index of an interval in the plan. Power is in W, and is positive for injection. A `price` is a
@@ -11,7 +11,7 @@ fixed-point number, as in schedules: its unit is 2**-20 micro-units per MWh.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from copy import copy, deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -21,8 +21,9 @@ from random import Random
 
 from actors.fleet import storage
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position
+from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position, Target
 from actors.fleet.production import per_mwh, profit
+from actors.fleet.store_offers import HELD_MICRO_PER_MWH, USUAL_RULES, needed_power_w, offer_from_target
 from actors.fleet.strategies import Result, Steps, Unit, UserStrategy
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.model import MILLION, Output
@@ -33,8 +34,7 @@ from coordinator.market.offers import MICRO, MarketRules, Step
 from topology.units import W_PER_MW, watts
 
 _SECONDS_PER_HOUR = 3600
-HELD_MICRO_PER_MWH = 1000
-"""A unit that is held leaves its position only if the price differs from the day-ahead price by this much."""
+_WORD = 1 << 62
 _SLIVER_W = 10
 
 
@@ -48,7 +48,7 @@ class Bidder:
 
     def __deepcopy__(self, memo: dict[int, object]) -> Bidder:
         """Return a copy with its own state. The tables for all intervals never change, so copies share them."""
-        found = copy(self)
+        memo[id(self)] = found = copy(self)
         vars(found).update({name: deepcopy(getattr(self, name), memo) for name in self._CHANGING})
         return found
 
@@ -81,47 +81,76 @@ class Bidder:
 
 
 class Store(Bidder):
-    """A store. It buys when the price is below the future value of its energy, and sells when the price is above."""
+    """A store. It buys when the price is below the future value of its energy, and sells when the price is above.
 
-    def __init__(self, plan: FleetPlan, store: PlannedStore) -> None:
+    `level` is its energy in thousandths of a watt-second, and `spilled_wh` what did not fit in the last interval.
+    """
+
+    _CHANGING = ("_target_in",)
+
+    def __init__(
+        self,
+        plan: FleetPlan,
+        store: PlannedStore,
+        target_in: Callable[[int], Target] | None = None,
+        rules: MarketRules = USUAL_RULES,
+    ) -> None:
+        """`target_in` replaces the store's `targets` while the look-ahead is still being made."""
         super().__init__(())
         self._store = store
         self._duration_s = plan.duration_s
-        forecast, expected = plan.forecast_micro_per_mwh[store.name], store.expected_micro_per_mwh
-        forecast = forecast if expected is None else (expected,) * len(forecast)
-        self._values = storage.values_after(store, forecast, plan.duration_s)
-        self._stored = store.stored_wh * storage.UNITS_PER_WH
+        self._rules = rules
+        self._target_in = target_in or (lambda number: store.targets[number])
+        if store.is_price_taker:
+            self._values = storage.values_of(store, plan.forecast_micro_per_mwh[store.name], plan.duration_s)
+        self.begin_anew()
+
+    def begin_anew(self) -> None:
+        """Return to the first energy, as after a gap between typical days."""
+        self.level = self._store.stored_wh * storage.UNITS_PER_WH
+        self.spilled_wh = 0.0
 
     @property
     def stored_wh(self) -> float:
         """The stored energy."""
-        return self._stored / storage.UNITS_PER_WH
+        return self.level / storage.UNITS_PER_WH
+
+    def value_micro_per_mwh(self, number: int) -> int:
+        """Return the marginal value of the stored energy, after the interval has been operated."""
+        if not self._store.is_price_taker:
+            return self._target_in(number).value_micro_per_mwh
+        return next((value for _, high, value in self._values[number].spans if high >= self.level), 0)
 
     def offer(self, number: int) -> Curve:
         """Return the store's offer, which depends on how full it is."""
-        return storage.offer(self._store, number, self._values[number], self._stored, self._duration_s)
+        if self._store.is_price_taker:
+            return storage.offer(self._store, number, self._values[number], self.level, self._duration_s)
+        target = self._target_in(number)
+        return offer_from_target(self._store, number, target, self.level, self._duration_s, self._rules)
 
     def idle_w(self, number: int) -> int:
         """Return the store's power without an instruction. It charges just enough to meet its owner's needs."""
-        left = storage.left_after_use(self._store, number, self._stored)
-        needed_w = storage.needed_w(self._store, number, self._values[number], left, self._duration_s)
-        return self._store.direction * max(0, needed_w - self._store.limits_in(number).solar_w)
+        return needed_power_w(self._store, number, self._lowest_level(number), self.level, self._duration_s)
 
     def operate(self, number: int, power_w: int, price: int) -> None:
         """Change the stored energy."""
-        self._stored = storage.stored_after(self._store, number, self._stored, power_w, self._duration_s)
+        self.level, spilled = storage.stored_and_spilled(self._store, number, self.level, power_w, self._duration_s)
+        self.spilled_wh = spilled / storage.UNITS_PER_WH
 
     def go_to(self, number: int) -> None:
         """Continue with another interval, with at least the energy that the owner's needs require by then."""
-        self._stored = max(self._stored, self._values[number - 1].least if number else 0)
+        self.level = max(self.level, self._lowest_level(number - 1) if number else 0)
 
     def state(self) -> list[int]:
-        """Return the stored energy."""
-        return [self._stored]
+        """Return the stored energy, in two words if it does not fit into one."""
+        return [self.level] if self.level < _WORD else [*divmod(self.level, _WORD)]
 
     def resume(self, state: Sequence[int]) -> None:
         """Restore the stored energy."""
-        (self._stored,) = state
+        self.level = state[0] if len(state) == 1 else state[0] * _WORD + state[1]
+
+    def _lowest_level(self, number: int) -> int:
+        return self._values[number].least if self._store.is_price_taker else self._target_in(number).lowest_level
 
 
 class Committed(Bidder):
@@ -173,7 +202,7 @@ class Committed(Bidder):
 
 
 class CommittedStore(Committed):
-    """A store that has sold a day ahead. In real time, it offers the power that its energy allows."""
+    """A store that has sold a day ahead in a stored run of release 0.4.0. It offers what its energy allows."""
 
     def __init__(self, curves: Sequence[Curve] | Mapping[int, Curve], course: Course, duration_s: int) -> None:
         super().__init__(curves, course)

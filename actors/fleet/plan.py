@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import cached_property
+from typing import NamedTuple
 
 from actors.fleet.errors import FleetError
 from coordinator.commitment.model import Store
@@ -128,7 +129,7 @@ class Course:
 
     `ramps_w` is the most by which its power rises and falls from one interval to the next, beginning at `before_w`.
     `ahead` has the true costs for which a strategy offers a day ahead, at the first interval of each day.
-    For a store, `stores` has its limits, also at the first interval of each day.
+    For a store in a run of release 0.4.0, `stores` has its limits, also at the first interval of each day.
     """
 
     positions: dict[int, Position] = field(default_factory=dict)
@@ -181,6 +182,35 @@ class Limits:
     solar_w: int = 0
 
 
+class Physics(NamedTuple):
+    """The capacity of a store in one interval, its efficiencies, and the share of its energy that it keeps."""
+
+    capacity_wh: int
+    charge_ppm: int
+    discharge_ppm: int
+    kept_ppm: int
+
+
+class Target(NamedTuple):
+    """What the look-ahead has planned for a store in one interval. Levels are in thousandths of a watt-second.
+
+    The store expects to inject `power_w` at `price_micro_per_mwh`, and to end at `level`. The market cannot serve later
+    demand if it ends below `reserved_level`, and the store cannot keep its own later limits below `lowest_level`.
+
+    `value_micro_per_mwh` is the marginal value of its energy: the water value. `highest_micro_per_mwh` is the highest
+    such value before the store next runs empty, and `lowest_micro_per_mwh` the lowest before it is next full.
+    """
+
+    power_w: int
+    price_micro_per_mwh: int
+    level: int
+    reserved_level: int
+    lowest_level: int
+    value_micro_per_mwh: int
+    highest_micro_per_mwh: int
+    lowest_micro_per_mwh: int
+
+
 @dataclass(frozen=True, slots=True)
 class PlannedStore:
     """A device that can withdraw energy now and use it later, such as a battery, a vehicle or a heat pump.
@@ -195,6 +225,9 @@ class PlannedStore:
     the stored heat back into electricity.
 
     Every store has one meter for injection and one for withdrawal. A `strategy` can change its offers.
+
+    A store that follows the look-ahead has `physics`, which repeats like `limits` and is finer than the fields above.
+    In a run, it also has `targets`, one for each interval. Any other store is a price taker, and plans alone.
     """
 
     name: str
@@ -207,6 +240,8 @@ class PlannedStore:
     expected_micro_per_mwh: int | None = None
     fuel_micro_per_mwh: int | None = None
     strategy: PlannedStrategy | None = None
+    physics: tuple[Physics, ...] = ()
+    targets: tuple[Target, ...] = ()
 
     def __post_init__(self) -> None:
         if self.capacity_wh <= 0 or any(min(one.charge_w, one.discharge_w, one.solar_w) < 0 for one in self.limits):
@@ -240,6 +275,20 @@ class PlannedStore:
     def limits_in(self, number: int) -> Limits:
         """Return the limits in the interval with this number."""
         return self.limits[number % len(self.limits)]
+
+    def physics_in(self, number: int) -> Physics:
+        """Return the capacity and the losses in the interval with this number."""
+        if self.physics:
+            return self.physics[number % len(self.physics)]
+        charge_ppm = self.charge_per_mille * PER_MILLE
+        return Physics(self.capacity_wh, charge_ppm, self.discharge_per_mille * PER_MILLE, self.kept_ppm)
+
+    @property
+    def is_price_taker(self) -> bool:
+        return not self.physics
+
+    def as_price_taker(self) -> PlannedStore:
+        return replace(self, physics=())
 
     @property
     def injected(self) -> bool:
@@ -286,7 +335,7 @@ class FleetPlan:
 
     `owner` submits the offers of all resources. It owns most of them, and acts as the agent of the other owners.
 
-    `forecast_micro_per_mwh` maps the name of each store to the prices that it expects, one per interval.
+    `forecast_micro_per_mwh` maps the name of each price taker to the prices that it expects, one per interval.
     """
 
     region: str
@@ -316,7 +365,8 @@ class FleetPlan:
                 raise FleetError(
                     f"{resource.name}: {len(resource.curves)} curves for {count} intervals; give one for each"
                 )
-        if any(len(self.forecast_micro_per_mwh.get(store.name, ())) != count for store in self.stores):
+        price_takers = (store for store in self.stores if store.is_price_taker)
+        if any(len(self.forecast_micro_per_mwh.get(store.name, ())) != count for store in price_takers):
             raise FleetError(f"fleet of {self.region}: stores need a forecast price for each of {count} intervals")
         if len({entry.name for entry in self.entries}) != len(self.entries):
             raise FleetError(f"fleet of {self.region}: a resource is given twice; remove one")

@@ -148,7 +148,11 @@ def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> in
 
     Stores call this function with their forecasts, to value the energy left at the end of a run. The result tables also
     call the function, but pass the prices from `gridaccord.scenario.forecast`, which have no random error.
+
+    This holds for price takers. To the look-ahead, energy that is left at the end is worth nothing.
     """
+    if not store.is_price_taker:
+        return 0
     mean = store.charging_price(sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
     if any(limits.discharge_w for limits in store.limits):
         return mean * store.discharge_per_mille // PER_MILLE

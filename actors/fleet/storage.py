@@ -1,4 +1,4 @@
-"""The value of the energy in a store, and the offer that follows from it.
+"""The energy in a store, and what a price taker offers: a store with a strategy, or one that does not plan ahead.
 
 The value of stored energy is the most that the store can earn or save with it in all later intervals. This value is a
 function of the level, that is, of the amount of stored energy. Each further MWh is worth no more than the one before,
@@ -28,15 +28,14 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore
+from actors.fleet.plan import MILLION, PER_MILLE, Physics, PlannedStore
 from actors.fleet.production import stored_price
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 
 UNITS_PER_WH = 3600 * PER_MILLE
 """Thousandths of a watt-second in a watt-hour."""
-_CAPACITY_MAX_WH = (1 << 63) // UNITS_PER_WH
-"""Snapshots keep the stored energy in 64 bits."""
+_CAPACITY_MAX_WH = 10**15
 
 
 class Segment(NamedTuple):
@@ -61,11 +60,22 @@ class Value(NamedTuple):
             low += length
 
 
-class Trade(NamedTuple):
-    """What a store can buy and sell in an interval: pairs of a power in W and its price."""
+def values_of(store: PlannedStore, forecast_micro: Sequence[int], duration_s: int) -> tuple[Value, ...]:
+    """Return `values_after` for the prices that a price taker expects. One that does not plan ignores the forecast."""
+    expected = store.expected_micro_per_mwh
+    return values_after(store, forecast_micro if expected is None else (expected,) * len(forecast_micro), duration_s)
 
-    bought: Sequence[tuple[int, int]]
-    sold: Sequence[tuple[int, int]]
+
+def expected_powers_w(store: PlannedStore, forecast_micro: Sequence[int], duration_s: int) -> list[int]:
+    """Return the power of a price taker in each interval, if the forecast comes true."""
+    powers_w = []
+    stored = store.stored_wh * UNITS_PER_WH
+    for number, value in enumerate(values_of(store, forecast_micro, duration_s)):
+        curve = offer(store, number, value, stored, duration_s)
+        accepted_w = sum(width_w for width_w, price in curve.steps if price < forecast_micro[number])
+        powers_w.append(curve.fixed_w + accepted_w)
+        stored = stored_after(store, number, stored, powers_w[-1], duration_s)
+    return powers_w
 
 
 def values_after(store: PlannedStore, forecast_micro: Sequence[int], duration_s: int) -> tuple[Value, ...]:
@@ -78,25 +88,18 @@ def values_after(store: PlannedStore, forecast_micro: Sequence[int], duration_s:
     value = _allowed(store, last, Value(0, (at_end,)))
     values = [value]
     for number in range(last, 0, -1):
-        limits, price = store.limits_in(number), store.charging_price(forecast_micro[number])
-        trade = Trade([(limits.charge_w, price)], [(limits.discharge_w, price)])
-        value = value_before(store, number, value, trade, duration_s)
+        value = _value_before(store, number, value, store.charging_price(forecast_micro[number]), duration_s)
         values.append(value)
     return tuple(reversed(values))
 
 
-def value_before(store: PlannedStore, number: int, later: Value, trade: Trade, duration_s: int) -> Value:
+def _value_before(store: PlannedStore, number: int, later: Value, price: int, duration_s: int) -> Value:
     """Return the value of the energy as an interval begins, given its value `later`, as the interval ends."""
-    bought = [
-        Segment(stored_by(store, power_w, duration_s), -(-price * PER_MILLE // store.charge_per_mille))
-        for power_w, price in trade.bought
-    ]
-    sold = [
-        Segment(released_by(store, power_w, duration_s), price * store.discharge_per_mille // PER_MILLE)
-        for power_w, price in trade.sold
-    ]
-    merged = sorted((*later.segments, *bought, *sold), key=lambda segment: -segment.value_micro)
-    traded = Value(later.least - sum(one.length for one in bought), tuple(merged))
+    limits = store.limits_in(number)
+    bought = Segment(stored_by(store, limits.charge_w, duration_s), -(-price * PER_MILLE // store.charge_per_mille))
+    sold = Segment(released_by(store, limits.discharge_w, duration_s), price * store.discharge_per_mille // PER_MILLE)
+    merged = sorted((*later.segments, bought, sold), key=lambda segment: -segment.value_micro)
+    traded = Value(later.least - bought.length, tuple(merged))
     return _allowed(store, number - 1, _before_use(store, number, traded))
 
 
@@ -130,30 +133,64 @@ def _allowed(store: PlannedStore, number: int, value: Value) -> Value:
     return Value(least, tuple(kept))
 
 
+def gained(physics: Physics, charging_w: float, duration_s: int) -> int:
+    """Return the change of the stored energy, rounded down. A negative power discharges."""
+    if charging_w >= 0:
+        return int(charging_w * duration_s * physics.charge_ppm // PER_MILLE)
+    return int(charging_w * duration_s * PER_MILLE * MILLION // physics.discharge_ppm)
+
+
 def stored_by(store: PlannedStore, power_w: int, duration_s: int) -> int:
     """Return the energy that the store gains when it charges at this power."""
-    return power_w * duration_s * store.charge_per_mille
+    return gained(store.physics_in(0), power_w, duration_s)
 
 
 def released_by(store: PlannedStore, power_w: int, duration_s: int) -> int:
     """Return the energy that the store loses when it discharges at this power, rounded up."""
-    return -(-power_w * duration_s * PER_MILLE * PER_MILLE // store.discharge_per_mille)
+    return -gained(store.physics_in(0), -power_w, duration_s)
 
 
 def left_after_use(store: PlannedStore, number: int, stored: int) -> int:
-    """Return the energy left after an interval's losses and consumption. A negative result is a shortfall."""
-    return stored * store.kept_ppm // MILLION - store.limits_in(number).used_wh * UNITS_PER_WH
+    """Return the energy left after an interval's losses and consumption. A negative result is a shortfall.
+
+    A price taker makes up for an earlier shortfall. The owner of any other store has gone without that energy.
+    """
+    held = stored if store.is_price_taker else max(stored, 0)
+    return held * store.physics_in(number).kept_ppm // MILLION - store.limits_in(number).used_wh * UNITS_PER_WH
 
 
-def stored_after(store: PlannedStore, number: int, stored: int, power_w: int, duration_s: int) -> int:
+def charging_w(store: PlannedStore, number: int, power_w: float) -> float:
+    """Return the power that goes into the store while its meter shows an injection of `power_w`."""
+    limits = store.limits_in(number)
+    return min(limits.charge_w, limits.solar_w + store.direction * power_w)
+
+
+def stored_and_spilled(
+    store: PlannedStore, number: int, stored: int, power_w: float, duration_s: int
+) -> tuple[int, int]:
+    """Return the stored energy after an interval at `power_w`, and the energy that did not fit."""
+    physics = store.physics_in(number)
+    level = left_after_use(store, number, stored) + gained(physics, charging_w(store, number, power_w), duration_s)
+    excess = max(level - physics.capacity_wh * UNITS_PER_WH, 0)
+    return level - excess, excess
+
+
+def stored_after(store: PlannedStore, number: int, stored: int, power_w: float, duration_s: int) -> int:
     """Return the stored energy after an interval at `power_w`, which is positive for injection."""
-    limits, left = store.limits_in(number), left_after_use(store, number, stored)
-    charged_w = min(limits.charge_w, limits.solar_w + store.direction * power_w)
-    if charged_w < 0:
-        left -= released_by(store, -charged_w, duration_s)
-    else:
-        left += stored_by(store, charged_w, duration_s)
-    return min(left, store.capacity_wh * UNITS_PER_WH)
+    return stored_and_spilled(store, number, stored, power_w, duration_s)[0]
+
+
+def lowest_levels(store: PlannedStore, numbers: range, duration_s: int) -> list[int]:
+    """Return the level after each interval from which the store can just keep all later limits, at full power."""
+    levels = []
+    needed = 0
+    for number in reversed(numbers):
+        limits = store.limits_in(number)
+        physics = store.physics_in(number)
+        levels.append(min(max(needed, limits.least_wh * UNITS_PER_WH), physics.capacity_wh * UNITS_PER_WH))
+        kept = levels[-1] + limits.used_wh * UNITS_PER_WH - gained(physics, limits.charge_w, duration_s)
+        needed = -(-kept * MILLION // physics.kept_ppm)
+    return levels[::-1]
 
 
 def check_store(store: PlannedStore, intervals: int, duration_s: int) -> None:

@@ -30,7 +30,7 @@ from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
 from coordinator.ledger.machine.versions import Rule
-from coordinator.market.offers import Offer
+from coordinator.market.offers import Offer, build_book
 from coordinator.node.network.day_ahead_calls import HubRounds, read_day_ahead, register, set_plan, sign_result
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import ConfigurationError
@@ -38,10 +38,11 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import read_public, region_knowledge
 from gridaccord.cli.consortium.serve import AsJson, HomePath
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, interval_at, interval_demand_w, run_intervals
-from gridaccord.scenario.day_ahead.inputs import region_days
-from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead, with_refilled_stores
+from gridaccord.scenario.day_ahead.inputs import region_days, sites_of_case
+from gridaccord.scenario.day_ahead.look_ahead import hours_after, looking_ahead, with_refilled_stores
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.day_ahead.reserves import counted_for, unbought_warnings
+from gridaccord.scenario.day_ahead.store_outlook import StoreOutlook
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from gridaccord.scenario.units import unit_offers
 from gridaccord.study.command import Co2Price, LookAhead
@@ -238,11 +239,12 @@ class _Operator:
         """Return the day with any look-ahead. A forecast of the region alone values stores as if it did not trade."""
         intervals, first, network = self._known_intervals, self._ahead.start, known.grid.network
         is_alone = {bus.id for bus in case.grid.buses} <= {*network.bus_ids}
-        stored = StoredEnergy(
-            case if day.assets.stores else replace(case, stores=()),
+        position = {site: place for place, site in enumerate(network.site_ids)} if is_alone else case.grid.site_position
+        outlook = StoreOutlook(
+            case.grid,
             intervals,
-            range(first, self._ahead.stop + 1),
-            lambda number: _offers(case, known, intervals[number]),
+            sites_of_case(case, intervals) if day.assets.stores else (),
+            lambda number: build_book(_offers(case, known, intervals[number]), {}, position, known.rules),
             (lambda _: network) if is_alone else build_dc_network,
             known.rules,
             goes_on=True,
@@ -250,7 +252,7 @@ class _Operator:
         # This may take long, so it is done before the other regions wait.
         if day.assets.stores:
             self._say(f"region {self._region}: valuing the energy in its stores")
-        worths = [*map(stored.before, stored.horizons)]
+        worths = [*map(outlook.recorded_values, range(first, self._ahead.stop + 1))]
 
         def with_ahead(count: int) -> RegionDay:
             if not count:

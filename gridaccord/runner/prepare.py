@@ -20,7 +20,7 @@ from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
 from gridaccord.runner.real_time import rehearse, store_real_time, stored_real_time
 from gridaccord.runner.run_folder import RUNNING, RunFolder
-from gridaccord.runner.run_market import store_market, stored_market
+from gridaccord.runner.run_market import store_market, stored_market, with_stored_targets
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
 from gridaccord.scenario.day_ahead.planning import plan_warnings
@@ -60,18 +60,20 @@ def prepare(
     check_fits(scenario, groups, has_changes=has_changes)
     is_tree, about_feeders = runs_as_tree(scenario, groups, cut, has_changes=has_changes)
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
-    planned_stores, days = [site.store for site in market.parameters.stores], []
+    days = []
     if not has_begun:
         _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
         folder.begin(scenario, again=resume)
     if scenario.commitment and case is None:
         days, market = stored_plans(folder, market), as_planned(folder, market)
     elif scenario.day_ahead and case is not None:
-        days, real_time = rehearse(scenario, case, begin_planning())
+        days, real_time, targets = rehearse(scenario, case, begin_planning())
         store_real_time(folder, real_time)
-        market = as_planned(folder, market)
+        market = as_planned(folder, market).with_targets(targets)
     elif scenario.commitment:
         market = market.with_plans(days := make_plans(market, begin_planning()))
+    if has_begun:
+        market = with_stored_targets(folder, market)
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
     if not has_begun:
@@ -79,7 +81,7 @@ def prepare(
         folder.write_manifest(scenario, RUNNING, places=market.places, convention=convention, relaxed_minimum=relaxed)
         store_market(folder, market)
         meters = {name: list(key_of.items()) for name, key_of in keys.items()}
-        folder.write_stores(planned_stores)
+        folder.write_stores([site.store for site in market.parameters.stores])
         if days:
             store_plans(folder, days)
         stores = stores_of(scenario, market.case, market.intervals)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from pydantic import TypeAdapter, ValidationError
 
-from actors.fleet.plan import Course
+from actors.fleet.plan import Course, Target
 from coordinator.commitment.model import Unit
 from coordinator.commitment.stage import Say
 from coordinator.day_ahead.books import Instruction
@@ -31,7 +31,7 @@ _FILE = "real_time.json"
 class RealTime:
     """What the devices of a run need in real time, by the names of resources.
 
-    `curves` has the offers of each planned unit and store in each interval, before ramps and positions, and `sites` its
+    `curves` has the offers of each planned unit in each interval, before ramps and positions, and `sites` its
     bus. `units` has, for each day, the planned units with their actual limits, and whether they run in each interval.
     """
 
@@ -53,20 +53,21 @@ class RealTime:
 _REAL_TIME = TypeAdapter(RealTime)
 
 
-def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay], RealTime]:
-    """Simulate all days, and return their plans and their real time. Raises the errors of `Simulation.step`."""
+def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay], RealTime, dict[str, list[Target]]]:
+    """Simulate all days, and return the plans, real time and the stores' targets. Raises as `Simulation.step`."""
     simulation = Simulation(Setting(scenario, case), coupled=True, say=say)
     simulation.go_to(len(simulation.setting.market.intervals))
     stages = simulation.stages
     assert stages is not None
     offers = list(stages.offers().values())
-    return list(stages.planned), RealTime(
+    real_time = RealTime(
         {name: offer.bus for name, offer in offers[0].items()},
         {name: [Curve.of(one[name]) for one in offers] for name in offers[0]},
         {name: replace(one.course, ahead=stages.asked.get(name, {})) for name, one in stages.bidders.items()},
         [[(unit, real.on) for _, unit, real in day.units] for day in stages.accounts.passed],
         tuple(instruction for day in stages.accounts.passed for instruction in day.instructions),
     )
+    return list(stages.planned), real_time, stages.stores.targets
 
 
 def store_real_time(folder: RunFolder, real_time: RealTime) -> None:

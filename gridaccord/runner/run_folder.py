@@ -4,7 +4,7 @@ scenario.yaml    the scenario with every default written out
 manifest.json    releases, versions, hash of the scenario, seed, times, and the state: running or complete
 market.json      the convention, the regions, and where quadratic costs have their narrowest steps
 plans.bin        the day-ahead plans; with two stages, real_time.json says when units run in real time
-stores.json      the limits of each store, so that a report never has to run user-defined classes
+stores.json      the limits and targets of each store, so that a report never has to run user-defined classes
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
 events.jsonl     the events of the run
 progress.json    where to resume: the next interval, and a block height for each region

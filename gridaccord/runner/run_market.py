@@ -54,6 +54,16 @@ def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
     return market_of(scenario, stored_case(folder, scenario), choices=choices)
 
 
+def with_stored_targets(folder: RunFolder, market: ScenarioMarket) -> ScenarioMarket:
+    """Return the market whose stores have the targets with which the run began. Raises ConfigurationError."""
+    if not (names := [site.store.name for site in market.parameters.stores if not site.store.is_price_taker]):
+        return market
+    targets = {store.name: store.targets for store in folder.stores()}
+    if any(len(targets.get(name, ())) != len(market.intervals) for name in names):
+        raise ConfigurationError(f"{folder.path / 'stores.json'}: the file is missing or damaged; restore it")
+    return market.with_targets(targets)
+
+
 def stored_choices(folder: RunFolder) -> Choices | None:
     """Return the choices of a run, or None if its release wrote none. Raises ConfigurationError, FormatError."""
     path = folder.path / _FILE

@@ -3,8 +3,8 @@
 Units offer their available power, at the costs in the case. Loads withdraw the demand of the case's time series.
 
 Flexible demand is demand that customers give up at high prices. It is part of the load's offer. It cannot be a separate
-resource, because unused energy cannot be metered. Stores plan with the prices from `gridaccord.scenario.forecast`,
-plus a random error.
+resource, because unused energy cannot be metered. Price takers plan with the prices from
+`gridaccord.scenario.forecast`, plus a random error.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from dataclasses import dataclass, field, replace
 
 from actors.fleet.curves import Curves
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import PER_MILLE, Course, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
+from actors.fleet.plan import PER_MILLE, Course, FleetPlan, Late, Lying, PlannedResource, PlannedStrategy
+from actors.look_ahead.periods import StoreSite as StoreSite
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.direct.refinement import refined
@@ -34,14 +35,6 @@ Focus = Mapping[int, Mapping[str, int]]
 
 _METERS_WITHOUT_FEEDER = 2
 """If a bus has more meters than this, one of them is a feeder meter."""
-
-
-@dataclass(frozen=True, slots=True)
-class StoreSite:
-    """A store and its bus."""
-
-    bus: str
-    store: PlannedStore
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,8 +102,11 @@ class FleetParameters:
         return list(({offer.id: offer for offer in usual} | {**self.planned_in(market)}).values())
 
     def planned_in(self, market: MarketInterval) -> Mapping[str, Offer]:
-        """Return the offers that a day-ahead plan sets in an interval."""
-        return self.planned[market.start_s] if self.planned else {}
+        """Return the offers that a day-ahead plan sets in an interval. It sets none for the `stores`, which bid."""
+        if not self.planned:
+            return {}
+        stores = {site.store.name for site in self.stores}
+        return {name: offer for name, offer in self.planned[market.start_s].items() if name not in stores}
 
     def offers(self, case: Case, market: MarketInterval, number: int) -> list[Offer]:
         """Return the honest offers of all units, loads and homes in the interval with this number."""
@@ -153,7 +149,7 @@ def plans_of_case(
     single = sum(one.meters for one, _ in (*units.values(), *homes.values())) + sum(one.meters for one in stores)
     found = {**units, **_loads(case, markets, parameters, parameters.meters - single), **homes}
     prices = prices_of_stores(case, parameters, [entry for entry, _ in found.values()])
-    forecasts = {one: forecast_of(one, markets, parameters) for one in set(prices.values())}
+    forecasts = {one: forecast_of(one, markets, parameters) for one in set(prices.values()) if one}
     plans = {}
     for region in dict.fromkeys(region_of_site.values()):
         own = tuple(site.store for site in parameters.stores if region_of_site[site.bus] == region)
@@ -164,7 +160,7 @@ def plans_of_case(
             case_intervals(without_gaps(markets)),
             tuple(entry for entry, bus in found.values() if region_of_site[bus] == region),
             own,
-            {store.name: forecasts[prices[store.name]] for store in own},
+            {store.name: forecasts[prices[store.name]] for store in own if store.is_price_taker},
             parameters.lying,
             parameters.late,
         )
@@ -199,9 +195,9 @@ def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str
 def prices_of_stores(
     case: Case, parameters: FleetParameters, resources: Sequence[PlannedResource]
 ) -> dict[str, tuple[int, ...]]:
-    """Return the prices that each store can expect if these units and loads bid honestly."""
+    """Return the prices that each price taker can expect if these units and loads bid honestly."""
     if parameters.forecast is not None:
-        return {site.store.name: parameters.forecast[site.bus] for site in parameters.stores}
+        return {site.store.name: parameters.forecast.get(site.bus, ()) for site in parameters.stores}
     names, by_interval = [one.name for one in resources], zip(*(one.curves for one in resources), strict=True)
     offers = (dict(zip(names, curves, strict=True)) for curves in by_interval)
     return expected_prices(build_dc_network(case.grid), buses_of_resources(case, parameters), offers, parameters.rules)

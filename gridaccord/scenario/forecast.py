@@ -1,4 +1,4 @@
-"""The prices that stores can expect. Stores plan with them, and the report uses them to value stored energy."""
+"""The prices that price takers expect. These stores plan with them, and the report uses them to value stored energy."""
 
 from __future__ import annotations
 

@@ -67,20 +67,19 @@ def check_gapless(intervals: Sequence[MarketInterval], source: str) -> None:
 
 
 def check_devices(case: Case, source: str) -> None:
-    """Raise ConfigurationError if a converter can reverse, or if `check_store_series` does."""
+    """Raise ConfigurationError if a converter can reverse."""
     reversing = {name for name, values in case.table.of_element("must_take").items() if (values < 0).any()}
     for unit in case.grid.resources:
         if unit.in_service and unit.bus not in case.grid.bus_position and (unit.min_mw < 0 or unit.id in reversing):
             problem = f"converter {unit.id} can run backwards, which chains do not support"
             raise ConfigurationError(f"{source}: {problem}; declare a converter for each direction")
-    check_store_series(case, source)
 
 
-def check_store_series(case: Case, source: str) -> None:
-    """Raise ConfigurationError if a series changes what a store cannot plan with."""
+def check_store_series(case: Case, source: str, price_takers: Container[str]) -> None:
+    """Raise ConfigurationError if a series changes what the stores with these ids cannot plan with."""
     for key in case.table.columns:
-        if key[0] in _CONSTANT_FOR_STORES:
-            raise _refusal(source, key, "a store that bids for itself needs one value", "make it constant")
+        if key[0] in _CONSTANT_FOR_STORES and key[1] in price_takers:
+            raise _refusal(source, key, "a store with a strategy needs one value", "make it constant")
 
 
 def switches_between_regions(grid: Grid, region_of_site: Mapping[str, str]) -> dict[Key, Branch | ControllableLink]:

@@ -9,6 +9,7 @@ gives up demand then falls by that premium.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 from actors.fleet.households import Draw, Households
@@ -48,7 +49,8 @@ def battery_sites(groups: Sequence[HouseholdGroup]) -> tuple[StoreSite, ...]:
 def _battery(group: HouseholdGroup, household: str) -> PlannedStore:
     power_w, capacity_wh = round(group.battery_kw * _W_PER_KW), round(group.battery_kwh * _W_PER_KW)
     stored_wh, losses = capacity_wh // 2, _BATTERY_PER_MILLE
-    return PlannedStore(BATTERY + household, (Limits(power_w, power_w),), capacity_wh, stored_wh, losses, losses)
+    battery = PlannedStore(BATTERY + household, (Limits(power_w, power_w),), capacity_wh, stored_wh, losses, losses)
+    return replace(battery, physics=(battery.physics_in(0),))
 
 
 def _homes(

@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from actors.fleet.plan import MILLION, PER_MILLE, Course, FleetPlan, Late, Lie, Lying
+from actors.fleet.plan import MILLION, PER_MILLE, Course, FleetPlan, Late, Lie, Lying, PlannedStore, Target
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.stage import Say, quiet
@@ -30,13 +30,14 @@ from gridaccord.scenario.case_plan import (
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
-from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days
-from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy, hours_after, looking_ahead
+from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days, store_name
+from gridaccord.scenario.day_ahead.look_ahead import hours_after, looking_ahead
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
-from gridaccord.scenario.forecast import Forecast, local_prices
-from gridaccord.scenario.grid_changes import networks_of
+from gridaccord.scenario.day_ahead.store_outlook import StoreOutlook
+from gridaccord.scenario.day_ahead.stores import in_periods
+from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import (
     announced_outages,
     check_devices,
@@ -119,7 +120,11 @@ class ScenarioMarket:
     """With two stages: the outages and derates that the forecast lacks, by the number of the interval."""
     is_before_0_5: bool = False
     """Whether this is a stored run of a release before 0.5.0. It keeps that release's days, actual values and bids."""
-    _stored: list[StoredEnergy] = field(default_factory=list, init=False, compare=False, repr=False)
+    is_committed: bool = False
+    """Whether the market has a day-ahead stage."""
+    unplanned: StoreOutlook | None = field(default=None, compare=False, repr=False)
+    """If offers follow plans: what stores expected before these were made."""
+    _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
     @property
@@ -189,17 +194,40 @@ class ScenarioMarket:
         return cut_network(network, [self.region_of_site[bus] for bus in network.bus_ids])
 
     def offers(self, number: int) -> list[Offer]:
-        """Return the honest offers of an interval, without those of the stores that bid for themselves."""
+        """Return the honest offers of an interval, without those of stores."""
         return self.parameters.offers(self.case, self.intervals[number], number)
 
-    def region_days(self, first: int, count: int) -> dict[str, RegionDay]:
+    def book(self, number: int) -> OfferBook:
+        """Return the `offers` of an interval as arrays."""
+        return build_book(self.offers(number), {}, self.case.grid.site_position, self.parameters.rules)
+
+    def outlook(self, book_of: Callable[[int], OfferBook] | None = None) -> StoreOutlook:
+        """Return the look-ahead of the stores. The first caller may give a quicker way to the same `book`."""
+        if not self._outlook:
+            parameters = self.parameters
+            plans = parameters.planned if isinstance(parameters.planned, DayPlans) else None
+            inputs = self.case.grid, self.intervals, parameters.stores, book_of or self.book, self.network_of
+            self._outlook.append(StoreOutlook(*inputs, parameters.rules, plans=plans, unplanned=self.unplanned))
+        return self._outlook[0]
+
+    def region_days(self, first: int, count: int, known: ScenarioMarket | None = None) -> dict[str, RegionDay]:
         """Return what each region brings to the day-ahead stage for these intervals. Raises CommitmentError.
 
-        The stage plans the stores of the case. It expects those of the scenario to stay idle.
+        `known` is this market with a newer forecast. Before 0.5.0, the stage knew only the stores of the case.
         """
-        intervals, offers = self.intervals[first : first + count], [*map(self.offers, range(first, first + count))]
-        rules, segments = self.parameters.rules, self.parameters.segments
-        return region_days(self.case, intervals, self.region_of_site, offers, rules, segments, day_ahead=self.is_priced)
+        known = known or self
+        numbers = range(first, first + count)
+        outlook = None if self.is_before_0_5 else self.outlook()
+        return region_days(
+            self.case,
+            known.intervals[first : numbers.stop],
+            self.region_of_site,
+            [known.offers(number) + (outlook.bids(number) if outlook else []) for number in numbers],
+            self.parameters.rules,
+            self.parameters.segments,
+            day_ahead=self.is_priced,
+            stores=outlook.records(numbers) if outlook else None,
+        )
 
     def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
         """Plan each day from the true costs. Raises the errors of `planning.planned_days`."""
@@ -224,32 +252,45 @@ class ScenarioMarket:
         return planned_day(intervals[horizon], inputs, self._cut_with, self.parameters.rules, say)
 
     def _looking_ahead(self, first: int, count: int, known: ScenarioMarket | None = None) -> dict[str, RegionDay]:
-        known = known or self
-        intervals, rules, hours = self.intervals, self.parameters.rules, self.look_ahead_h
-        if not self._stored:
-            horizons = [hours_after(intervals, day, hours).stop for day in days(intervals)]
-            self._stored.append(StoredEnergy(self.case, intervals, horizons, self.offers, self.network_of, rules))
-        given, later = known.region_days(first, count), hours_after(intervals, range(first, first + count), hours)
-        ahead, worth_of = (
-            known.region_days(later.start, len(later)) if later else {},
-            self._stored[0].before(later.stop),
-        )
+        given = self.region_days(first, count, known)
+        later = hours_after(self.intervals, range(first, first + count), self.look_ahead_h)
+        ahead = self.region_days(later.start, len(later), known) if later else {}
+        worth_of = self.outlook().recorded_values(later.stop)
         return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}
 
     def _cut_with(self, values: Values) -> RegionCut:
         return self.cut_of(self.network_of(varied_grid(self.case.grid, values)))
 
     def with_plans(self, days: Iterable[PlannedDay] | DayPlans) -> ScenarioMarket:
-        """Return the market in which units, and the stores of the case, offer what these plans allow."""
+        """Return the market in which units offer what these plans allow, and stores keep near them."""
         return self.with_offers(days if isinstance(days, DayPlans) else DayPlans(days))
 
     def with_offers(
         self, planned: Mapping[int, Mapping[str, Offer]], courses: Mapping[str, Course] | None = None
     ) -> ScenarioMarket:
         """Return the market with these offers of planned resources, by the start of the interval, and their courses."""
-        market, names = self._with(planned=planned, courses=courses or {}), next(iter(planned.values()))
-        stores = tuple(site for site in self.parameters.stores if site.store.name not in names)
+        market = replace(self._with(planned=planned, courses=courses or {}), unplanned=self.outlook())
+        # Before 0.5.0, a planned store had its offers from the plan, like a unit.
+        fixed = next(iter(planned.values())) if self.is_before_0_5 else ()
+        stores = tuple(site for site in self.parameters.stores if site.store.name not in fixed)
         return market.with_fleets(stores) if self.plans else market._with(stores=stores)
+
+    def with_price_takers(self, names: Collection[str]) -> ScenarioMarket:
+        """Return the market in which the stores with these names plan alone. Raises ConfigurationError."""
+        check_store_series(self.case, "strategies", {row.id for row in self.case.stores if store_name(row) in names})
+        sites = self.parameters.stores
+        stores = tuple(replace(at, store=at.store.as_price_taker()) if at.store.name in names else at for at in sites)
+        return replace(self._with(stores=stores), ahead=self.ahead and self.ahead.with_price_takers(names))
+
+    def with_targets(self, targets: Mapping[str, Sequence[Target]]) -> ScenarioMarket:
+        """Return the market whose stores, also those in its fleets, have these targets."""
+
+        def aimed(store: PlannedStore) -> PlannedStore:
+            return replace(store, targets=tuple(targets.get(store.name, ())))
+
+        stores = tuple(replace(site, store=aimed(site.store)) for site in self.parameters.stores)
+        plans = {region: replace(plan, stores=tuple(map(aimed, plan.stores))) for region, plan in self.plans.items()}
+        return replace(self._with(stores=stores), plans=plans)
 
     def focused(self) -> ScenarioMarket:
         """Return the market in which quadratic costs have narrow steps around their expected dispatch."""
@@ -261,22 +302,22 @@ class ScenarioMarket:
         return replace(self, reshapes=reshapes, ahead=self.ahead and self.ahead.reshaped(reshapes))
 
     def with_fleets(self, stores: tuple[StoreSite, ...]) -> ScenarioMarket:
-        """Return the market with a forecast for all its stores, and with the `plans` of fleets that have `stores`."""
-        forecast = self.parameters.forecast if self.is_stored else self.forecast(self.books())
+        """Return the market with a forecast for price takers, and with the `plans` of fleets that have `stores`.
+
+        The other stores get their targets, unless a stored run has them, or the day-ahead stage must come first.
+        """
+        forecast = self.parameters.forecast if self.is_stored else self.forecast()
         market = self._with(stores=stores, forecast=forecast)
         plans = plans_of_case(self.case, self.intervals, self.region_of_site, self.owners, market.parameters)
-        return replace(market, plans=plans)
+        market = replace(market, plans=plans)
+        if self.is_stored or self.ahead or (self.is_committed and not self.parameters.planned):
+            return market
+        return market.with_targets(self.outlook().targets())
 
-    def forecast(self, books: Iterable[OfferBook]) -> Forecast:
-        """Return the prices at the buses of stores, given the `offers` of each interval.
-
-        With two stages, they follow from the offers that are expected a day ahead.
-        """
-        known, buses = self.ahead or self, dict.fromkeys(site.bus for site in self.parameters.stores)
-        networks = networks_of(self.case.grid, known.intervals, self.network_of)
-        found = local_prices(networks, known.books() if self.ahead else books, buses, self.parameters.rules)
-        parts = range(len(self.intervals) // len(known.intervals))
-        return {bus: tuple(price for price in prices for _ in parts) for bus, prices in found.items()}
+    def forecast(self) -> Forecast:
+        """Return the prices at the buses of price takers. With two stages, they are those expected a day ahead."""
+        expected = (self.ahead or self).outlook().forecast
+        return {bus: tuple(price for price in prices for _ in range(self.parts)) for bus, prices in expected.items()}
 
     def forecast_and_actual(self) -> tuple[dict[str, FloatArray], dict[str, FloatArray]]:
         """Return the expected and the real MW of each series of demand and available power, in each real interval."""
@@ -290,11 +331,6 @@ class ScenarioMarket:
             {":".join(key): expected.get(key, np.full(len(self.intervals), usual[key])) for key in keys},
             {":".join(key): real[key] for key in keys},
         )
-
-    def books(self) -> Iterator[OfferBook]:
-        """Yield the `offers` of each interval."""
-        position, rules = self.case.grid.site_position, self.parameters.rules
-        return (build_book(self.offers(number), {}, position, rules) for number in range(len(self.intervals)))
 
     def _with(self, **parameters: Any) -> ScenarioMarket:
         return replace(self, parameters=replace(self.parameters, **parameters))
@@ -336,14 +372,28 @@ def market_of(
         expected = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
         is_before_0_5 = bool(choices and choices.is_before_0_5)
         case, real, outages, notes = in_real_time(scenario, case, expected, is_before_0_5=is_before_0_5)
-        # The lists of these keys count the intervals of real time. A day ahead, they have no effect.
+        # The lists of these keys count the intervals of real time.
         of_forecast = scenario.model_copy(update=dict.fromkeys((*STORE_KEYS, "strategies", "events", "faults"), ()))
         market = of_intervals(scenario, case, real)
         ahead = replace(of_intervals(of_forecast, case, expected), is_priced=True)
+        ahead = replace(ahead, parameters=replace(ahead.parameters, stores=_expected_stores(market, ahead)))
         market = replace(market, ahead=ahead, forced_outages=outages, notes=(*market.notes, *notes))
     else:
         market = of_intervals(scenario, case, intervals)
+    stores = (site.store for site in market.parameters.stores)
+    market = market.with_price_takers({store.name for store in stores if store.strategy or market.is_before_0_5})
     return (market if choices else market.focused()).with_fleets(market.parameters.stores) if with_plans else market
+
+
+def _expected_stores(real: ScenarioMarket, ahead: ScenarioMarket) -> tuple[StoreSite, ...]:
+    """Return all stores in the periods of the plans. Those that the forecast does not describe are as in real time."""
+    forecast = {site.store.name: site for site in ahead.parameters.stores}
+    count = len(ahead.intervals)
+    return tuple(
+        forecast.get(site.store.name)
+        or replace(site, store=in_periods(site.store, count, len(real.intervals) // count))
+        for site in real.parameters.stores
+    )
 
 
 def _market(
@@ -355,12 +405,8 @@ def _market(
         case, intervals = _with_co2_price(scenario, case, intervals, is_saved=is_saved)
     if is_saved:
         case, scenario = at_saved_point(case, network), scenario.model_copy(update={"minimums": "kept"})
-    # The tables of a run also value the energy in stores that follow a plan, so chains need these as devices.
-    of_devices = replace(case, stores=()) if scenario.commitment and not on_chains else case
     if on_chains:
         check_devices(case, scenario.shown_case)
-    elif of_devices.stores and not scenario.idle_stores:
-        check_store_series(case, scenario.shown_case)
     chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)
     kept = choices.region_of_site if choices else {}
     region_of_site = case.grid.region_of_site([kept.get(bus, region) for bus, region in chosen])
@@ -371,13 +417,13 @@ def _market(
             problem = f"there is no bus {store.bus} in {scenario.shown_case}{known}"
             raise ConfigurationError(f"{key}.bus: {problem}")
     _check_households(scenario, case.grid.bus_position)
-    _check_strategies(scenario, of_devices)
+    _check_strategies(scenario, case)
     regions = list(dict.fromkeys(region_of_site.values()))
     owners = {region: owner_of(scenario, regions, region) for region in regions}
-    has_devices = on_chains or scenario.households or stores_of(scenario, of_devices)
+    has_devices = on_chains or scenario.households or stores_of(scenario, case)
     if has_devices or not intervals:
         intervals = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
-    if has_devices:
+    if on_chains or scenario.households or (has_devices and not scenario.commitment):
         check_gapless(intervals, scenario.shown_case)
     intervals = with_saved_links(case.grid, network, intervals) if is_saved else intervals
     if inside := {bus for feeder in network.feeders for bus in feeder.bus_ids[1:]}:
@@ -392,7 +438,7 @@ def _market(
         )
     outages = announced_outages(case.grid, region_of_site, intervals, scenario.shown_case) if on_chains else ()
     parameters = replace(
-        fleet_parameters(scenario, of_devices, intervals, network),
+        fleet_parameters(scenario, case, intervals, network),
         rules=MarketRules() if on_chains or scenario.cap_offers else rules_for(case),
         focus_w=choices.focus_w if choices else {},
         forecast=choices.forecast if choices else None,
@@ -404,7 +450,12 @@ def _market(
     market = ScenarioMarket(
         case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices), is_saved
     )
-    return replace(market, look_ahead_h=scenario.look_ahead_h, is_before_0_5=bool(choices and choices.is_before_0_5))
+    return replace(
+        market,
+        look_ahead_h=scenario.look_ahead_h,
+        is_committed=scenario.commitment,
+        is_before_0_5=bool(choices and choices.is_before_0_5),
+    )
 
 
 def _with_co2_price(

@@ -18,7 +18,7 @@ from typing import Annotated, Any, ClassVar
 from pydantic import BeforeValidator, ConfigDict, Field, JsonValue, model_validator
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import MILLION, PER_MILLE, Limits, PlannedStore, PlannedStrategy
+from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore, PlannedStrategy
 from actors.fleet.strategies import UserObject
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Name, Strict
@@ -57,6 +57,8 @@ class Store(Strict):
     """The bus that the device is connected to."""
     initial: Share = 0.5
     """Stored energy at the start of the run, as a share of the capacity."""
+    min_final: Share = 0.0
+    """Least stored energy at the end of the run, as a share of the capacity. Any more is worth nothing then."""
     plans_ahead: bool = True
     """If `false`, the device ignores prices and withdraws energy only as needed. A vehicle then charges on arrival."""
 
@@ -95,6 +97,7 @@ class Store(Strict):
             round(discharged * PER_MILLE),
             round(kept * MILLION),
             None if self.plans_ahead else self.careless_price,
+            physics=(_physics(capacity_mwh, *efficiencies, kept),) if self.plans_ahead else (),
         )
 
 
@@ -135,7 +138,7 @@ class Electric(Store):
 
 
 class Battery(Electric):
-    """A battery, optionally with solar panels behind the same meter. Its offers are based on a price forecast."""
+    """A battery, optionally with solar panels behind the same meter."""
 
     kind = "battery"
 
@@ -313,7 +316,12 @@ class CaseStore(Store):
             for one in self.rows or [row]
         ]
         efficiencies = row.charge_efficiency, row.discharge_efficiency
-        return self.store(limits, row.max_mwh, efficiencies, (1 - row.loss_per_h) ** hours)
+        store = self.store(limits, row.max_mwh, efficiencies, (1 - row.loss_per_h) ** hours)
+        physics = tuple(
+            _physics(at.max_mwh, at.charge_efficiency, at.discharge_efficiency, (1 - at.loss_per_h) ** hours)
+            for at in self.rows or [row]
+        )
+        return replace(store, physics=physics if len(set(physics)) > 1 else physics[:1])
 
 
 class OwnClass(Strict):
@@ -354,13 +362,27 @@ class OwnStore(OwnClass, Store):
             store: PlannedStore = replace(own.made.planned_for(measure, intervals), name=self.resource)
         if store.fuel_micro_per_mwh is not None:
             raise FleetError(f"{self.resource}: `own_stores` do not support fuel costs; use the key `chp_plants`")
-        return store
+        # The class may have made or changed the plan without the method `store`, so its own fields decide.
+        stated = store.as_price_taker().physics_in(0)
+        is_same = all(abs(fine - coarse) < PER_MILLE for fine, coarse in zip(store.physics_in(0), stated, strict=True))
+        physics = store.physics_in(0) if is_same else stated
+        physics = physics._replace(capacity_wh=stated.capacity_wh, kept_ppm=stated.kept_ppm)
+        return replace(store, physics=(physics,) if store.expected_micro_per_mwh is None else ())
 
 
 def planned_at(network: DcNetwork, store: Store, intervals: Sequence[Interval]) -> PlannedStore:
     """Return the plan of a device at its bus of a network. Raises FleetError."""
     carrier = network.carriers[network.bus_ids.index(store.bus)]
-    return store.planned_for(network.measure(carrier), intervals)
+    planned = store.planned_for(network.measure(carrier), intervals)
+    if not store.min_final:
+        return planned
+    *limits, last = map(planned.limits_in, range(len(intervals)))
+    final_wh = max(last.least_wh, round(store.min_final * planned.capacity_wh))
+    return replace(planned, limits=(*limits, replace(last, least_wh=final_wh)))
+
+
+def _physics(capacity_mwh: float, *shares: float) -> Physics:
+    return Physics(_whole(capacity_mwh), *(round(share * MILLION) for share in shares))
 
 
 def _supplied(power_mw: float, used_mw: Sequence[float], intervals: Sequence[Interval]) -> list[Limits]:

@@ -6,8 +6,9 @@ single price are therefore rows of tables. Only stores, strategies, households a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import pairwise
 from operator import attrgetter
 from types import MappingProxyType
@@ -16,7 +17,7 @@ from typing import NamedTuple
 import numpy as np
 
 from actors.fleet.bidders import Bidder, Store, Strategic
-from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedStrategy
+from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedStrategy, Target
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Offer, OfferBook, Step, check_offer
 from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, forecast_of
@@ -108,10 +109,11 @@ class OfferTables:
         steps = [step for row in rows.values() for step in row.steps]
         self._width_w, self._price = (_Table([step[part] for step in steps]) for part in (0, 1))
         del self._demand_mw, self._available_mw, self._must_take_mw
-        at_bus = market.forecast(self._without_stores())
-        self.expected_prices = {site.store.name: at_bus[site.bus] for site in parameters.stores}
+        self.outlook = market.outlook(self._without_stores)
+        at_bus = market.forecast()
+        self.expected_prices = {site.store.name: at_bus.get(site.bus, ()) for site in parameters.stores}
         forecasts = {one: forecast_of(one, market.intervals, parameters) for one in set(at_bus.values())}
-        self.forecasts = {name: forecasts[one] for name, one in self.expected_prices.items()}
+        self.forecasts = {name: forecasts[one] for name, one in self.expected_prices.items() if one}
 
     def __deepcopy__(self, memo: object) -> OfferTables:
         return self
@@ -190,12 +192,11 @@ class OfferTables:
         widths = [end - begin for begin, end in pairwise(ends)]
         return _Row(-demand_w, 0, list(zip(widths, prices, strict=True)))
 
-    def _without_stores(self) -> Iterator[OfferBook]:
-        for number in range(len(self.market.intervals)):
-            curves = [own[number] for own in self.curves.values()]
-            book = self.book(number, curves, [len(curve.steps) for curve in curves])
-            count = len(book.fixed_w)
-            yield book.at_sites(self.names[:count], self.site[:count], len(self.market.case.grid.site_position))
+    def _without_stores(self, number: int) -> OfferBook:
+        curves = [own[number] for own in self.curves.values()]
+        book = self.book(number, curves, [len(curve.steps) for curve in curves])
+        count = len(book.fixed_w)
+        return book.at_sites(self.names[:count], self.site[:count], len(self.market.case.grid.site_position))
 
 
 class _OtherCurves(Sequence[Curve]):
@@ -231,8 +232,12 @@ class Bidders:
         tables: OfferTables,
         strategies: Mapping[str, PlannedStrategy],
         committed: Mapping[str, Bidder] = MappingProxyType({}),
+        target_of: Callable[[str, int], Target] | None = None,
     ) -> None:
-        """`strategies` and the bidders that have sold a day ahead are keyed by resource. Raises FleetError."""
+        """`strategies` and the bidders that have sold a day ahead are keyed by resource. Raises FleetError.
+
+        `target_of` returns the target of a store in an interval, if it is not that of the tables' outlook.
+        """
         market, site_of = tables.market, dict(zip(tables.names, tables.sites, strict=True))
         has_state = bool(strategies or market.parameters.stores)
         intervals, seed = case_intervals(without_gaps(market.intervals)) if has_state else (), market.parameters.seed
@@ -245,7 +250,11 @@ class Bidders:
             tables,
             {name: plans[market.region_of_site[at]] for name, at in site_of.items() if plans},
         )
-        self.stores = {one.store.name: Store(plan_of[one.store.name], one.store) for one in market.parameters.stores}
+        target_of = target_of or tables.outlook.target
+        self.stores = {
+            store.name: Store(plan_of[store.name], store, partial(target_of, store.name), market.parameters.rules)
+            for store in (site.store for site in market.parameters.stores)
+        }
         self._honest = {name: Bidder(curves) for name, curves in tables.curves.items()} | {**self.stores, **committed}
         self.strategic = {
             name: Strategic(plan_of[name], name, one, strategies[name])

@@ -25,6 +25,7 @@ from topology.units import W_PER_MW
 
 _INTERVALS_WITH_PROGRESS = 1000
 _KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", "payment", "cost", "profit", "co2_t")
+_OF_STORES = ("spilled_mwh", "energy_value_per_mwh")
 
 _SOLD = {
     "positions": "position_mw",
@@ -60,7 +61,7 @@ class StudyResult:
     profits: pd.DataFrame = field(repr=False)
     """The payments of each unit and store, less its true cost."""
     stored: pd.DataFrame = field(repr=False)
-    """The energy in each store that bids for itself, at the end of the interval, in MWh."""
+    """The energy in each store at the end of the interval, in MWh."""
     strategies: Mapping[str, object] = field(repr=False)
     """Each unit's copy of its strategy, with all that it has learned."""
     shadow_prices: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
@@ -104,6 +105,10 @@ class StudyResult:
     voltages: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The voltage in pu at each bus of a feeder, except its head. This needs the key `voltage`."""
     _parts: Callable[[], pd.DataFrame] = field(repr=False, default=pd.DataFrame)
+    spilled: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The MWh that did not fit into each store."""
+    energy_values: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The water value of each store: what one more stored MWh is worth in the interval."""
 
     @cached_property
     def price_parts(self) -> pd.DataFrame:
@@ -158,7 +163,7 @@ def finished(simulation: Simulation) -> StudyResult:
         zonal += [outcome.zonal] if outcome.zonal else []
         sold += [outcome.sold] if outcome.sold else []
         causes.add(outcome.cleared)
-        for key in _KEPT:
+        for key in (*_KEPT, *_OF_STORES):
             values = getattr(outcome, key)
             if not number:
                 found[key] = np.empty((len(intervals), *np.shape(values)))
@@ -214,6 +219,8 @@ def finished(simulation: Simulation) -> StudyResult:
         costs=frame(found["cost"][:, sells], resources[sells]),
         profits=frame(found["profit"][:, sells], resources[sells]),
         stored=frame(found["stored_mwh"], resources[setting.bids_as_store]),
+        spilled=frame(found["spilled_mwh"], resources[setting.bids_as_store]),
+        energy_values=frame(found["energy_value_per_mwh"], resources[setting.bids_as_store]),
         strategies=simulation.strategies,
         shadow_prices=frame(shadow_prices, list(column), "limit"),
         overloads=frame(overloads, list(column), "limit"),

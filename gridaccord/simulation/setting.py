@@ -12,7 +12,7 @@ from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
-from gridaccord.scenario.day_ahead.inputs import committed_units, store_name
+from gridaccord.scenario.day_ahead.inputs import committed_units
 from gridaccord.scenario.day_ahead.planning import DayPlans
 from gridaccord.scenario.groups import tree_of
 from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
@@ -37,10 +37,9 @@ def _with_demand(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, .
 
 
 def _idle_offers(case: Case) -> dict[str, Offer]:
-    """Return an empty offer for each unit and store that a day-ahead stage plans."""
+    """Return an empty offer for each unit that a day-ahead stage plans."""
     planned, names = committed_units(case), case.grid.resource_names
     sites = {names[unit.id]: unit.bus for unit in case.grid.resources if unit.id in planned}
-    sites |= {store_name(store): store.bus for store in case.stores}
     return {name: Offer(name, site, 0, ()) for name, site in sites.items()}
 
 
@@ -70,7 +69,7 @@ class Setting:
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
-        market = market.reshaped(tuple(reshapes))
+        market = market.reshaped(tuple(reshapes)).with_price_takers(strategic)
         used = {Option.DAY_AHEAD: scenario.day_ahead, Option.OTHER_PRICING: self.rule is not nodal}
         check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(self.rule)}`"})
         if self.groups is not None:

@@ -40,6 +40,7 @@ from gridaccord.simulation.zones import ZonalResult
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid
+from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 from topology.varying import Values, of_network, varied_grid
 
@@ -86,7 +87,7 @@ class ClearedOutcome(Outcome):
     """An outcome with its origin: the offers that were cleared, the true costs, and the result of the clearing.
 
     `co2_t` has the emission of each resource, and `zonal` the market before redispatch, under a zonal rule.
-    With two stages, `sold` is the day-ahead market.
+    With two stages, `sold` is the day-ahead market. The last two arrays are by store, like `stored_mwh`.
     """
 
     book: Book
@@ -96,6 +97,8 @@ class ClearedOutcome(Outcome):
     co2_t: FloatArray
     zonal: ZonalResult | None
     sold: Sold | None
+    spilled_mwh: FloatArray
+    energy_value_per_mwh: FloatArray
 
 
 class _Network:
@@ -147,7 +150,13 @@ class Simulation:
         self.days = (
             MarketDays(setting, self._strategic, say) if setting.scenario.commitment or setting.market.ahead else None
         )
-        self._bidders = Bidders(setting.tables, self._strategic, self.days.bidders if self.days else {})
+        if self.stages:
+            self._bidders = Bidders(setting.tables, self._strategic, self.stages.bidders, self.stages.stores.target)
+            self.stages.stores.bidders = self._bidders.stores
+        else:
+            # Under zonal pricing too, planned stores must fit the units' plan for the real grid.
+            target_of = setting.market.outlook().target if self.days else None
+            self._bidders = Bidders(setting.tables, self._strategic, target_of=target_of)
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
         self.accounts = self.days.accounts if self.days else DayAccounts((), ())
@@ -238,7 +247,7 @@ class Simulation:
         is_zonal = setting.tables.market is not setting.market
         plan = setting.market.parameters.planned_in(timed) if is_zonal else {}
         book, honest = self._books(network.venue.network, plan, mark_up_per_mwh)
-        zonal_book = self._books(self._zonal_network(), {}, mark_up_per_mwh)[0] if is_zonal else None
+        zonal_book = self._books(self._zonal_network(), self._zonal_stores(), mark_up_per_mwh)[0] if is_zonal else None
         cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
         start = datetime.fromtimestamp(timed.start_s, UTC)
@@ -259,6 +268,7 @@ class Simulation:
         lmp = auction.at_resources(cleared.lmp) * (MICRO << PRICE_BITS)
         due = self.days.close(power_w, lmp, paid_per_h) if self.days else Due(nothing, nothing)
         switching_cost, side_payment, sold = due
+        stores = self._bidders.stores.values()
         outcome = ClearedOutcome(
             lmp=cleared.lmp,
             prices=prices,
@@ -280,7 +290,11 @@ class Simulation:
             co2_t=setting.co2_t_per_mwh(timed) * power_mw * hours,
             zonal=settlement.zonal,
             sold=sold,
+            spilled_mwh=np.array([store.spilled_wh / W_PER_MW for store in stores]),
+            energy_value_per_mwh=np.array([store.value_micro_per_mwh(self.number - 1) / MICRO for store in stores]),
         )
+        if stores:
+            self._sums["spilled_mwh"] += float(outcome.spilled_mwh.sum()) * hours * SECONDS_PER_HOUR / timed.duration_s
         if settlement.zonal:
             self._sums["redispatch_cost"] += float(extra.sum() + price_paid @ redispatch_mw) * hours
         self._count(outcome, hours)
@@ -310,6 +324,9 @@ class Simulation:
         if self.days and self._opened != self.number:
             self._opened = self.number
             bidders = self._bidders
+            if self.number and self.setting.market.intervals[self.number - 1].end_s != timed.start_s:
+                for store in bidders.stores.values():
+                    store.begin_anew()
             self.days.open(
                 self.number, bidders.strategic, lambda: self._trial(network, bidders.without_strategies(self.number))
             )
@@ -322,6 +339,12 @@ class Simulation:
         cleared = network.direct.clear(book, any_prices=True)
         cleared = cleared or self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         return Trial.of(book, cleared, network.venue.network, network.venue.rules)
+
+    def _zonal_stores(self) -> dict[str, Offer]:
+        """Return the powers that the zonal plan, if there is one, expects of stores."""
+        market = self.setting.tables.market
+        planned = market.parameters.planned.get(market.intervals[self.number].start_s, {})
+        return {name: offer for name, offer in planned.items() if name in self._bidders.stores}
 
     def _zonal_network(self) -> DcNetwork:
         market = self.setting.tables.market
@@ -371,7 +394,7 @@ class Simulation:
 
     @property
     def totals(self) -> dict[str, float]:
-        """The sums over the intervals so far. Profits and the net cost count the energy that stays in stores."""
+        """The sums over the intervals so far. Profits and the net cost count the energy left in price takers."""
         setting, (paid, cost, value), sums = self.setting, self._money, self._sums
         stores, profit = [site.store for site in setting.market.parameters.stores], paid + value - cost
         stored_value = setting.market.repetitions * sum(
@@ -396,6 +419,7 @@ class Simulation:
             "redispatch_cost": sums["redispatch_cost"],
             "co2_t": sums["co2_t"],
             "missing_mwh": self.monitor.missing_mwh,
+            "spilled_mwh": sums["spilled_mwh"],
         }
         totals |= self.stages.totals(cost.sum() + sums["flexed_cost"]) if self.stages else {}
         return {name: float(total) + 0.0 for name, total in (totals | self._connections.totals).items()}

@@ -116,7 +116,7 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
         cuts = {key: market.cut_of(one) for key, one in {id(one): one for one in networks}.items()}
         resources = {name: Resource(site, "") for name, site in zip(tables.names, tables.sites, strict=True)}
         in_order = [cuts[id(one)] for one in networks]
-        market = market.with_offers(simulation.stages.offers(are_stores_fixed=True)) if simulation.stages else market
+        market = market.with_offers(simulation.stages.offers()) if simulation.stages else market
         best = foresight(market, in_order, market.parameters.rules, resources, tables.expected_prices)
     stored = zip(market.parameters.stores, simulation.stored_mwh.tolist(), strict=True)
     return MarketDay(

@@ -9,13 +9,9 @@ import pytest
 from scipy.optimize import linprog
 
 import gridaccord as ga
-from coordinator.market.offers import MarketRules, Offer, Step
 from gridaccord.api.studies import StudyWarning
-from gridaccord.scenario.cases import run_intervals
-from gridaccord.scenario.day_ahead.look_ahead import StoredEnergy
 from tests.gridaccord.support import gridaccord
 from topology.csv_folder import write_csv_folder
-from topology.dc import build_dc_network
 from topology.grid import Branch, Bus, Case, Commitment, CostRow, Grid, Ratings, Resource, StoreRow, UnitRules
 from topology.series import Series
 
@@ -156,22 +152,3 @@ def test_chains_follow_the_plan_across_midnight(tmp_path, hours, coal_mw):
     result = ga.Study(midnight_outage(4, 12), commitment=True, **keys).run(output=tmp_path / "run", in_process=True)
     assert result.verification.passed
     assert result.dispatch["coal"].tolist() == pytest.approx(coal_mw, abs=0.01)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("charge_mw", "cleared_h"), [(10, 168), (1, 300), (0, 384)])
-def test_a_long_forecast_counts_only_as_far_as_a_store_can_carry_energy(charge_mw, cleared_h):
-    demand_mw = np.random.default_rng(0).integers(30, 110, 420).tolist()
-    lake = StoreRow("lake", "south", 30, charge_mw, 10, charge_efficiency=0.9)
-    case = case_of([(Resource("coal", "south", 0, 150), 20)], demand_mw, stores=[lake])
-    intervals, asked = run_intervals(case, "case", None), set()
-
-    def offers(number):
-        asked.add(number)
-        steps = tuple(Step(50 * 10**6, price * 10**6) for price in (20, 40, 90))
-        return [Offer("coal", "south", 0, steps), Offer("load", "south", -demand_mw[number] * 10**6, ())]
-
-    stored = StoredEnergy(case, intervals, [36], offers, build_dc_network, MarketRules(), goes_on=True)
-    (worth,) = stored.before(36).values()
-    assert asked == {*range(36, 36 + cleared_h)}
-    assert [worth] == [*replace(stored, goes_on=False).before(36).values()]

@@ -8,12 +8,15 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.flowgate_program import POWER_UNIT_W
-from coordinator.market.linear_program import LinearProgram
-from topology.arrays import FloatArray, IntArray
+from coordinator.market.linear_program import LinearProgram, Solution
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W
 
 CLEAR_OF_BOUND_W = 8.0
 """A variable this far from its bounds stays inside them when the price rule displaces the problem."""
+_PINNED_PER_MWH = 1e-5
+"""A price counts as unique if offers on both sides of it are this near."""
+_ROOM_W = 0.25
 _NONE = np.zeros(0)
 
 
@@ -77,9 +80,22 @@ class StepProgram:
         accepted_w = np.zeros(len(site))
         accepted_w[self._is_used] = taken * POWER_UNIT_W
         is_unique = inside + _inside(solution.rows, low, high) == len(low)
+        is_unique = is_unique or self._are_duals_pinned(solution, low, high)
         overload_w = np.zeros(len(low) - self._balances)
         np.add.at(overload_w, self._limit_of_slack, overloads * POWER_UNIT_W)
         return Optimum(accepted_w, links * POWER_UNIT_W, solution.duals, is_unique, overload_w)
+
+    def _are_duals_pinned(self, solution: Solution, low: FloatArray, high: FloatArray) -> bool:
+        """Return whether the sites that can move both ways at their price, such as stores, determine all duals."""
+        cost, upper = self._in_solver
+        site = self._site[self._is_used]
+        taken, links, _ = np.split(solution.columns, [len(cost), len(cost) + len(self._link_bounds[0])])
+        is_near = np.abs(cost - (solution.duals @ self.rows.at_site)[site]) < _PINNED_PER_MWH
+        room = _ROOM_W / POWER_UNIT_W
+        pinned = np.intersect1d(site[is_near & (taken > room)], site[is_near & (upper - taken > room)])
+        known = np.hstack([self.rows.at_site[:, pinned], self.rows.at_link[:, _is_inside(links, *self._link_bounds)]])
+        binding = known[~_is_inside(solution.rows, low, high)]
+        return bool(binding.size and np.linalg.matrix_rank(binding, tol=1e-3) == len(binding))
 
     def _loaded(self, cost: FloatArray, upper: FloatArray) -> LinearProgram:
         if self._model is None:
@@ -118,4 +134,8 @@ def limits_w(limit_w: IntArray) -> FloatArray:
 
 
 def _inside(values: FloatArray, low: FloatArray | float, high: FloatArray | float) -> int:
-    return int(np.count_nonzero(np.minimum(values - low, high - values) > CLEAR_OF_BOUND_W / POWER_UNIT_W))
+    return int(np.count_nonzero(_is_inside(values, low, high)))
+
+
+def _is_inside(values: FloatArray, low: FloatArray | float, high: FloatArray | float) -> BoolArray:
+    return np.asarray(np.minimum(values - low, high - values) > CLEAR_OF_BOUND_W / POWER_UNIT_W)

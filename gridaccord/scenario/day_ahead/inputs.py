@@ -22,8 +22,10 @@ from coordinator.commitment.model import (
 )
 from coordinator.market.costs import DEFAULT_SEGMENTS, offer_from_cost
 from coordinator.market.offers import MarketRules, Offer
+from gridaccord.scenario.case_plan import StoreSite, case_intervals
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, is_committable
 from gridaccord.scenario.day_ahead.reserves import region_reserves, required_parts_w, reserve_rows
+from gridaccord.scenario.day_ahead.stores import record_of
 from gridaccord.scenario.stores import CaseStore
 from gridaccord.scenario.units import within_limits
 from topology.grid import ELECTRICITY, MINIMUM, RESERVE, Case, CostRow, ReserveRow, Resource, StoreRow, UnitRules
@@ -77,6 +79,12 @@ def store_name(store: StoreRow) -> str:
     return CaseStore.of(store).resource
 
 
+def sites_of_case(case: Case, intervals: Sequence[MarketInterval]) -> list[StoreSite]:
+    """Return the stores of a case with their series in these intervals. Raises FleetError."""
+    changes = [interval.changes for interval in intervals]
+    return [StoreSite(row.bus, CaseStore.of(row, changes).planned(case_intervals(intervals))) for row in case.stores]
+
+
 def region_days(
     case: Case,
     intervals: Sequence[MarketInterval],
@@ -86,19 +94,22 @@ def region_days(
     segments: int | None = None,
     *,
     day_ahead: bool = False,
+    stores: Sequence[tuple[Store, str]] | None = None,
 ) -> dict[str, RegionDay]:
     """Return each region's inputs for the intervals of one day. Units begin in the state that the case gives.
 
     `offers` has the expected offers of all units and loads in each interval, under the names of their resources. Those
     of planned units are left out. Regions share the required reserve by their demand. The quadratic cost of a
     planned unit gets `segments` equal steps. Without `segments`, it gets ten, which may be refined. With `day_ahead`,
-    the day gets prices, and buys all reserves of the case.
+    the day gets prices, and buys all reserves of the case. `stores` and their buses replace those of the case.
 
     Raises CommitmentError, OfferError.
     """
     running = _running_offers(case, intervals, rules, segments or DEFAULT_SEGMENTS)
     units = list(_units(case, intervals, running))
-    stores = [(_store(row, intervals), row.bus) for row in case.stores]
+    if stores is None:
+        sites = sites_of_case(case, intervals)
+        stores = [(record_of(at.store, range(len(intervals)), intervals[0].duration_s), at.bus) for at in sites]
     site_of = {unit.name: site for unit, site in units} | {store.name: site for store, site in stores}
     regions = list(dict.fromkeys(region_of_site.values()))
     own = {
@@ -113,7 +124,8 @@ def region_days(
     rows = reserve_rows(case)
     of_all = next((row for row in rows if row.id == RESERVE[1] and not day_ahead), ReserveRow(""))
     reserve_w = required_parts_w(case, of_all, intervals, own, region_of_site)
-    bought = region_reserves(case, intervals, own, region_of_site, [unit for unit, _ in units]) if day_ahead else {}
+    holders = [unit for unit, _ in units], {store.name: site for store, site in stores}
+    bought = region_reserves(case, intervals, own, region_of_site, *holders) if day_ahead else {}
     return {
         region: RegionDay(
             region,
@@ -243,22 +255,3 @@ def _limited(name: str, unit: Resource, rules: UnitRules, hours: float) -> Unit:
         must_run=rules.must_run,
         max_reserve_w=limit_w(rules.max_reserve_mw),
     )
-
-
-def _store(row: StoreRow, intervals: Sequence[MarketInterval]) -> Store:
-    """Return a store. The `min_mwh` of the last interval may be higher than the others, and is its final energy."""
-    rows = CaseStore.of(row, [one.changes for one in intervals]).rows or (row,) * len(intervals)
-    first, hours = rows[0], intervals[0].duration_s / SECONDS_PER_HOUR
-    for field in ("min_mwh", "max_mwh", "charge_efficiency", "discharge_efficiency", "loss_per_h"):
-        ends_higher = field == "min_mwh" and rows[-1].min_mwh > first.min_mwh
-        if len({getattr(one, field) for one in (rows[:-1] if ends_higher else rows)}) > 1:
-            raise CommitmentError(f"store {row.id}: {field} varies within a day; for commitment, make it constant")
-    charge_w, discharge_w, inflow_w = (
-        tuple(min(watts(getattr(one, field)), NO_LIMIT_W) for one in rows)
-        for field in ("charge_mw", "discharge_mw", "inflow_mw")
-    )
-    least_wh, most_wh, initial_wh = map(watts, (first.min_mwh, first.max_mwh, min(row.initial_mwh, first.max_mwh)))
-    shares = (first.charge_efficiency, first.discharge_efficiency, (1 - first.loss_per_h) ** hours)
-    ppm = (round(share * MILLION) for share in shares)
-    final_wh = watts(rows[-1].min_mwh)
-    return Store(store_name(row), least_wh, most_wh, initial_wh, final_wh, charge_w, discharge_w, inflow_w, *ppm)

@@ -60,6 +60,7 @@ def region_reserves(
     offers: _Offers,
     region_of_site: Mapping[str, str],
     planned: Sequence[Unit],
+    bus_of_store: Mapping[str, str],
 ) -> dict[str, Reserves]:
     """Return the reserves of each region. Planned units and stores hold them, and all that the case names for this."""
     rows, holders = reserve_rows(case), {region: list[Holder]() for region in offers}
@@ -67,7 +68,8 @@ def region_reserves(
     named = {*given, *(unit for row in rows for unit in row.units)}
     offering = {one.id for own in offers.values() for each in own for one in each}
     most_w = {one.name: one.max_reserve_w for one in planned}
-    stores = [(one.id, CaseStore.of(one).resource, one.bus) for one in case.stores]
+    ids = {CaseStore.of(row).resource: row.id for row in case.stores}
+    stores = [(ids.get(name, name), name, bus) for name, bus in bus_of_store.items()]
     most_w |= {name: NO_LIMIT_W for _, name, _ in stores}
     units = [(one.id, case.grid.resource_names[one.id], one.bus) for one in case.grid.resources]
     loads = [(load_name(one.id), load_name(one.id), one.id) for one in case.grid.buses]

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
-from typing import NamedTuple
 
 import numpy as np
 
@@ -36,9 +35,10 @@ from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.commitment import RealDay as RealDay
 from gridaccord.simulation.commitment import Sold as Sold
 from gridaccord.simulation.day.instructions import instructions
-from gridaccord.simulation.day.operating import RunningStore, RunningUnit, is_fast_start
+from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
 from gridaccord.simulation.day.positions import planned_costs, positions, with_strategies
-from gridaccord.simulation.day.schedules import Schedule, schedules
+from gridaccord.simulation.day.schedules import Expected, Schedule, schedules
+from gridaccord.simulation.day.stores import RunningStores
 from gridaccord.simulation.day.switching import Clear, Trial, restore_balance, switch_fast_start_units
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray
@@ -53,13 +53,6 @@ TOTALS = (
     "reserve_cost",
     "quick_starts",
 )
-
-
-class Expected(NamedTuple):
-    """A later period: its forecast with the known outages, and the offers of all resources but stores."""
-
-    interval: MarketInterval
-    offers: list[Offer]
 
 
 @dataclass(frozen=True)
@@ -97,7 +90,6 @@ class MarketDays:
         self._place = {name: place for place, name in enumerate(tables.names)}
         self.has_positions = market.ahead is not None
         self.units: dict[str, RunningUnit] = {}
-        self.stores: dict[str, RunningStore] = {}
         self.bidders: dict[str, Committed] = {}
         if self.has_positions:
             self._add_bidders(strategic)
@@ -110,6 +102,7 @@ class MarketDays:
         self._numbers = range(0)
         self._opened = -1
         self._surplus_period = -1
+        self._known_to_stores: _Commitment | None = None
         self._failures: list[str] = []
 
     def _add_bidders(self, strategic: Iterable[str]) -> None:
@@ -120,11 +113,9 @@ class MarketDays:
             name = market.case.grid.resource_names[rules.id]
             site = tables.site.item(self._place[name])
             self.units[name] = RunningUnit(site, duration_s, self._parts, is_fast_start=is_fast_start(rules))
-        for name in market.parameters.planned_in(market.intervals[0]):
-            if name not in self.units:
-                self.stores[name] = RunningStore(duration_s, market.parameters.rules)
+        self.stores = RunningStores(market)
         self.bidders = {name: Committed(tables.curves[name], Course()) for name in strategic if name in tables.curves}
-        self.bidders |= {name: running.bidder for name, running in self._running.items()}
+        self.bidders |= {name: unit.bidder for name, unit in self.units.items()}
         forecast_mw, actual_mw = market.forecast_and_actual()
         self._error_mw = np.zeros(len(market.intervals))
         for name, expected_mw in forecast_mw.items():
@@ -132,10 +123,6 @@ class MarketDays:
             error_mw = abs(actual_mw[name] - expected_mw)
             error_mw[[number for number, outages in market.forced_outages.items() if key in outages]] = 0
             self._error_mw += error_mw
-
-    @property
-    def _running(self) -> dict[str, RunningUnit | RunningStore]:
-        return {**self.units, **self.stores}
 
     @property
     def passed(self) -> list[RealDay]:
@@ -186,6 +173,9 @@ class MarketDays:
         for unit in units:
             may_tie = not (self.has_deviated or unit.position.held)
             unit.open(error_w if needs_corridor or may_tie else None)
+        is_urgent = self._latest is not self._known_to_stores
+        self._known_to_stores = self._latest
+        self.stores.open(self._opened, self._expected, has_deviated=self.has_deviated, is_urgent=is_urgent)
         if not units or not (self.has_deviated or needs_corridor or self.day.misses):
             return None
         return restore_balance(units, clear, switch_fast_start_units(units, clear, clear()))
@@ -231,7 +221,7 @@ class MarketDays:
 
         def begin(day: RegionDay) -> RegionDay:
             true[day.region] = self._in_real_state(day) if is_continued else day
-            return with_strategies(true[day.region], strategies, ask)
+            return with_strategies(true[day.region], strategies.keys() & self.bidders.keys(), ask)
 
         heading = f"day {len(self.planned) + 1} of {len(self._days)}: "
         known = partial(with_outages, outages=outages)
@@ -250,25 +240,21 @@ class MarketDays:
         rules = market.parameters.rules
         first = self._numbers.start
         intervals = market.intervals[first : self._numbers.stop]
-        real = region_days(
-            market.case, intervals, market.region_of_site, [()] * len(intervals), rules, market.parameters.segments
-        ).values()
+        offers = [()] * len(intervals)
+        segments = market.parameters.segments
+        real = region_days(market.case, intervals, market.region_of_site, offers, rules, segments, stores=()).values()
         # With the steps of the day before, a unit keeps its position if the forecast was right.
         in_parts = {name: np.repeat(powers_w, self._parts).tolist() for name, powers_w in focus_w.items()}
         models = {unit.name: unit for inputs in real for unit in with_focus(inputs, in_parts, rules).assets.units}
         for _, unit, plan in day.units:
             model = replace(models[unit.name], start_w=unit.start_w, stop_w=unit.stop_w)
             self.units[unit.name].begin_day(first, model, plan, is_continued=is_continued)
-        for store in (store for inputs in real for store in inputs.assets.stores):
-            self.stores[store.name].begin_day(first, store, is_continued=is_continued)
+        self.stores.begin_day(day, self._numbers)
 
     def _in_real_state(self, day: RegionDay) -> RegionDay:
         units = (begun(unit, self.units[unit.name].state_in_periods) for unit in day.assets.units)
-        stores = (
-            replace(one, initial_wh=min(self.stores[one.name].bidder.energy_wh, one.max_wh))
-            for one in day.assets.stores
-        )
-        return replace(day, assets=replace(day.assets, units=tuple(units), stores=tuple(stores)))
+        assets = self.stores.in_real_state(day.assets, self._opened // self._parts)
+        return replace(day, assets=replace(assets, units=tuple(units)))
 
     def _recommit(self, outages: Values, *, may_decommit: bool) -> None:
         """Commit the rest of the day again. Positions and day-ahead prices stay.
@@ -314,16 +300,20 @@ class MarketDays:
         self._say(f"day {len(self.planned)} of {len(self._days)}: committing units again at {now.time}")
         return market.ahead.planned_day(periods, begin, known)
 
-    def expected(self, number: int) -> list[Expected]:
-        """Return the periods after that of the open interval, up to the end of the plan's look-ahead."""
+    def _expected(self) -> list[Expected]:
+        """Return the open interval, and the later periods up to the end of the plan's look-ahead."""
+        number = self._opened
+        real = self._setting.market
+        curves = {name: unit.expected_offer(real.parameters.rules) for name, unit in self.units.items()}
+        now = [curves[at.id].offer(at.id, at.bus) if at.id in curves else at for at in real.offers(number)]
         latest = self._latest
-        market = self._setting.market.ahead or self._setting.market
+        market = real.ahead or real
         periods = range(number // self._parts + 1, latest.first + next(iter(latest.day.inputs.values())).horizon)
         for period in periods:
             if period not in latest.expected:
                 interval = with_outages(market.intervals[period], latest.outages)
                 latest.expected[period] = Expected(interval, list(self._expected_offers(period)))
-        return [latest.expected[period] for period in periods]
+        return [Expected(real.intervals[number], now), *(latest.expected[period] for period in periods)]
 
     def _expected_offers(self, period: int) -> Iterator[Offer]:
         day = self._latest.day
@@ -334,9 +324,7 @@ class MarketDays:
             yield from (offer for offer in offers if not offer.id.startswith(STORES))
         for schedule in self._latest.schedules:
             name = schedule.unit.name
-            if is_today and not self.has_positions:
-                curve = as_curve(day.outputs[name][place])
-            elif schedule.on[place]:
+            if schedule.on[place]:
                 curve = as_curve(schedule.running_output(place))
                 curve = held(curve, self.bidders[name].course.positions[period * self._parts]) if is_today else curve
             else:
@@ -346,9 +334,9 @@ class MarketDays:
     def close(self, power_w: FloatArray, price: FloatArray, paid_per_h: FloatArray) -> Due:
         """End the interval, and settle it. The arguments are those of `DayAccounts.close`."""
         self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
-        for name, running in self._running.items():
-            running.close(round(power_w[self._place[name]]))
         timed = self._setting.market.intervals[self._opened]
+        for name, unit in self.units.items():
+            unit.close(round(power_w[self._place[name]]))
         operated = None
         instructed: list[Instruction] = []
         if self.has_positions and self._opened == self._numbers[-1]:
@@ -366,11 +354,9 @@ class MarketDays:
         error_cost = real_cost - self._sums["planned_cost"] - self._planned_flexed_cost
         return {**self._sums, **self.accounts.totals, "forecast_error_cost": error_cost}
 
-    def offers(self, *, are_stores_fixed: bool = False) -> dict[int, dict[str, Offer]]:
-        """Return the offers of planned resources so far, before ramps and positions, by the start of the interval."""
-        curves = {name: one.bidder.curves for name, one in self._running.items()}
-        if are_stores_fixed:
-            curves |= {name: [Curve(power_w, ()) for power_w in one.power_w] for name, one in self.stores.items()}
+    def offers(self) -> dict[int, dict[str, Offer]]:
+        """Return the offers of planned units so far, before ramps and positions, by the start of the interval."""
+        curves = {name: unit.bidder.curves for name, unit in self.units.items()}
         sites, intervals = self._setting.tables.sites, self._setting.market.intervals[: self._opened + 1]
         return {
             timed.start_s: {name: own[number].offer(name, sites[self._place[name]]) for name, own in curves.items()}

@@ -1,4 +1,4 @@
-"""The units and stores of a day-ahead plan in real time: when a unit runs, and what power each of them can have.
+"""The units of a day-ahead plan in real time: when a unit runs, and what power each of them can have.
 
 `number` counts the intervals of the simulation, and `place` those of the day. Both have the length of real time.
 """
@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from actors.fleet.bidders import HELD_MICRO_PER_MWH, Committed, CommittedStore, as_curve
+from actors.fleet.bidders import Committed, as_curve
 from actors.fleet.plan import Course, Position
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import start_cost_micro
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, State, Store, Unit, UnitPlan
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, State, Unit, UnitPlan
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules, Step
@@ -160,6 +160,13 @@ class RunningUnit:
             return False
         return self.state.on or (self.state.intervals >= model.min_down and output.min_w <= model.start_w)
 
+    def expected_offer(self, rules: MarketRules) -> Curve:
+        """Return the offer for the next interval. An idle unit that may start counts with its average cost."""
+        if self.is_on or not self.may_switch or not (most_w := self._output().max_w):
+            return self.bidder.offer(self._first + self._place)
+        price = max(round(self.cost_per_mwh * MILLION), rules.price_floor_micro_per_mwh)
+        return Curve(0, (Step(most_w, min(price, rules.price_cap_micro_per_mwh)),))
+
     def gains_by_running(self, price_per_mwh: float) -> bool:
         """Return whether running at a price earns more than the `start_cost_per_h`."""
         margin_per_h = _best_margin_micro_per_h(self._output(), price_per_mwh * MILLION) / MILLION
@@ -251,36 +258,3 @@ def _next(values: list[bool], wanted: bool, place: int) -> int | None:
 def _best_margin_micro_per_h(output: Output, price_micro_per_mwh: float) -> float:
     gain = sum(width_w * max(price_micro_per_mwh - price, 0) for width_w, price in output.steps)
     return (output.min_w * price_micro_per_mwh + gain) / MILLION - output.min_cost_micro_per_h
-
-
-class RunningStore:
-    """A store that keeps its position as far as its energy allows, unless the price is beyond all of the day ahead."""
-
-    def __init__(self, duration_s: int, rules: MarketRules) -> None:
-        self._rules = rules
-        self._curves: dict[int, Curve] = {}
-        self.bidder = CommittedStore(self._curves, Course(), duration_s)
-        self.power_w: list[int] = []
-
-    def begin_day(self, first: int, model: Store, *, is_continued: bool) -> None:
-        """Make the offers of a day. `model` describes its intervals, from the one with the number `first` on."""
-        self.bidder.course.stores[first] = model
-        if not is_continued:
-            self.bidder.energy_wh = model.initial_wh
-        positions = [self.bidder.course.positions[first + place] for place in range(len(model.charge_w))]
-        kept, prices = (
-            model.charge_ppm * model.discharge_ppm / MILLION**2,
-            [one.price >> PRICE_BITS for one in positions],
-        )
-        low, high = min(prices), max(prices)
-        limits = (min(low * kept, low / kept) - HELD_MICRO_PER_MWH, max(high, high / kept) + HELD_MICRO_PER_MWH)
-        floor, cap = self._rules.price_floor_micro_per_mwh, self._rules.price_cap_micro_per_mwh
-        asked = [min(max(round(one), floor), cap) for one in limits]
-        for place, (sold, in_w, out_w) in enumerate(zip(positions, model.charge_w, model.discharge_w, strict=True)):
-            at_w = min(max(sold.power_w, -in_w), out_w)
-            steps = map(Step, (at_w + in_w, out_w - at_w), asked)
-            self._curves[first + place] = Curve(-in_w, tuple(one for one in steps if one.width_w))
-
-    def close(self, power_w: int) -> None:
-        """End the interval."""
-        self.power_w.append(power_w)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 
-from actors.fleet.bidders import HELD_MICRO_PER_MWH, as_curve, as_output
+from actors.fleet.bidders import as_curve, as_output
 from actors.fleet.plan import Position
 from actors.fleet.production import operation
+from actors.fleet.store_offers import HELD_MICRO_PER_MWH
 from coordinator.commitment.costs import day_cost_micro
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import SECONDS_PER_HOUR, Output, Unit

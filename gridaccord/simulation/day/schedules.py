@@ -10,8 +10,16 @@ from coordinator.commitment.costs import cost_micro_per_h
 from coordinator.commitment.disclosure import disclosed_order
 from coordinator.commitment.horizon import joined
 from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
-from coordinator.market.offers import MarketRules
+from coordinator.market.offers import MarketRules, Offer
+from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import PlannedDay
+
+
+class Expected(NamedTuple):
+    """A period: its forecast with the known outages, and the offers of all resources but stores."""
+
+    interval: MarketInterval
+    offers: list[Offer]
 
 
 class Schedule(NamedTuple):

@@ -1,0 +1,135 @@
+"""The offer of a store that follows the look-ahead: a pure function of its limits, its level and its target.
+
+At the expected price, the offer gives the planned power. The store leaves its plan for a better price, and its energy
+gets dearer the further it falls behind. Energy that the market needs later costs the price cap, energy that a later
+limit needs is not for sale, and energy that would spill is worth nothing.
+
+Inside this module, power is positive for charging, and a bid is the most that the store pays to charge one MWh.
+"""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+from actors.fleet.plan import MILLION, PER_MILLE, Physics, PlannedStore, Target
+from actors.fleet.storage import UNITS_PER_WH, charging_w, gained, left_after_use
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.offers import MarketRules, Step
+
+USUAL_RULES = MarketRules()
+HELD_MICRO_PER_MWH = 1000
+"""A resource that is held leaves its planned power only if the price differs from the planned one by this much."""
+ROUNDING_W = 24
+"""A store is on its plan if it reaches the planned level with this much more or less than the planned power."""
+_LEAST_SLIVER_W = 2
+_MOST_SLIVER_W = 8
+_SLIVER_MICRO_PER_MWH = 2
+"""A few watts on both sides of the planned power are this near to the planned price. They set that price, and absorb
+the rounding of the plan, even beyond a limit of the level."""
+_LADDER = (64, 8)
+"""The value of energy changes at distances from the planned level that are these fractions of the `daily_energy`."""
+_HOURS_PER_DAY = 24
+
+
+def offer_from_target(
+    store: PlannedStore, number: int, target: Target, level: int, duration_s: int, rules: MarketRules = USUAL_RULES
+) -> Curve:
+    """Return the offer for an interval that begins at `level`."""
+    least_w, bids = _bids(store, number, target, level, duration_s, rules)
+    solar_w = store.limits_in(number).solar_w
+    fuel = store.fuel_micro_per_mwh
+    # Solar panels are curtailed only after the battery has taken all that it can, so they must be the cheapest step.
+    floor = 0 if solar_w else rules.price_floor_micro_per_mwh
+    widths_w = {0: solar_w} if solar_w else {}
+    for width_w, bid in bids:
+        price = min(max(bid if fuel is None else fuel - bid, floor), rules.price_cap_micro_per_mwh)
+        widths_w[price] = widths_w.get(price, 0) + width_w
+    steps = tuple(Step(widths_w[price], price) for price in sorted(widths_w))
+    return Curve(-least_w - sum(width_w for width_w, _ in bids) if fuel is None else least_w, steps)
+
+
+def needed_power_w(store: PlannedStore, number: int, lowest_level: int, level: int, duration_s: int) -> int:
+    """Return the injection with which a store charges just enough to reach `lowest_level`."""
+    limits = store.limits_in(number)
+    lacking = lowest_level - left_after_use(store, number, level)
+    needed_w = min(_power_for(store.physics_in(number), lacking, duration_s), limits.charge_w)
+    return store.direction * max(needed_w - limits.solar_w, 0)
+
+
+def daily_energy(store: PlannedStore, number: int) -> int:
+    """Return the energy that a store can move in a day, in the unit of levels."""
+    limits = store.limits_in(number)
+    moved_wh = max(limits.charge_w, limits.discharge_w) * _HOURS_PER_DAY
+    return min(moved_wh or store.capacity_wh, store.capacity_wh) * UNITS_PER_WH
+
+
+def sloped_value(value_micro: int, surplus: int, scale: int) -> int:
+    """Return the value at `surplus` above the planned level. It is zero at `scale` above, and double as far below."""
+    return value_micro - abs(value_micro) * min(surplus, scale) // scale
+
+
+def _bids(
+    store: PlannedStore, number: int, target: Target, level: int, duration_s: int, rules: MarketRules
+) -> tuple[int, list[tuple[int, int]]]:
+    """Return the least charging power, and the width and the bid of each step above it."""
+    limits = store.limits_in(number)
+    physics = store.physics_in(number)
+    left = left_after_use(store, number, level)
+    capacity = physics.capacity_wh * UNITS_PER_WH
+
+    def reaching(end_level: int) -> int:
+        return _power_for(physics, end_level - left, duration_s)
+
+    planned_w = int(charging_w(store, number, target.power_w))
+    # Subtracting half a watt rounds to the nearest one.
+    aimed_w = reaching(target.level - duration_s * PER_MILLE // 2)
+    if target.level >= capacity:
+        aimed_w = max(aimed_w, planned_w)
+    sliver_w = 0
+    if abs(aimed_w - planned_w) <= ROUNDING_W:
+        if planned_w:
+            sliver_w = min(max(abs(planned_w) // PER_MILLE, _LEAST_SLIVER_W), _MOST_SLIVER_W)
+            planned_w = min(max(aimed_w, -limits.discharge_w), limits.charge_w)
+        aimed_w = planned_w
+    full_w = reaching(capacity + 1) - 1
+    room_w = max(full_w + sliver_w, 0) if store.fuel_micro_per_mwh is None else limits.charge_w
+    needed_w = reaching(target.lowest_level) - sliver_w
+    if 0 < needed_w <= _MOST_SLIVER_W and not aimed_w:
+        needed_w = 0
+    least_w = min(max(needed_w, -limits.discharge_w), limits.charge_w)
+    most_w = max(min(room_w, limits.charge_w), least_w)
+    reserved_w = reaching(target.reserved_level)
+    if aimed_w == planned_w:
+        reserved_w = min(reserved_w, planned_w)
+    scale = daily_energy(store, number)
+    cuts_w = {least_w, most_w, 0, full_w, reserved_w, aimed_w, planned_w, planned_w - sliver_w, planned_w + sliver_w}
+    cuts_w.update(reaching(target.level + side * scale // part) for part in _LADDER for side in (-1, 1))
+    expected = (store.fuel_micro_per_mwh or 0) - store.direction * target.price_micro_per_mwh
+
+    def bid_for(low_w: int, high_w: int) -> int:
+        if planned_w - sliver_w <= low_w and high_w <= planned_w + sliver_w:
+            return expected + (_SLIVER_MICRO_PER_MWH if low_w < planned_w else -_SLIVER_MICRO_PER_MWH)
+        if high_w <= reserved_w:
+            return rules.price_cap_micro_per_mwh
+        if high_w <= min(planned_w, aimed_w):
+            return max(worth(target.highest_micro_per_mwh, low_w, high_w), expected + HELD_MICRO_PER_MWH)
+        if low_w >= max(planned_w, aimed_w):
+            return min(worth(target.lowest_micro_per_mwh, low_w, high_w), expected - HELD_MICRO_PER_MWH)
+        return worth(target.value_micro_per_mwh, low_w, high_w)
+
+    def worth(value_micro: int, low_w: int, high_w: int) -> int:
+        if low_w >= full_w:
+            return 0
+        surplus = left + gained(physics, (low_w + high_w) // 2, duration_s) - target.level
+        sloped = sloped_value(value_micro, surplus, scale)
+        return sloped * physics.charge_ppm // MILLION if low_w >= 0 else sloped * MILLION // physics.discharge_ppm
+
+    spans = pairwise(sorted(cut_w for cut_w in cuts_w if least_w <= cut_w <= most_w))
+    return least_w, [(high_w - low_w, bid_for(low_w, high_w)) for low_w, high_w in spans]
+
+
+def _power_for(physics: Physics, energy: int, duration_s: int) -> int:
+    """Return the least charging power that gains this energy."""
+    if energy >= 0:
+        return -(-energy * PER_MILLE // (duration_s * physics.charge_ppm))
+    return -(-energy * physics.discharge_ppm // (duration_s * PER_MILLE * MILLION))

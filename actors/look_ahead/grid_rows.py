@@ -1,0 +1,139 @@
+"""The limits of the grid in the periods of a look-ahead. A limit gets a row only after a solution has exceeded it.
+
+Rows are on the injections at buses, by power transfer distribution factors (PTDF). The kinds of limits are those of
+the market, so they include outages, losses and voltages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from actors.look_ahead.periods import Period
+from coordinator.market.clearing import first_limits
+from coordinator.market.direct.program import limits_w
+from coordinator.market.limits import Limits, Operation
+from coordinator.market.offers import MarketRules
+from coordinator.market.sites import site_matrix
+from topology.arrays import FloatArray, IntArray
+from topology.dc import DcNetwork, PowerTransferFactors
+
+_OVERLOAD_W = 0.01
+_LINES_AT_ONCE = 50
+
+
+class Rows(NamedTuple):
+    """The constraints `low_w <= factors @ injection <= high_w` in a period. Rows for losses subtract these."""
+
+    period: int
+    factors: FloatArray
+    low_w: FloatArray
+    high_w: FloatArray
+    are_losses: bool = False
+
+
+class NetworkModel:
+    """What all periods with the same network share. `feeds` turns the power of sites and links into injections."""
+
+    def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
+        self.network = network
+        self._transfer = PowerTransferFactors(network)
+        self._factors_of: dict[int, FloatArray] = {}
+        self.searches = [limits.search(network, rules) for limits in first_limits(network)]
+        self.balances = np.asarray(np.unique(network.components)[:, None] == network.components, dtype=np.float64)
+        at_links = site_matrix(network, network.link_to) - site_matrix(network, network.link_from)
+        self.feeds = sp.csc_matrix(sp.hstack([site_matrix(network, np.arange(len(network.site_ids))), at_links]))
+        self._idle_flow_w = self.flow_w(np.zeros(network.bus_count))
+
+    def flow_w(self, injection_w: FloatArray) -> FloatArray:
+        network = self.network
+        angle_rad = self._transfer.angles_rad(injection_w)
+        drop_rad = angle_rad[network.from_bus] - angle_rad[network.to_bus]
+        return np.asarray(network.susceptance_w_per_rad * drop_rad + network.shift_flow_w)
+
+    def rows_of_lines(self, period: int, lines: IntArray) -> Rows:
+        bounds_w = (limits_w(bound_w[lines]) for bound_w in (self.network.flow_min_w, self.network.flow_max_w))
+        low_w, high_w = (bound_w - self._idle_flow_w[lines] for bound_w in bounds_w)
+        return Rows(period, self._factors(lines), low_w, high_w)
+
+    def rows_of_kind(self, period: int, limits: Limits, first: int = 0) -> Rows:
+        weights = limits.matrix(self.network.branch_count)[first:]
+        lines = np.unique(weights.indices).astype(np.int64)
+        idle_w = weights @ self._idle_flow_w
+        low_w, high_w = (limits_w(bound_w[first:]) - idle_w for bound_w in limits.bounds_w(self.network))
+        factors = np.asarray(weights[:, lines] @ self._factors(lines))
+        return Rows(period, factors, low_w, high_w, limits.withdrawal is not None)
+
+    def _factors(self, lines: IntArray) -> FloatArray:
+        if unknown := [line for line in lines.tolist() if line not in self._factors_of]:
+            self._factors_of.update(zip(unknown, self._transfer.rows(np.array(unknown)), strict=True))
+        return np.array([self._factors_of[line] for line in lines.tolist()]).reshape(-1, self.network.bus_count)
+
+
+class GridRows:
+    """The rows that the solutions of some periods have needed so far."""
+
+    def __init__(self, periods: Sequence[Period], rules: MarketRules) -> None:
+        self._periods = periods
+        networks = {id(period.network): period.network for period in periods}
+        model_of = {key: NetworkModel(network, rules) for key, network in networks.items()}
+        self.models = [model_of[id(period.network)] for period in periods]
+        self.kinds = [list(first_limits(period.network)) for period in periods]
+        self._has_row = [np.zeros(period.network.branch_count, dtype=np.bool_) for period in periods]
+
+    def balances(self) -> list[Rows]:
+        zeros = (np.zeros(len(model.balances)) for model in self.models)
+        return [Rows(period, self.models[period].balances, zero, zero) for period, zero in enumerate(zeros)]
+
+    def limits(self) -> list[Rows]:
+        rows = []
+        for period, model in enumerate(self.models):
+            if (lines := np.flatnonzero(self._has_row[period])).size:
+                rows.append(model.rows_of_lines(period, lines))
+            rows += (model.rows_of_kind(period, limits) for limits in self.kinds[period] if len(limits))
+        return rows
+
+    def extend(
+        self, injection_w: FloatArray, loss_w: FloatArray, accepted_w: Sequence[FloatArray], *, refines_losses: bool
+    ) -> list[Rows] | None:
+        """Return the rows that a solution shows to be missing, or None if it has changed earlier rows.
+
+        Each argument has an entry for each period. `injection_w` is what is left after the losses `loss_w`.
+        """
+        added = []
+        has_changed = False
+        for period, model in enumerate(self.models):
+            flow_w = model.flow_w(injection_w[period])
+            if (lines := self._overloaded_lines(period, flow_w)).size:
+                added.append(model.rows_of_lines(period, lines))
+                continue
+            kinds = self.kinds[period]
+            for kind, search in enumerate(model.searches):
+                known = kinds[kind]
+                are_losses = known.withdrawal is not None
+                if known.follows_dispatch:
+                    powers_w = _whole(accepted_w[period]), _whole(injection_w[period] + loss_w[period])
+                    known = known.at(Operation(self._periods[period].steps, *powers_w))
+                if (refines_losses or not are_losses) and (better := search(known, flow_w)) is not None:
+                    kinds[kind] = better
+                    if are_losses or known.follows_dispatch:
+                        has_changed = True
+                    else:
+                        added.append(model.rows_of_kind(period, better, len(known)))
+                    break
+        return None if has_changed else added
+
+    def _overloaded_lines(self, period: int, flow_w: FloatArray) -> IntArray:
+        network = self._periods[period].network
+        excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
+        lines = np.flatnonzero((excess_w > _OVERLOAD_W) & ~self._has_row[period])
+        worst = lines[np.argsort(-excess_w[lines], kind="stable")[:_LINES_AT_ONCE]]
+        self._has_row[period][worst] = True
+        return worst
+
+
+def _whole(values: FloatArray) -> IntArray:
+    return np.rint(values).astype(np.int64)

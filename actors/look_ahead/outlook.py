@@ -1,0 +1,148 @@
+"""Plans the stores over a horizon of any length, in windows that overlap. A window is solved when it is first needed.
+
+Each window ends with the water values of the coarse pass, so the work grows only in proportion to the horizon.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from math import ceil
+from typing import NamedTuple
+
+import numpy as np
+
+from actors.fleet.plan import Target
+from actors.fleet.storage import UNITS_PER_WH, lowest_levels, stored_after
+from actors.fleet.store_offers import daily_energy
+from actors.look_ahead.coarse import CoarsePlan, columns_of
+from actors.look_ahead.periods import Period, StoreLimits, StoreSite
+from actors.look_ahead.program import LookAhead
+from actors.look_ahead.targets import Trajectory, targets_of, terminal_value
+from coordinator.commitment.model import Worth
+from coordinator.market.offers import MICRO, MarketRules
+
+_COLUMNS = 16_000
+"""A window has about this many columns, but covers two days at least."""
+_SECONDS_PER_DAY = 86_400
+_STEERING_DAYS = 14
+"""A store that ends a window this many days of full power below the coarse level values its energy twice as much."""
+
+
+class Guide(NamedTuple):
+    """The powers that a day's commitment expects of each store, and its water value as that day ends."""
+
+    powers_w: Sequence[Sequence[int]]
+    values_micro_per_mwh: Sequence[int]
+
+
+class Outlook:
+    """The plan of some stores for the intervals with these `numbers`, which have no gap.
+
+    What is left at the end is worth nothing. With `refills`, each store is to end with its first energy instead.
+    If `guide_from` returns the day that begins with an interval, each window is such a day, and ends at its levels.
+    """
+
+    def __init__(
+        self,
+        numbers: range,
+        duration_s: int,
+        period_of: Callable[[int], Period],
+        sites: Sequence[StoreSite],
+        rules: MarketRules,
+        guide_from: Callable[[int], Guide] | None = None,
+        *,
+        refills: bool = False,
+    ) -> None:
+        self.numbers = numbers
+        self._duration_s = duration_s
+        self._period_of = period_of
+        self._sites = sites
+        self._stores = [site.store for site in sites]
+        self._rules = rules
+        self._guide_from = guide_from
+        self._final = [
+            Worth(max(store.limits_in(numbers[-1]).least_wh, store.stored_wh * refills)) for store in self._stores
+        ]
+        self._targets: list[list[Target]] = [[] for _ in sites]
+
+    def target(self, column: int, number: int) -> Target:
+        """Return the target of the store with this place among the sites. Raises SolverError."""
+        while number - self.numbers.start >= len(self._targets[column]):
+            self._plan_window()
+        return self._targets[column][number - self.numbers.start]
+
+    def terminal_values(self, stop: int) -> list[Worth]:
+        """Return what the energy in each store is worth to a shorter plan that ends before the interval `stop`."""
+        if stop == self.numbers.stop:
+            return self._final
+        values = []
+        for column in range(len(self._stores)):
+            target = self.target(column, stop - 1)
+            levels_wh = target.level / UNITS_PER_WH, target.reserved_level / UNITS_PER_WH
+            values.append(self._steering(column, stop, *levels_wh, target.value_micro_per_mwh / MICRO))
+        return values
+
+    def _steering(self, column: int, stop: int, level_wh: float, reserved_wh: float, value_per_mwh: float) -> Worth:
+        store = self._stores[column]
+        least_wh = max(ceil(self._lowest[column][stop - 1 - self.numbers.start] / UNITS_PER_WH), round(reserved_wh))
+        days = min(ceil((self.numbers.stop - stop) * self._duration_s / _SECONDS_PER_DAY), _STEERING_DAYS)
+        scale_wh = min(days * daily_energy(store, stop) // UNITS_PER_WH, store.capacity_wh)
+        value_micro = round(value_per_mwh * MICRO)
+        capacity_wh = store.physics_in(stop - 1).capacity_wh
+        return terminal_value(round(level_wh), value_micro, least_wh, capacity_wh, scale_wh, self._rules)
+
+    @cached_property
+    def _lowest(self) -> list[list[int]]:
+        return [lowest_levels(store, self.numbers, self._duration_s) for store in self._stores]
+
+    @cached_property
+    def _coarse(self) -> CoarsePlan:
+        return CoarsePlan(self.numbers, self._period_of, self._sites, self._final, self._rules)
+
+    def _plan_window(self) -> None:
+        done = len(self._targets[0])
+        rest = self.numbers[done:]
+        levels = [
+            max(targets[-1].level, 0) if targets else store.stored_wh * UNITS_PER_WH
+            for store, targets in zip(self._stores, self._targets, strict=True)
+        ]
+        guide = self._guide_from(rest.start) if self._guide_from else None
+        window, binding, terminal = self._guided_window(rest, levels, guide) if guide else self._free_window(rest)
+        initial_wh = np.array([level / UNITS_PER_WH for level in levels])
+        limits = StoreLimits.of(self._stores, window)
+        program = LookAhead([*map(self._period_of, window)], self._sites, limits, initial_wh, terminal, self._rules)
+        if guide:
+            program.prefer(np.array(guide.powers_w, dtype=np.float64).T)
+        plan = program.plan()
+        reserved_wh = program.reserved_wh(plan)
+        for column, store in enumerate(self._stores):
+            trajectory = Trajectory.of(plan, reserved_wh, column)
+            if guide:
+                trajectory = trajectory._replace(last_value_per_mwh=guide.values_micro_per_mwh[column] / MICRO)
+            lowest = self._lowest[column][done : done + len(window)]
+            targets = targets_of(store, window.start, levels[column], trajectory, lowest, self._duration_s)
+            self._targets[column] += targets[:binding]
+
+    def _free_window(self, rest: range) -> tuple[range, int, list[Worth]]:
+        """Return the intervals of the next window, how many of them are final, and its terminal values."""
+        per_day = ceil(_SECONDS_PER_DAY / self._duration_s)
+        length = max(_COLUMNS // columns_of(self._period_of(rest.start), self._sites), 2 * per_day)
+        overlap = max(length // 4, per_day)
+        if len(rest) <= length + overlap:
+            return rest, len(rest), self._final
+        stop = rest[length]
+        terminal = [self._steering(at, stop, *self._coarse.before(stop, at)) for at in range(len(self._stores))]
+        return rest[:length], length - overlap, terminal
+
+    def _guided_window(self, rest: range, levels: Sequence[int], guide: Guide) -> tuple[range, int, list[Worth]]:
+        window = rest[: len(guide.powers_w[0])]
+        if window == rest:
+            return rest, len(rest), self._final
+        terminal = []
+        for store, first_level, powers_w in zip(self._stores, levels, guide.powers_w, strict=True):
+            level = first_level
+            for number, power_w in zip(window, powers_w, strict=True):
+                level = stored_after(store, number, level, power_w, self._duration_s)
+            terminal.append(Worth(level // UNITS_PER_WH))
+        return window, len(window), terminal

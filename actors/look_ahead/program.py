@@ -1,0 +1,341 @@
+"""The linear program of the look-ahead. It accepts the cheapest offers of consecutive periods, subject to:
+
+    balance   the injections of each island add up to zero
+    limits    low <= PTDF @ injections <= high, or the excess costs the line violation price
+    energy    level = kept * level before - used + hours * (charge * efficiency - discharge / efficiency)
+                      - spill + missing
+    terminal  last level + shortfall >= least level + the steps of the terminal value
+
+Energy is missing only if the grid cannot deliver what a store needs. So the program always has a solution.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import groupby
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from actors.look_ahead.grid_rows import GridRows, Rows
+from actors.look_ahead.periods import Period, StoreLimits, StoreSite
+from coordinator.commitment.model import Worth
+from coordinator.market.central import MAXIMUM_ROUNDS
+from coordinator.market.linear_program import LinearProgram, Solution
+from coordinator.market.offers import MICRO, MarketRules, StepKind
+from coordinator.market.sites import injection_at_buses
+from topology.arrays import FloatArray, IntArray
+from topology.units import W_PER_MW
+
+_WEAR_PER_MWH = 2e-6
+_HOLDING_PER_MWH = 1e-6
+_LEAVING_PER_MWH = 1e-5
+"""These tiny costs choose among equal plans: no needless cycles, stores full early, and the preferred powers."""
+_SPARE_W = 0.1
+"""Levels may fall this far below their limits. Energy that just suffices then lacks the price of lost load."""
+_OFFERS_IN_RESERVING = 1e-4
+_SPAN = 1000
+"""The unit of power makes the highest demand about this large, so that a house is as exact as a country."""
+
+
+class Plan(NamedTuple):
+    """An optimum. `power_w`, `level_wh`, the LMP and the water value are by period and store.
+
+    `accepted_w` has the steps of each period, and `cost` the money of each, with all penalties.
+    """
+
+    power_w: FloatArray
+    level_wh: FloatArray
+    price_per_mwh: FloatArray
+    value_per_mwh: FloatArray
+    accepted_w: Sequence[FloatArray]
+    initial_wh: FloatArray
+    cost: FloatArray
+
+
+class _Columns:
+    """The variables of a program, in the order in which they are added. Each belongs to a period, or to none."""
+
+    def __init__(self) -> None:
+        self.cost = self.low = self.high = np.zeros(0)
+        self.period = np.zeros(0, dtype=np.int64)
+
+    def add(
+        self, period: IntArray, low: FloatArray | float, high: FloatArray | float, cost: FloatArray | float
+    ) -> IntArray:
+        """Add a column for each entry of `period`, and return their positions in the same shape."""
+        positions = len(self.cost) + np.arange(period.size).reshape(period.shape)
+        self.period = np.append(self.period, period)
+        self.low = np.append(self.low, np.broadcast_to(low, period.shape))
+        self.high = np.append(self.high, np.broadcast_to(high, period.shape))
+        self.cost = np.append(self.cost, np.broadcast_to(cost, period.shape))
+        return positions
+
+
+class _SoftRows(NamedTuple):
+    matrix: sp.csr_matrix
+    low_w: FloatArray
+    high_w: FloatArray
+    penalty: FloatArray
+    period: IntArray
+
+
+class LookAhead:
+    """The program of some periods. Its columns are in W and Wh, and levels count from `initial_wh`."""
+
+    def __init__(
+        self,
+        periods: Sequence[Period],
+        sites: Sequence[StoreSite],
+        limits: StoreLimits,
+        initial_wh: FloatArray,
+        terminal: Sequence[Worth],
+        rules: MarketRules,
+        repetitions: float | None = None,
+    ) -> None:
+        """Stored energy counts `repetitions` times in the cost. By default, it counts as often as the periods."""
+        self._periods = periods
+        self._limits = limits
+        self._initial_wh = initial_wh
+        self._rules = rules
+        self._grid = GridRows(periods, rules)
+        self._hours = np.array([period.hours for period in periods])[:, None]
+        weight_h = np.array([period.weight_h for period in periods])[:, None]
+        # Costs count in units of the mean weight, which keeps them near the prices for any length of the periods.
+        self._mean_weight_h = float(weight_h.mean()) or 1.0
+        self._weight = np.maximum(weight_h / self._mean_weight_h, 1e-6)
+        self._energy_weight = (repetitions or float(weight_h.sum() / self._hours.sum()) or 1.0) / self._mean_weight_h
+        self._buses = periods[0].network.bus_count
+        position = {bus: place for place, bus in enumerate(periods[0].network.bus_ids)}
+        self._store_bus = np.array([position[site.bus] for site in sites], dtype=np.int64)
+        self._direction = np.array([site.store.direction for site in sites], dtype=np.float64)
+        fixed_w = [injection_at_buses(period.network, -period.steps.withdrawal_w) for period in periods]
+        self._fixed_w = np.concatenate(fixed_w).astype(np.float64)
+        self._unit_w = 2.0 ** np.clip(np.ceil(np.log2(1 + np.abs(self._fixed_w).max() / _SPAN)), 10, 24)
+        self._columns = _Columns()
+        self._add_offers()
+        self._add_stores(np.array([(site.store.fuel_micro_per_mwh or 0) / MICRO for site in sites]))
+        self._add_terminal_values(terminal)
+        self._soft_rows: list[_SoftRows] = []
+
+    def prefer(self, power_w: FloatArray) -> None:
+        """Among equal plans, choose the nearest to these powers of the stores in the first periods."""
+        rows = np.arange(power_w.size).reshape(power_w.shape)
+        matrix = self._matrix(rows.size, [(rows, columns[: len(rows)], sign) for columns, sign in self._power_terms])
+        period = self._columns.period[self._charge[: len(rows)]].ravel()
+        penalty = _LEAVING_PER_MWH * self._weight[period, 0]
+        self._soft_rows.append(_SoftRows(matrix, power_w.ravel(), power_w.ravel(), penalty, period))
+
+    def trade_initial_energy(self, least_wh: FloatArray, most_wh: FloatArray, price_per_mwh: FloatArray) -> None:
+        """Let the stores begin at any level in a range, and pay a price for the difference."""
+        self._columns.low[self._initial] = least_wh - self._initial_wh
+        self._columns.high[self._initial] = most_wh - self._initial_wh
+        self._columns.cost[self._initial] = price_per_mwh * self._energy_weight
+
+    def plan(self) -> Plan:
+        """Return the optimum. Raises SolverError."""
+        solution = self._solve(is_reserving=False)
+        columns = self._columns
+        values = solution.columns * self._unit_w
+        price = (sp.vstack(self._factors).T @ solution.duals).reshape(len(self._periods), self._buses)
+        money = values * np.concatenate([columns.cost, *self._later_costs]) * self._mean_weight_h / W_PER_MW
+        period = np.concatenate([columns.period, *self._later_periods])
+        return Plan(
+            np.sum([values[positions] * sign for positions, sign in self._power_terms], axis=0),
+            values[self._level] + self._initial_wh,
+            price[:, self._store_bus] / self._weight,
+            -solution.duals[: self._level.size].reshape(self._level.shape) / self._energy_weight,
+            [values[positions] for positions in self._steps],
+            values[self._initial] + self._initial_wh,
+            np.bincount(period + 1, money, len(self._periods) + 1)[1:],
+        )
+
+    def reserved_wh(self, plan: Plan) -> FloatArray:
+        """Return the lowest levels from which all stores together still serve what the plan serves, at any cost.
+
+        This changes the program, so call it last. Raises SolverError.
+        """
+        columns = self._columns
+        steps = np.concatenate(self._steps)
+        is_shed = np.concatenate([period.steps.kind for period in self._periods]) == StepKind.SHED
+        columns.cost[steps[~is_shed]] = np.maximum(columns.cost[steps[~is_shed]], 0) * _OFFERS_IN_RESERVING
+        columns.cost[self._charge] *= _OFFERS_IN_RESERVING
+        columns.cost[self._terminal_steps] = 0
+        columns.cost[self._level] = self._energy_weight
+        columns.high[self._level] = np.maximum(plan.level_wh - self._initial_wh, columns.low[self._level])
+        columns.high[self._spill] = np.inf
+        return self._solve(is_reserving=True).columns[self._level] * self._unit_w + self._initial_wh
+
+    # The columns.
+
+    def _add_offers(self) -> None:
+        """Add the steps and the links of each period. `_offer_feeds` turns them into injections."""
+        parts = []
+        for number, (network, steps, _, _) in enumerate(self._periods):
+            links = len(network.link_ids)
+            feed = np.append(steps.bus, len(network.site_ids) + np.arange(links))
+            low_w = np.append(np.zeros(steps.count), network.link_min_w)
+            cost = np.append(steps.price_micro_per_mwh / MICRO * self._weight[number], np.zeros(links))
+            parts.append((feed, np.full(len(feed), number), low_w, np.append(steps.width_w, network.link_max_w), cost))
+        feed, period, low_w, high_w, cost = map(np.concatenate, zip(*parts, strict=True))
+        positions = self._columns.add(period, low_w, high_w, cost)
+        firsts = np.searchsorted(period, np.arange(len(self._periods) + 1))
+        self._steps = [positions[firsts[number] :][: at.steps.count] for number, at in enumerate(self._periods)]
+        self._offer_feeds: list[tuple[IntArray, IntArray, FloatArray | float]] = []
+        for model, group in groupby(range(len(self._periods)), self._grid.models.__getitem__):
+            numbers = list(group)
+            shared = positions[firsts[numbers[0]] : firsts[numbers[-1] + 1]]
+            entries = model.feeds[:, feed[shared]].tocoo()
+            column = shared[entries.col]
+            self._offer_feeds.append((period[column] * self._buses + entries.row, column, entries.data))
+
+    def _add_stores(self, fuel_per_mwh: FloatArray) -> None:
+        limits = self._limits
+        add = self._columns.add
+        period = np.broadcast_to(np.arange(len(self._periods))[:, None], limits.kept.shape)
+        self._charge = add(period, 0, limits.charge_w, (fuel_per_mwh + _WEAR_PER_MWH) * self._weight)
+        self._discharge = add(period, 0, limits.discharge_w, _WEAR_PER_MWH * self._weight)
+        solar = add(period, 0, limits.solar_w, 0)
+        self._power_terms: list[tuple[IntArray, FloatArray | float]]
+        self._power_terms = [(self._charge, self._direction), (self._discharge, 1.0), (solar, 1.0)]
+        # A store spills only its inflow, or what no longer fits. A plant that burns fuel has a cooler.
+        shrunk_wh = np.maximum(np.vstack([self._initial_wh, limits.most_wh[:-1]]) - limits.most_wh, 0)
+        spill_wh = np.where(self._direction > 0, np.inf, np.maximum(-limits.used_wh, 0) + shrunk_wh)
+        self._spill = add(period, 0, spill_wh, 0)
+        lost_per_mwh = self._rules.value_of_lost_load_micro_per_mwh / MICRO * (self._weight / self._hours).max()
+        self._missing = add(period, 0, np.inf, 2 * lost_per_mwh / np.minimum(limits.charge_efficiency, 1))
+        self._spare_wh = _SPARE_W * self._hours.min()
+        least_wh = np.minimum(limits.least_wh, limits.most_wh) - self._spare_wh * (period + 1) / len(period)
+        holding = -_HOLDING_PER_MWH * self._energy_weight / len(period)
+        self._level = add(period, least_wh - self._initial_wh, limits.most_wh - self._initial_wh, holding)
+        self._initial = add(np.full(len(fuel_per_mwh), -1), 0, 0, 0)
+
+    def _add_terminal_values(self, terminal: Sequence[Worth]) -> None:
+        steps = [(store, *step) for store, worth in enumerate(terminal) for step in worth.steps]
+        store, width_wh, price = np.array(steps, dtype=np.float64).reshape(-1, 3).T
+        weight = self._energy_weight / MICRO
+        self._terminal_store = store.astype(np.int64)
+        self._terminal_steps = self._columns.add(np.full(len(store), -1), 0, width_wh, -price * weight)
+        cap = self._rules.price_cap_micro_per_mwh
+        self._shortfall = self._columns.add(np.full(len(terminal), -1), 0, np.inf, cap * weight)
+        self._final_wh = np.array([worth.least_wh for worth in terminal]) - self._spare_wh
+
+    # The rows.
+
+    def _matrix(self, rows: int, terms: Sequence[tuple[IntArray, IntArray, FloatArray | float]]) -> sp.csr_matrix:
+        """Return a matrix on all columns. Each term has rows, columns and coefficients, which are broadcast."""
+        entries = ([part.ravel() for part in np.broadcast_arrays(*term)] for term in terms)
+        row, column, value = map(np.concatenate, zip(*entries, strict=True))
+        return sp.csr_matrix((value, (row, column)), (rows, len(self._columns.cost)))
+
+    def _store_rows(self) -> tuple[sp.csr_matrix, FloatArray, FloatArray]:
+        limits = self._limits
+        energy = np.arange(self._level.size).reshape(self._level.shape)
+        terminal = energy.size + np.arange(len(self._initial))
+        matrix = self._matrix(
+            energy.size + terminal.size,
+            [
+                (energy, self._level, 1.0),
+                (energy, np.vstack([self._initial, self._level[:-1]]), -limits.kept),
+                (energy, self._charge, -self._hours * limits.charge_efficiency),
+                (energy, self._discharge, self._hours / limits.discharge_efficiency),
+                (energy, self._spill, 1.0),
+                (energy, self._missing, -1.0),
+                (terminal, self._level[-1], 1.0),
+                (terminal, self._shortfall, 1.0),
+                (terminal[self._terminal_store], self._terminal_steps, -1.0),
+            ],
+        )
+        gain_wh = (limits.kept - 1) * self._initial_wh - limits.used_wh
+        low_wh = np.append(gain_wh, self._final_wh - self._initial_wh)
+        return matrix, low_wh, np.append(gain_wh, np.full(terminal.size, np.inf))
+
+    def _grid_rows(self, blocks: Sequence[Rows]) -> tuple[sp.csr_matrix, _SoftRows]:
+        """Return the factors of these rows on the injections of all periods, and the same rows on the columns."""
+        sizes = [len(block.low_w) for block in blocks]
+        period = np.repeat([block.period for block in blocks], sizes)
+        dense = np.vstack([block.factors for block in blocks])
+        row, bus = np.nonzero(np.abs(dense) > 1e-11)
+        shape = len(dense), len(self._fixed_w)
+        factors = sp.csr_matrix((dense[row, bus], (row, period[row] * self._buses + bus)), shape)
+        matrix = factors @ self._feeds
+        if (losses := np.flatnonzero(np.repeat([block.are_losses for block in blocks], sizes))).size:
+            loss_columns = len(self._columns.cost) + np.arange(len(losses))
+            matrix -= sp.csr_matrix((np.ones(len(losses)), (losses, loss_columns)), matrix.shape)
+        base_w = factors @ self._fixed_w
+        low_w = np.concatenate([block.low_w for block in blocks]) - base_w
+        high_w = np.concatenate([block.high_w for block in blocks]) - base_w
+        return factors, _SoftRows(sp.csr_matrix(matrix), low_w, high_w, self._penalty(period), period)
+
+    def _penalty(self, period: IntArray) -> FloatArray:
+        return self._rules.line_violation_micro_per_mwh / MICRO * self._weight[period, 0]
+
+    # Solving.
+
+    def _solve(self, *, is_reserving: bool) -> Solution:
+        """Solve until no row is missing. Losses and voltages may never settle, and the last plan then serves."""
+        self._load()
+        for _ in range(MAXIMUM_ROUNDS):
+            solution = self._model.solve()
+            values = solution.columns[: self._feeds.shape[1]] * self._unit_w
+            injection_w = (self._feeds @ values + self._fixed_w).reshape(-1, self._buses)
+            loss_w = (self._loss_shares @ values[len(self._columns.cost) :]).reshape(-1, self._buses)
+            accepted_w = [values[positions] for positions in self._steps]
+            added = self._grid.extend(injection_w, loss_w, accepted_w, refines_losses=not is_reserving)
+            if added is None:
+                self._load()
+            elif added:
+                self._add(*self._grid_rows(added))
+            elif is_reserving or not self._forbid_waste(values):
+                return solution
+        return self._model.solve()
+
+    def _forbid_waste(self, values: FloatArray) -> bool:
+        """At a negative price, it pays to charge and discharge at once. Forbid that, and return if it happened."""
+        charge_w = values[self._charge]
+        discharge_w = values[self._discharge]
+        fills = charge_w * self._limits.charge_efficiency > discharge_w / self._limits.discharge_efficiency
+        closed = np.where(fills, self._discharge, self._charge)[np.minimum(charge_w, discharge_w) > _SPARE_W]
+        self._columns.high[closed] = 0
+        self._model.set_column_bounds(np.sort(closed), np.zeros(len(closed)), np.zeros(len(closed)))
+        return bool(closed.size)
+
+    def _load(self) -> None:
+        """Give the solver a new program with the rows so far. The losses of each zone get a further column."""
+        columns = self._columns
+        losses = [withdrawal for kinds in self._grid.kinds for kind in kinds if (withdrawal := kind.withdrawal)]
+        range_w = np.concatenate([np.zeros(0), *(withdrawal.range_w for withdrawal in losses)])
+        shares = [withdrawal.shares for withdrawal in losses] or [np.zeros((len(self._fixed_w), 0))]
+        self._loss_shares = sp.block_diag([*map(sp.csr_matrix, shares)], format="csr")
+        store_rows = np.arange(len(self._periods))[:, None] * self._buses + self._store_bus
+        feeds = [*self._offer_feeds, *((store_rows, *term) for term in self._power_terms)]
+        self._feeds = sp.hstack([self._matrix(len(self._fixed_w), feeds), -self._loss_shares], format="csr")
+        stores, low_wh, high_wh = self._store_rows()
+        stores.resize(len(low_wh), self._feeds.shape[1])
+        factors, balances = self._grid_rows(self._grid.balances())
+        self._factors = [self._no_factors(len(low_wh)), factors]
+        self._later_costs = [np.zeros(len(range_w))]
+        self._later_periods = [np.full(len(range_w), -1)]
+        self._model = LinearProgram(
+            np.concatenate([columns.cost, *self._later_costs]),
+            sp.csc_matrix(sp.vstack([stores, balances.matrix])),
+            np.append(low_wh, balances.low_w) / self._unit_w,
+            np.append(high_wh, balances.high_w) / self._unit_w,
+            np.append(columns.low, -range_w) / self._unit_w,
+            np.append(columns.high, range_w) / self._unit_w,
+            presolve=False,
+        )
+        for rows in self._soft_rows:
+            self._add(self._no_factors(len(rows.period)), rows)
+        if limits := self._grid.limits():
+            self._add(*self._grid_rows(limits))
+
+    def _add(self, factors: sp.csr_matrix, rows: _SoftRows) -> None:
+        self._model.add_elastic_rows(rows.matrix, rows.low_w / self._unit_w, rows.high_w / self._unit_w, rows.penalty)
+        self._factors.append(factors)
+        self._later_costs += (rows.penalty, rows.penalty)
+        self._later_periods += (rows.period, rows.period)
+
+    def _no_factors(self, rows: int) -> sp.csr_matrix:
+        return sp.csr_matrix((rows, len(self._fixed_w)))

@@ -1,0 +1,99 @@
+"""Turns the planned powers and prices of a store into its targets, and a planned level into a terminal value."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore, Target
+from actors.fleet.storage import UNITS_PER_WH, charging_w, stored_and_spilled
+from actors.fleet.store_offers import ROUNDING_W, sloped_value
+from actors.look_ahead.program import Plan
+from coordinator.commitment.model import Worth
+from coordinator.market.offers import MICRO, MarketRules
+from topology.arrays import FloatArray
+
+_TERMINAL_LADDER = (1 / 64, 1 / 16, 1 / 8, 1 / 4, 1 / 2, 1)
+
+
+class Trajectory(NamedTuple):
+    """What a plan gives one store in each interval, and the value of its energy in the last."""
+
+    power_w: Sequence[float]
+    price_per_mwh: Sequence[float]
+    reserved_wh: Sequence[float]
+    last_value_per_mwh: float
+
+    @staticmethod
+    def of(plan: Plan, reserved_wh: FloatArray, column: int) -> Trajectory:
+        power_w, price, reserved = (
+            table[:, column].tolist() for table in (plan.power_w, plan.price_per_mwh, reserved_wh)
+        )
+        return Trajectory(power_w, price, reserved, float(plan.value_per_mwh[-1, column]))
+
+
+def targets_of(
+    store: PlannedStore, first: int, level: int, trajectory: Trajectory, lowest: Sequence[int], duration_s: int
+) -> list[Target]:
+    """Return the targets of the intervals from the number `first` on, which begins at `level`.
+
+    `lowest` has the lowest level of each. The water values follow backwards from what the store does at each price.
+    """
+    rounding = ROUNDING_W * duration_s * PER_MILLE
+    ends = []
+    for number, power_w in enumerate(trajectory.power_w, first):
+        level, spilled = stored_and_spilled(store, number, level, power_w, duration_s)
+        ends.append((level, spilled))
+    targets = []
+    value = highest = least = trajectory.last_value_per_mwh * MICRO
+    for place, (level, spilled) in reversed(list(enumerate(ends))):
+        number = first + place
+        physics = store.physics_in(number)
+        power_w = round(trajectory.power_w[place])
+        price = round(trajectory.price_per_mwh[place] * MICRO)
+        value = 0 if spilled > rounding else _nearest_value(store, number, power_w, price, value)
+        is_empty = level <= store.limits_in(number).least_wh * UNITS_PER_WH + rounding
+        highest = value if is_empty else max(highest, value)
+        least = value if level >= physics.capacity_wh * UNITS_PER_WH - rounding else min(least, value)
+        reserved = min(round(trajectory.reserved_wh[place]) * UNITS_PER_WH, level)
+        targets.append(
+            Target(power_w, price, level, reserved, lowest[place], round(value), round(highest), round(least))
+        )
+        kept = physics.kept_ppm / MILLION
+        value *= kept
+        highest *= kept
+        least *= kept
+    return targets[::-1]
+
+
+def _nearest_value(store: PlannedStore, number: int, power_w: int, price_micro: int, later_micro: float) -> float:
+    """Return the water value nearest to the later one at which this power is the best answer to the price."""
+    limits = store.limits_in(number)
+    physics = store.physics_in(number)
+    charged_w = charging_w(store, number, power_w)
+    cost = (store.fuel_micro_per_mwh or 0) - store.direction * price_micro
+    bought = cost * MILLION / physics.charge_ppm
+    sold = cost * physics.discharge_ppm / MILLION
+    value = later_micro
+    if charged_w < limits.charge_w:
+        value = min(value, bought if charged_w >= 0 else sold)
+    if charged_w > -limits.discharge_w:
+        value = max(value, bought if charged_w > 0 else sold)
+    return value
+
+
+def terminal_value(
+    level_wh: int, value_micro: int, least_wh: int, capacity_wh: int, scale_wh: int, rules: MarketRules
+) -> Worth:
+    """Return a value that steers a plan towards a level: `value_micro` there, more below it, and less above it."""
+    distances_wh = (side * round(scale_wh * share) for share in _TERMINAL_LADDER for side in (-1, 1))
+    cuts_wh = {least_wh, level_wh, capacity_wh, *(level_wh + distance_wh for distance_wh in distances_wh)}
+    steps = []
+    for low_wh, high_wh in pairwise(sorted(cut_wh for cut_wh in cuts_wh if least_wh <= cut_wh <= capacity_wh)):
+        price = sloped_value(max(value_micro, 0), (low_wh + high_wh) // 2 - level_wh, scale_wh)
+        # Energy that the plan has for free may still be valuable later, so the store must not end without it.
+        price += MICRO // 100 if high_wh <= level_wh else 0
+        if price:
+            steps.append((high_wh - low_wh, min(price, rules.price_cap_micro_per_mwh - 1)))
+    return Worth(least_wh, tuple(steps))

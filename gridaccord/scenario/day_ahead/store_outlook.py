@@ -1,0 +1,182 @@
+"""Gives the look-ahead of stores the offers and the networks of a case, with or without a day-ahead stage."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import pairwise
+
+import numpy as np
+
+from actors.fleet.plan import MILLION, Target
+from actors.fleet.storage import expected_powers_w
+from actors.look_ahead.outlook import Guide, Outlook
+from actors.look_ahead.periods import Period, StoreSite, followers
+from coordinator.commitment.model import Store, Worth
+from coordinator.market.offers import MarketRules, Offer, OfferBook, Step, tabulate
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.scenario.day_ahead.inputs import days
+from gridaccord.scenario.day_ahead.planning import DayPlans
+from gridaccord.scenario.day_ahead.stores import is_recordable, record_of, recorded_worth
+from gridaccord.scenario.forecast import Forecast, local_prices
+from topology.dc import DcNetwork
+from topology.grid import Grid
+from topology.varying import Values, of_network, varied_grid
+
+
+@dataclass(frozen=True)
+class StoreOutlook:
+    """What the stores at `sites` expect in some intervals. `book_of` returns the offers of all other resources.
+
+    If time `goes_on` after the intervals, or if they have gaps, each store is to end with its first energy.
+    With `plans`, stores keep near these, and `unplanned` is the outlook from which the plans were made.
+    """
+
+    grid: Grid
+    intervals: Sequence[MarketInterval]
+    sites: Sequence[StoreSite]
+    book_of: Callable[[int], OfferBook]
+    network_of: Callable[[Grid], DcNetwork]
+    rules: MarketRules
+    goes_on: bool = False
+    plans: DayPlans | None = None
+    unplanned: StoreOutlook | None = None
+    _last_network: list[tuple[Values, DcNetwork]] = field(default_factory=list, init=False)
+
+    def __deepcopy__(self, memo: object) -> StoreOutlook:
+        return self
+
+    @cached_property
+    def followers(self) -> list[StoreSite]:
+        return followers(self.sites)
+
+    def target(self, name: str, number: int) -> Target:
+        """Return what is planned for a store in an interval. Raises SolverError."""
+        return self._outlook_at(number).target(self._columns[name], number)
+
+    def targets(self) -> dict[str, list[Target]]:
+        """Return the targets of each store in all intervals. Raises SolverError."""
+        return {name: [self.target(name, number) for number in range(len(self.intervals))] for name in self._columns}
+
+    def terminal_values(self, stop: int) -> dict[str, Worth]:
+        """Return the value of each store's energy to a plan that ends before the interval `stop`."""
+        return dict(zip(self._columns, self._outlook_at(stop - 1).terminal_values(stop), strict=True))
+
+    def recorded_values(self, stop: int) -> dict[str, Worth]:
+        """Return the `terminal_values` for the day-ahead stage."""
+        pairs = zip(self.followers, self.terminal_values(stop).values(), strict=True)
+        return {site.store.name: recorded_worth(site.store, worth) for site, worth in pairs}
+
+    def water_value(self, name: str, stop: int) -> int:
+        """Return the marginal value of a store's energy before the interval `stop`, in micro-units per MWh."""
+        return 0 if stop in self._ends else self.target(name, stop - 1).value_micro_per_mwh
+
+    def records(self, numbers: range) -> list[tuple[Store, str]]:
+        """Return the stores that the day-ahead stage plans in these intervals, each with its bus."""
+        duration_s = self.intervals[0].duration_s
+        sites = (site for site in self.sites if site.store.name in self._recordable)
+        return [(record_of(site.store, numbers, duration_s), site.bus) for site in sites]
+
+    def bids(self, number: int) -> list[Offer]:
+        """Return what the stage expects of the other stores. It cannot know what a strategy will do."""
+        others = (site for site in self.sites if site.store.name not in self._recordable)
+        return [
+            self._bid(at, number) for at in others if at.store.physics or at.store.expected_micro_per_mwh is not None
+        ]
+
+    @cached_property
+    def _recordable(self) -> set[str]:
+        market_days = days(self.intervals)
+        return {site.store.name for site in self.sites if is_recordable(site.store, market_days)}
+
+    def _bid(self, site: StoreSite, number: int) -> Offer:
+        """Return the expected power of a store as an offer. Only its solar power can be curtailed."""
+        store = site.store
+        if store.is_price_taker:
+            power_w = self._price_takers_w[store.name][number]
+        else:
+            power_w = self.target(store.name, number).power_w
+        solar_w = min(store.limits_in(number).solar_w, max(power_w, 0))
+        fuel_micro_per_h = (store.fuel_micro_per_mwh or 0) * power_w // MILLION
+        return Offer(store.name, site.bus, power_w - solar_w, (Step(solar_w, 0),) if solar_w else (), fuel_micro_per_h)
+
+    def period(self, number: int, interval: MarketInterval | None = None, book: OfferBook | None = None) -> Period:
+        """Return an interval with the expected power of price takers. Newer knowledge may replace its parts."""
+        interval = interval or self.intervals[number]
+        book = book or self.book_of(number)
+        if self._price_takers:
+            buses = [self.grid.site_position[site.bus] for site in self._price_takers]
+            power_w = np.zeros_like(book.injection_w)
+            np.add.at(power_w, buses, [powers_w[number] for powers_w in self._price_takers_w.values()])
+            taken_w = np.maximum(-power_w, 0)
+            book = replace(
+                book,
+                injection_w=book.injection_w + np.maximum(power_w, 0),
+                withdrawal_w=book.withdrawal_w + taken_w,
+                sheddable_w=book.sheddable_w + taken_w,
+            )
+        steps = tabulate(book, self.rules).steps
+        return Period(self._network(interval), steps, interval.duration_s / SECONDS_PER_HOUR, interval.hours)
+
+    @cached_property
+    def forecast(self) -> Forecast:
+        """The prices that price takers expect at their buses: those of a market without stores."""
+        buses = dict.fromkeys(site.bus for site in self._price_takers)
+        books = map(self.book_of, range(len(self.intervals)))
+        return local_prices(map(self._network, self.intervals), books, buses, self.rules)
+
+    @cached_property
+    def _price_takers(self) -> list[StoreSite]:
+        return [site for site in self.sites if site.store.is_price_taker]
+
+    @cached_property
+    def _price_takers_w(self) -> Mapping[str, Sequence[int]]:
+        duration_s = self.intervals[0].duration_s
+        return {
+            site.store.name: expected_powers_w(site.store, self.forecast[site.bus], duration_s)
+            for site in self._price_takers
+        }
+
+    @cached_property
+    def _columns(self) -> dict[str, int]:
+        return {site.store.name: column for column, site in enumerate(self.followers)}
+
+    @cached_property
+    def _ends(self) -> list[int]:
+        """The number after each stretch of intervals without a gap."""
+        pairs = enumerate(pairwise(self.intervals), start=1)
+        return [*(number for number, (earlier, later) in pairs if earlier.end_s != later.start_s), len(self.intervals)]
+
+    @cached_property
+    def _outlooks(self) -> list[Outlook]:
+        refills = self.goes_on or len(self._ends) > 1
+        guide = None if self.plans is None else self._guide
+        duration_s = self.intervals[0].duration_s
+        return [
+            Outlook(range(*ends), duration_s, self.period, self.followers, self.rules, guide, refills=refills)
+            for ends in pairwise([0, *self._ends])
+        ]
+
+    def _outlook_at(self, number: int) -> Outlook:
+        return self._outlooks[bisect_right(self._ends, number)]
+
+    def _guide(self, first: int) -> Guide:
+        assert self.plans is not None
+        assert self.unplanned is not None
+        day = self.plans.place(self.intervals[first].start_s)[0]
+        numbers = range(first, first + len(day.intervals))
+        powers_w = [
+            [output.min_w for output in day.outputs[name]]
+            if name in day.outputs
+            else [self.unplanned.target(name, number).power_w for number in numbers]
+            for name in self._columns
+        ]
+        return Guide(powers_w, [self.unplanned.water_value(name, numbers.stop) for name in self._columns])
+
+    def _network(self, interval: MarketInterval) -> DcNetwork:
+        values = of_network(interval.changes)
+        if not self._last_network or self._last_network[0][0] != values:
+            self._last_network[:] = [(values, self.network_of(varied_grid(self.grid, values)))]
+        return self._last_network[0][1]

@@ -1,0 +1,127 @@
+"""The targets of stores in real time. They are the day-ahead positions, until reality leaves the forecast.
+
+The look-ahead is then solved again from the real levels, with the offers of the open interval and all that is expected
+until the day's look-ahead ends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from copy import copy, deepcopy
+from dataclasses import replace
+from math import ceil
+
+import numpy as np
+
+from actors.fleet.bidders import Store
+from actors.fleet.plan import PER_MILLE, Target
+from actors.fleet.storage import UNITS_PER_WH, lowest_levels
+from actors.fleet.store_offers import ROUNDING_W
+from actors.look_ahead.coarse import columns_of
+from actors.look_ahead.periods import Period, StoreLimits
+from actors.look_ahead.program import LookAhead
+from actors.look_ahead.targets import Trajectory, targets_of
+from coordinator.commitment.model import Assets
+from coordinator.market.offers import MICRO, build_book
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.day_ahead.stores import beginning_at
+from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.simulation.day.schedules import Expected
+
+_COLUMNS_PER_INTERVAL = 4000
+"""A larger program is not solved in every interval, unless an outage calls for it. Offers bridge the time between."""
+
+
+class RunningStores:
+    """The stores of a market in two stages that follow the look-ahead. `bidders` know their real levels."""
+
+    def __init__(self, market: ScenarioMarket) -> None:
+        assert market.ahead is not None
+        self._market = market
+        self._outlook = market.ahead.outlook()
+        self._duration_s = market.intervals[0].duration_s
+        real = {site.store.name: site.store for site in market.parameters.stores}
+        self._forecast = [site.store for site in self._outlook.followers]
+        self._stores = [real[store.name] for store in self._forecast]
+        self._lowest = [lowest_levels(store, range(len(market.intervals)), self._duration_s) for store in self._stores]
+        self.bidders: Mapping[str, Store] = {}
+        self.targets: dict[str, list[Target]] = {store.name: [] for store in self._stores}
+
+    def __deepcopy__(self, memo: dict[int, object]) -> RunningStores:
+        memo[id(self)] = twin = copy(self)
+        twin.targets = {name: list(targets) for name, targets in self.targets.items()}
+        twin.bidders = deepcopy(self.bidders, memo)
+        return twin
+
+    def target(self, name: str, number: int) -> Target:
+        return self.targets[name][number]
+
+    def in_real_state(self, assets: Assets, first_period: int) -> Assets:
+        """Return the assets of a plan, with stores that begin at their real levels."""
+        store_of = {store.name: store for store in self._forecast}
+        periods = range(first_period, first_period + assets.count)
+        records = (
+            beginning_at(record, store_of[record.name], periods, self.bidders[record.name].level, assets.duration_s)
+            for record in assets.stores
+        )
+        return replace(assets, stores=tuple(records))
+
+    def begin_day(self, day: PlannedDay, numbers: range) -> None:
+        """Note what each store has sold for the intervals with these numbers, and at what prices."""
+        self._numbers = numbers
+        self._next_plan = numbers.start
+        sold_w = {sold.name: sold.power_w for priced in day.priced.values() for sold in priced.positions}
+        prices = {site: prices for priced in day.priced.values() for site, prices in priced.prices}
+        self._position_w = np.array([sold_w[store.name] for store in self._stores], dtype=np.float64).T
+        self._price_per_mwh = np.array([prices[site.bus] for site in self._outlook.followers]).T / MICRO
+
+    def open(self, number: int, expect: Callable[[], list[Expected]], *, has_deviated: bool, is_urgent: bool) -> None:
+        """Set the targets from this interval on, if they need it. `expect` returns it and the later periods."""
+        if not self._stores:
+            return
+        begins_day = number == self._numbers.start
+        if begins_day or is_urgent or (number >= self._next_plan and (has_deviated or self._has_left_plan(number))):
+            self._plan(number, expect(), keeps_positions=begins_day and not has_deviated)
+
+    def _has_left_plan(self, number: int) -> bool:
+        drifts = (abs(self.bidders[name].level - targets[number - 1].level) for name, targets in self.targets.items())
+        return max(drifts) > ROUNDING_W * self._duration_s * PER_MILLE
+
+    def _plan(self, number: int, expected: Sequence[Expected], *, keeps_positions: bool) -> None:
+        """Solve the look-ahead. Its first period is the rest of the present one."""
+        parts = self._market.parts
+        first, passed = divmod(number, parts)
+        left = parts - passed
+        stop = first + len(expected)
+        periods = [*map(self._period, range(first, stop), expected)]
+        periods[0] = periods[0]._replace(hours=periods[0].hours * left, weight_h=periods[0].weight_h * left)
+        now = StoreLimits.of(self._stores, range(number, number + left)).merged(np.arange(left))
+        limits = StoreLimits.joined([now, StoreLimits.of(self._forecast, range(first + 1, stop))])
+        levels = [max(self.bidders[store.name].level, 0) for store in self._stores]
+        initial_wh = np.array([level / UNITS_PER_WH for level in levels])
+        terminal = list(self._outlook.terminal_values(stop).values())
+        sites = self._outlook.followers
+        program = LookAhead(periods, sites, limits, initial_wh, terminal, self._outlook.rules)
+        position_w = self._position_w[first - self._numbers.start // parts :]
+        program.prefer(position_w)
+        plan = program.plan()
+        reserved_wh = program.reserved_wh(plan)
+        power_w = position_w if keeps_positions else plan.power_w
+        price_per_mwh = self._price_per_mwh if keeps_positions else plan.price_per_mwh
+        period_of = np.arange(number, self._numbers.stop) // parts - first
+        for column, store in enumerate(self._stores):
+            trajectory = Trajectory(
+                power_w[period_of, column].tolist(),
+                price_per_mwh[period_of, column].tolist(),
+                reserved_wh[period_of, column].tolist(),
+                float(plan.value_per_mwh[period_of[-1], column]),
+            )
+            lowest = self._lowest[column][number : self._numbers.stop]
+            targets = targets_of(store, number, levels[column], trajectory, lowest, self._duration_s)
+            self.targets[store.name][number:] = targets
+        effort = ceil(len(periods) * columns_of(periods[0], sites) / _COLUMNS_PER_INTERVAL)
+        self._next_plan = number + (1 if keeps_positions or effort == 1 else effort * parts)
+
+    def _period(self, period: int, expected: Expected) -> Period:
+        book = build_book(expected.offers, {}, self._market.case.grid.site_position, self._outlook.rules)
+        return self._outlook.period(period, expected.interval, book)
