@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from coordinator.consensus.journal import CertifiedRecord
 from coordinator.ledger.errors import InvalidReadings, StoreError
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.handlers import READINGS
@@ -68,6 +69,7 @@ async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
         async with asyncio.TaskGroup() as tasks:
             duties = host.run(), Invoicing(host, own.submit, name, log).run(), _watch_progress(host)
             running = [tasks.create_task(duty) for duty in duties]
+            await _finish_recovered_blocks(host)
             yield OwnValidator(home, host, own)
             for task in running:
                 task.cancel()
@@ -89,6 +91,13 @@ def _undo_interrupted_start(folder: Path, chain_id: bytes, public_key: bytes) ->
         if not guard.votes() and guard.floor == (0, 0):
             (folder / "consensus.journal").unlink(missing_ok=True)
             guard_path.unlink()
+
+
+async def _finish_recovered_blocks(host: ChainHost) -> None:
+    """Wait until the ledger has the blocks that a killed command left in the journal, so that nothing is sent twice."""
+    heights = [record.header.height for record in host.core.checkpoint() if isinstance(record, CertifiedRecord)]
+    while host.durable_state.header.height < max(heights, default=0):
+        await host.new_block.wait()
 
 
 async def _watch_progress(host: ChainHost) -> None:

@@ -16,6 +16,8 @@ import pytest
 
 from benchmarks.street import Street
 from coordinator.economy.supply.usage import MonthUsage, month_usage
+from coordinator.ledger.storage.journal_file import JournalFile
+from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.node.chain import invoicing
 from gridaccord.invoices.ledger import ledger_path
 from tests.gridaccord.invoices.support import assert_books_add_up, assert_right, books_of, edit, invoice, totals
@@ -199,37 +201,30 @@ def test_an_interrupted_command_can_be_repeated(folder, step, stop):
     assert [one["number"] for one in ran.json["invoices"]] == [1, 2, 3, 4]
 
 
-KILLED_AFTER_WRITE = """
-import os, pkgutil, signal, sys
-import gridaccord
-
-folder, kind, method, step = sys.argv[1:]
-kind = pkgutil.resolve_name(f"coordinator.ledger.storage.{kind}")
-write = getattr(kind, method)
-
-def write_and_die(*arguments):
-    write(*arguments)
-    os.kill(os.getpid(), signal.SIGKILL)
-
-def progress(line):
-    if step in line:
-        setattr(kind, method, write_and_die)
-
-progress("start")
-gridaccord.invoice(folder, "2025-06", progress=progress)
-"""
-
-
 @slow
-@pytest.mark.parametrize(
-    "write",
-    [("sign_guard:SignGuard", "remember", "issue the invoices"), ("journal_file:JournalFile", "create", "start")],
-)
-def test_a_command_that_is_killed_between_two_writes_can_be_repeated(folder, write):
-    killed = subprocess.run([sys.executable, "-c", KILLED_AFTER_WRITE, folder, *write], cwd=ROOT, check=False)
-    assert killed.returncode == -signal.SIGKILL
-    assert_right(invoice(folder, "2025-06"), Street.draw("2025-06", 3, 1, months=2, step_s=3600), "2025-06")
-    assert_books_add_up(folder)
+def test_a_command_that_is_killed_between_two_writes_can_be_repeated(folder, tmp_path_factory, monkeypatch):
+    """A copy of the folder is what a kill would leave: during the first start, and after each write of votes."""
+    killed = []
+
+    def copying(write):
+        def write_and_copy(*arguments):
+            result = write(*arguments)
+            killed.append(shutil.copytree(folder, tmp_path_factory.mktemp("killed"), dirs_exist_ok=True, ignore=pages))
+            return result
+
+        return write_and_copy
+
+    # The command writes these files in another thread, and can write them again.
+    pages = shutil.ignore_patterns("*.html*", "*.new")
+    with monkeypatch.context() as patch:
+        patch.setattr(JournalFile, "create", copying(JournalFile.create))
+        patch.setattr(SignGuard, "remember", copying(SignGuard.remember))
+        uninterrupted = totals(invoice(folder, "2025-06"))
+    assert len(killed) > 5
+    for copy in killed:
+        assert totals(invoice(copy, "2025-06")) == uninterrupted
+        assert books_of(copy).last_number("supplier") == 4
+        assert_books_add_up(copy)
 
 
 @slow
