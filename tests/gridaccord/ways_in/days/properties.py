@@ -176,18 +176,19 @@ def _store_slack_mwh(days, store):
 
 
 def _balance_mwh(days, result, store):
-    """Return the level that follows from the level before, the dispatch, the inflow, the use and the spill."""
+    """Return the level that follows from the level before, the dispatch, the inflow, the use and the spill.
+
+    A level below zero is energy that the owner did not get. The store is then empty.
+    """
     power_mw = result.dispatch[store.resource].to_numpy()
     drawn_mw = np.where(power_mw > 0, power_mw / store.discharge_efficiency, power_mw * store.charge_efficiency)
-    kept_mwh = store.kept_share * _before(result.stored[store.resource], store.initial_mwh)
+    kept_mwh = store.kept_share * _before(result.stored[store.resource], store.initial_mwh).clip(0)
     lost_mwh = store.used_mwh + result.spilled[store.resource].to_numpy()
     return kept_mwh + (store.inflow_mw - drawn_mw) * days.step_h - lost_mwh
 
 
 def _shortfall_mwh(days, result, store):
-    """Return the energy that a store newly lacks. A level below zero carries an earlier shortfall over."""
-    carried_mwh = store.kept_share * _before(result.stored[store.resource], 0).clip(max=0)
-    shortfall_mwh = store.min_mwh + carried_mwh - _balance_mwh(days, result, store)
+    shortfall_mwh = store.min_mwh - _balance_mwh(days, result, store)
     return shortfall_mwh * (shortfall_mwh > _store_slack_mwh(days, store))
 
 
