@@ -33,6 +33,7 @@ from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule
 from gridaccord.simulation.result import StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation, named_strategies
+from gridaccord_base.combinations import Option, check_combination
 from topology.csv_folder import write_csv_folder
 from topology.csv_folder.layout import ACTUAL
 from topology.errors import suggestion
@@ -151,9 +152,9 @@ class Study:
         Without `strategies`, those of the latest `simulate` start anew; `{}` means none. `address="auto"` uses the Ray
         cluster that is running. If there is none, the run warns, and starts its own on this machine.
         """
-        if (rule := self._rule(pricing)) is not nodal:
-            remedy = "use `simulate` for this rule, or run with nodal pricing"
-            raise ConfigurationError(f"pricing {rule_name(rule)}: a chain can verify only nodal prices; {remedy}")
+        rule = self._rule(pricing)
+        used = {Option.CHAINS: True, Option.OTHER_PRICING: rule is not nodal}
+        check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(rule)}`"})
         given = self._latest if strategies is None else named_strategies(strategies)
         document = self.scenario.model_dump(mode="json") | {"pricing": "nodal"}
         kept = [one | {"units": [unit for unit in one["units"] if unit not in given]} for one in document["strategies"]]

@@ -84,7 +84,7 @@ class RunCase:
             case = stored_case(folder, scenario)
             if scenario.day_ahead or Emissions(case).usual_t_per_mwh:
                 self._market = market_of(scenario, case, choices=choices, with_plans=False)
-        self._ahead = self._market.ahead if self._market else None
+        self._ahead = self._market.as_sold() if self._market else None
         self._changes = {one.start_s: one.changes for one in self._ahead.intervals} if self._ahead else {}
         self.has_forecast, self.is_lost = self._ahead is not None, path.is_file() and scenario is None
 

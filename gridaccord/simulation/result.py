@@ -16,7 +16,7 @@ from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
 from coordinator.market.voltages import Voltages
 from gridaccord.simulation.clearing import Dispatch
-from gridaccord.simulation.day.market_days import Sold
+from gridaccord.simulation.commitment import Sold
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.simulation.zones import ZonalResult
 from topology.arrays import BoolArray, FloatArray, IntArray

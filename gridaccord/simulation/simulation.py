@@ -26,7 +26,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
-from gridaccord.simulation.commitment import DayAccounts, Due, Sold
+from gridaccord.simulation.commitment import Due, Sold
 from gridaccord.simulation.connections import Connections
 from gridaccord.simulation.day.market_days import MarketDays
 from gridaccord.simulation.day.switching import Trial
@@ -159,7 +159,6 @@ class Simulation:
             self._bidders = Bidders(setting.tables, self._strategic, target_of=target_of)
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
-        self.accounts = self.days.accounts if self.days else DayAccounts((), ())
         self._money = np.zeros((3, len(setting.resources)))
         self._sums = defaultdict[str, float](float)
         stores = (site.store for site in setting.market.parameters.stores)

@@ -22,6 +22,7 @@ from gridaccord.study.output import ResultFolder, claim_folder
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
 from gridaccord.terminal import echo
+from gridaccord_base.combinations import Option, check_combination
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
@@ -403,14 +404,18 @@ def convert(
 
 
 def _plans(plan: bool | None, settings: Settings) -> bool:
-    if settings.commitment and (plan or settings.relax_minimum is not None):
-        other = "--plan" if plan else "--relax-minimum" if settings.relax_minimum else "--keep-minimum"
-        option = "--day-ahead" if settings.day_ahead else "--commitment"
-        raise typer.BadParameter(f"{option} and {other} both decide which units run; give only one")
-    if settings.look_ahead_h != LOOK_AHEAD_H and not settings.commitment:
-        raise typer.BadParameter("--look-ahead needs a day-ahead stage; add --commitment")
-    if settings.real_time_minutes and not settings.day_ahead:
-        raise typer.BadParameter("--real-time-minutes needs a market in two stages; add --day-ahead")
+    flags = {
+        Option.COMMITMENT: ("--commitment", settings.commitment),
+        Option.DAY_AHEAD: ("--day-ahead", settings.day_ahead),
+        Option.PLAN: ("--plan", plan),
+        Option.CO2_PRICE: ("--co2-price", settings.co2_price > 0),
+        Option.RELAXED_MINIMUMS: ("--relax-minimum", settings.relax_minimum),
+        Option.KEPT_MINIMUMS: ("--keep-minimum", settings.relax_minimum is False),
+        Option.LOOK_AHEAD: ("--look-ahead", settings.look_ahead_h != LOOK_AHEAD_H),
+        Option.REAL_TIME_MINUTES: ("--real-time-minutes", bool(settings.real_time_minutes)),
+    }
+    used = {option: is_given for option, (_, is_given) in flags.items()}
+    check_combination(typer.BadParameter, used, {option: flag for option, (flag, _) in flags.items()})
     is_own_market = settings.commitment or settings.saved or settings.co2_price
     return settings.relax_minimum is None and not is_own_market if plan is None else plan
 

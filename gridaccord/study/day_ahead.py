@@ -14,7 +14,7 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.actual import broken_in_real_time
 from gridaccord.scenario.day_ahead.inputs import store_name
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
-from gridaccord.simulation.day.market_days import RealDay, Sold
+from gridaccord.simulation.commitment import RealDay, Sold
 from gridaccord.simulation.setting import Setting
 from gridaccord.study.coupled import UnitDispatch
 from topology.arrays import FloatArray

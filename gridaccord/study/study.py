@@ -104,11 +104,12 @@ class Study:
     @property
     def day_ahead(self) -> DayAhead | None:
         """The plans so far, if the study has a day-ahead stage."""
-        simulation = self._simulation
-        if stages := simulation.stages:
-            return DayAhead(self.case, iter(stages.planned), passed=stages.passed)
-        plans, results = simulation.setting.plans, simulation.accounts.results
-        return DayAhead(self.case, plans, results) if self.settings.commitment else None
+        days = self._simulation.days
+        return days and DayAhead(
+            self.case,
+            iter(days.planned) if days.has_positions else self._simulation.setting.plans,
+            passed=days.accounts.passed,
+        )
 
     @property
     def real_time(self) -> dict[str, float] | None:

@@ -32,8 +32,6 @@ from gridaccord.scenario.day_ahead.inputs import committed_units, region_days
 from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
 from gridaccord.simulation.commitment import DayAccounts, Due
-from gridaccord.simulation.commitment import RealDay as RealDay
-from gridaccord.simulation.commitment import Sold as Sold
 from gridaccord.simulation.day.instructions import instructions
 from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
 from gridaccord.simulation.day.positions import planned_costs, positions, with_strategies
@@ -123,10 +121,6 @@ class MarketDays:
             error_mw = abs(actual_mw[name] - expected_mw)
             error_mw[[number for number, outages in market.forced_outages.items() if key in outages]] = 0
             self._error_mw += error_mw
-
-    @property
-    def passed(self) -> list[RealDay]:
-        return self.accounts.passed
 
     @property
     def day(self) -> PlannedDay:

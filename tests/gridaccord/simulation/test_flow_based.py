@@ -213,7 +213,7 @@ def test_other_ways_report_the_files_as_unused(tmp_path):
     on_chains = market_of(ga.Study(folder).scenario, study.case).warnings
     for warnings in (gridaccord("clear", folder, "--json").json["warnings"], on_chains):
         assert [text.split()[0] for text in warnings] == ["borders.csv", "shift_keys.csv"]
-    with pytest.raises(ga.GridAccordError, match="pricing flow-based: a chain can verify only nodal"):
+    with pytest.raises(ga.GridAccordError, match=r"`pricing: flow-based`.* a chain can verify only nodal"):
         ga.Study(folder).run(pricing="flow-based", output=tmp_path / "run")
 
 

@@ -92,6 +92,6 @@ def test_a_wrong_rule_is_refused(rule, message):
 
 @pytest.mark.parametrize(("rule", "name"), [("zonal", "zonal"), ("pay-as-bid", "pay-as-bid"), (second, "second")])
 def test_a_chain_refuses_other_rules_by_name(rule, name, tmp_path):
-    with pytest.raises(ga.GridAccordError, match=f"pricing {name}: a chain can verify only nodal"):
+    with pytest.raises(ga.GridAccordError, match=f"`pricing: {name}`.* a chain can verify only nodal"):
         STUDY.run(pricing=rule, output=tmp_path / "run")
     assert not any(tmp_path.iterdir())

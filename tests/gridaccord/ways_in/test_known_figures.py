@@ -112,8 +112,9 @@ def test_results_show_overloads_and_shadow_prices():
     tables = market({"a": 0, "b": 0, "c": 100}, {"g": ("a", 0, 200, 0, 10)})
     lines = {"from_bus": [*"aab"], "to_bus": [*"cbc"], "reactance_pu": [0.01, 0.1, 0.1], "rating_a_mw": [500, 2, 500]}
     study = ga.Study(tables | {"branches": pd.DataFrame(lines | {"resistance_pu": 0}, ["ac", "ab", "bc"])})
-    with pytest.warns(StudyWarning, match=r"overloaded, by up to 2.7619.*\(ab\)"):
+    with pytest.warns(StudyWarning, match="Cause") as caught:
         result = study.simulate()
+    assert "overloaded, by up to 2.76 MW (ab)" in str(caught[0].message)
     assert result.overloads.iloc[0].tolist() == pytest.approx([0, 100 / 21 - 2, 0], abs=1e-5)
     assert [result.totals["overload_mwh"], rows(study)[0]["overload_mwh"]] == pytest.approx(
         [100 / 21 - 2] * 2, abs=1e-5

@@ -43,6 +43,10 @@ def checked_answer(market, folder):
     return found
 
 
+def kinds(warnings):
+    return {text.lstrip("0123456789.,")[:22] for text in warnings}
+
+
 def without(text, warnings):
     return {one for one in warnings if text not in one}
 
@@ -63,7 +67,7 @@ def test_all_ways_in_memory_agree(seed, tmp_path):
         found = way(market, folder)
         assert_close(found, wanted, cost, price, energy)
         if way is ways.clear and len(market.hours) > 1:
-            assert {one[:30] for one in found.warnings} == {one[:30] for one in wanted.warnings}
+            assert kinds(found.warnings) == kinds(wanted.warnings)
         else:
             assert found.warnings == wanted.warnings
         if way is ways.sweep:
@@ -78,8 +82,6 @@ def test_a_run_agrees(seed, tmp_path):
     if "security" in market.keys:
         found.overload_mwh = wanted.overload_mwh
     assert_close(found, wanted, *((1e-4 * wanted.cost, 0.2, 0.01) if "losses" in market.keys else (0.01, 1e-3)))
-    # A run names overloads in its verdict. Only chains limit the number of steps.
+    # A run warns of its results beside its verdict. Only chains limit the number of steps.
     is_limited = market.is_quadratic and "segments" not in market.keys
-    assert (without("steps", found.warnings) if is_limited else found.warnings) == without(
-        "overloaded", wanted.warnings
-    )
+    assert (without("steps", found.warnings) if is_limited else found.warnings) == without("Cause", wanted.warnings)
