@@ -42,6 +42,8 @@ class RunResult:
     report: Path
     totals: Mapping[str, float | None]
     verification: Verification = field(repr=False)
+    warnings: tuple[str, ...] = ()
+    """The warnings about the results, such as shed demand, each with its intervals and its cause."""
 
     @property
     def verified(self) -> bool:
@@ -84,6 +86,10 @@ class RunListener:
         for warning in prepared.warnings:
             print(f"warning: {warning}", file=sys.stderr)
 
+    def warning(self, text: str) -> None:
+        """Receive a warning about the results, after the last interval. By default, print it."""
+        print(f"warning: {text}", file=sys.stderr)
+
     def event(self, kind: str, fields: Mapping[str, Value]) -> None:
         """Receive an event, as the run's file of events has it."""
 
@@ -108,6 +114,7 @@ def run(
     given = scenario if isinstance(scenario, Scenario) else read_scenario(scenario)
     # These imports take seconds, and an error in the scenario should not wait for them.
     from gridaccord.report.command import REPORT, create_report
+    from gridaccord.report.incidents import read_warnings
     from gridaccord.results.checks.ac import check_ac_inputs
     from gridaccord.results.checks.audits import Auditors
     from gridaccord.results.production import production_totals
@@ -128,7 +135,11 @@ def run(
                 begin_again(folder, given)
             _run_intervals(given, folder, resume, in_process, listener, auditors)
         verification, _ = create_report(folder.path, listener.say, ac, auditors)
-        return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification)
+        warnings = tuple(read_warnings(folder.path))
+        # A listener that was written for an earlier release need not be a subclass, and may lack this method.
+        for text in warnings:
+            getattr(listener, "warning", RunListener().warning)(text)
+        return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification, warnings)
 
 
 def _run_intervals(

@@ -47,7 +47,7 @@ _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key 
 
 
 class StudyWarning(UserWarning):
-    """A simulation leaves out or approximates a part of its input."""
+    """A simulation leaves out or approximates a part of its input, or has a strange result such as shed demand."""
 
 
 class Study:
@@ -133,7 +133,7 @@ class Study:
             remedy = "install it with `pip install 'gridaccord[learning]'`"
             raise ConfigurationError(f"an environment needs the library {error.name}; {remedy}") from None
         given, rule = named_strategies(strategies or {}), self._rule(pricing)
-        environment = MarketEnv(partial(self._steered, given, rule), agents, given, rule, max_mark_up)
+        environment = MarketEnv(partial(self._steered, given, rule), agents, given, rule, max_mark_up, self._warn)
         self._warn(environment.setting.warnings)
         return environment
 

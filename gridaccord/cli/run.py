@@ -77,6 +77,7 @@ def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
             "totals": result.totals,
             **verdict(result.verification),
             "ac": read_ac_summary(result.folder),
+            "warnings": list(result.warnings),
         }
         echo(json.dumps(document, indent=2, allow_nan=False))
     else:
@@ -111,6 +112,9 @@ class _Progress(running.RunListener):
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
         self._columns = f"{'':<26}{'demand MW':>10}{'traded MW':>11}{columns}  {asset}/MWh"
         self.say(f"{len(prepared.intervals)} market intervals follow; starting the nodes")
+
+    def warning(self, text: str) -> None:
+        """Print nothing, because the result shows its warnings beside the verdict."""
 
     def event(self, kind: str, fields: Mapping[str, Value]) -> None:
         """Print a line about an event. A warning is printed even if progress output is turned off."""

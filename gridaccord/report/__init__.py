@@ -7,6 +7,8 @@ day_ahead  the figures of the day-ahead stage
 layout   the positions of buses in a drawing
 network  the data for the drawing of the grid
 feeders  the voltage along each feeder, and who was curtailed
+stores   the level, the spill and the value of energy of each store
+incidents  the warnings about the results, from the ledgers
 page     the page with its style, scripts and data
 plot     the payments of contracts as an SVG file
 command  the command `gridaccord report`

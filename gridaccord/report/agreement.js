@@ -29,9 +29,9 @@ const CHECK_MEANINGS = {
   metered_exchange: "payments for metered exchange follow from the meters at tie-lines",
   zero_sum: "transfers and settlements sum to zero",
   neutral_accounts: "each area's balance equals what it received minus what it paid",
-  commitments: "plans rest on the owners' models, and keep minimum times and the energy limits of stores",
+  commitments: "plans rest on the owners' models, and keep minimum times and the limits of their planned levels",
   positions: "day-ahead positions, awards and prices are the optimum of the registered offers, and fit the grid",
-  stored_energy: "real time keeps the energy limits of stores that have sold a day ahead",
+  stored_energy: "no schedule exceeds a store's power, takes energy that it must keep, or overfills it",
   position_payments: "every payment for a position or a reserve follows from the prices",
   unit_limits: "schedules keep each unit's minimum, maximum and ramps, and leave the reserve free",
   side_payments: "side payments follow from costs, schedules and meters, and sum to zero",
@@ -212,4 +212,4 @@ function showColumns() {
   ])));
 }
 
-for (const show of [showHead, showTiles, showGrid, showNetwork, showFeeders, showAc, showCarriers, showPrices, showMix, showDayAhead, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();
+for (const show of [showHead, showWarnings, showTiles, showGrid, showNetwork, showFeeders, showAc, showCarriers, showPrices, showMix, showStores, showDayAhead, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();

@@ -17,15 +17,17 @@ from gridaccord.report.ac import ac_summary, read_ac_summary
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
 from gridaccord.report.feeders import feeder_figures
 from gridaccord.report.figures import figures
+from gridaccord.report.incidents import read_warnings, write_warnings
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
+from gridaccord.report.stores import store_figures
 from gridaccord.results.checks.ac import write_ac_check
 from gridaccord.results.checks.audits import Auditors
 from gridaccord.results.checks.verdict import Verification
 from gridaccord.results.checks.verification import verify_record, write_verification
 from gridaccord.results.collect import MANIFEST, read_run, write_record
 from gridaccord.results.interval_outcome import RULES
-from gridaccord.results.production import production_totals
+from gridaccord.results.production import STORE_TOTALS, production_totals
 from gridaccord.results.tables import FOLDER, read_tables
 from gridaccord.terminal import echo
 from topology.units import W_PER_MW
@@ -53,7 +55,11 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: With
     if as_json:
         totals = production_totals(run)
         document = {"report": str(run / REPORT), "tables": counts, "totals": totals, **verdict(verification)}
-        echo(json.dumps(document | {"ac": read_ac_summary(run)}, indent=2, allow_nan=False))
+        echo(
+            json.dumps(
+                document | {"ac": read_ac_summary(run), "warnings": read_warnings(run)}, indent=2, allow_nan=False
+            )
+        )
     else:
         show(verification, run / REPORT)
     if not verification.passed:
@@ -73,6 +79,7 @@ def create_report(
     show_progress(f"verifying {len(record.outcomes)} intervals on {len(record.folder.chains)} chains")
     verification = verify_record(record, auditors)
     counts |= write_verification(run, verification)
+    counts |= write_warnings(record, verification)
     try:
         if ac:
             counts |= write_ac_check(record, show_progress)
@@ -90,6 +97,8 @@ def write_report(run: Path, unchecked: Sequence[str] = ()) -> Path:
     found = figures(tables) | {"network": network, "ac": ac_summary(tables), "day_ahead": day_ahead_figures(tables)}
     found["two_stages"] = two_stage_figures(tables)
     found["feeders"] = feeder_figures(tables)
+    found["stores"] = store_figures(tables)
+    found["warnings"] = read_warnings(run)
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
@@ -125,7 +134,7 @@ def verdict(verification: Verification) -> dict[str, object]:
 _QUESTIONS = {
     "complete": ("complete",),
     "optimal": ("coupled", "optimum", "schedule_cost", "shadow_prices", "prices", "acceptance"),
-    "feasible": ("balance", "limits", "outages", "losses", "voltages"),
+    "feasible": ("balance", "limits", "outages", "losses", "voltages", "stored_energy"),
     "paid": (
         "bills",
         "bills_paid",
@@ -138,7 +147,7 @@ _QUESTIONS = {
         "zero_sum",
         "neutral_accounts",
     ),
-    "committed": ("commitments", "unit_limits", "positions", "stored_energy", "side_payments"),
+    "committed": ("commitments", "unit_limits", "positions", "side_payments"),
     "proven": ("audits", "tips"),
 }
 """The checks that answer each question about a run."""
@@ -157,7 +166,10 @@ _OPTIMAL_FOR_ROWS = (
 
 def show(verification: Verification, file: Path) -> None:
     """Print the totals of a run, the results of its verification, and the paths of its page and tables."""
-    for name, total in production_totals(file.parent).items():
+    totals = production_totals(file.parent)
+    for name, total in totals.items():
+        if name in STORE_TOTALS and not total:
+            continue
         label, _, unit = (
             name.replace("_", " ").replace("eur", "EUR").replace("mwh", "MWh").replace("co2", "CO2").rpartition(" ")
         )
@@ -180,13 +192,15 @@ def show(verification: Verification, file: Path) -> None:
         more["voltages"] = "; the voltages and currents of feeders fit an AC power flow, and keep their limits"
         answers["optimal"] = answers["optimal"].replace(_ANSWERS["optimal"], _OPTIMAL_FOR_ROWS)
     answers["feasible"] += "".join(more.get(check.name, "") for check in verification.checks if not check.failures)
-    if used := _last_resorts(file.parent):
+    if used := [*_last_resorts(file.parent), *(["energy missing in stores"] if totals["missing_mwh"] else [])]:
         answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
     for question, names in _QUESTIONS.items():
         if question == "committed" and not any(check.checked for check in verification.checks if check.name in names):
             continue
         failed = sum(len(check.failures) for check in verification.checks if check.name in names)
         echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
+    for line in read_warnings(file.parent):
+        echo(f"{'warning':<16} {line}")
     for line in verification.unchecked:
         echo(f"{'not checked':<16} {line}")
     ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()

@@ -39,6 +39,12 @@ function showHead() {
   verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified: ${number(checked)} conditions hold`);
 }
 
+function showWarnings() {
+  if (!DATA.warnings?.length) return ["warned", "warnings"].forEach((id) => document.getElementById(id).remove());
+  put("warned", `⚠ ${plural(DATA.warnings.length, "warning")}`);
+  put("warning-list", DATA.warnings.map((text) => el("li", {}, `${text[0].toUpperCase()}${text.slice(1)}.`)));
+}
+
 function showTiles() {
   const column = (name) => DATA.intervals.map((one) => one[name]), areas = Object.values(DATA.areas);
   const electric = DATA.balances.length ? ": electricity" : "";

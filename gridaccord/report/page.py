@@ -18,6 +18,7 @@ _PARTS = (
     "feeders.js",
     "carriers.js",
     "day_ahead.js",
+    "stores.js",
     "agreement.js",
 )
 

@@ -37,7 +37,15 @@ from gridaccord.results.events import PHASES, Event, case_times, fault_rows, pha
 from gridaccord.results.hub_history import EndedInterval, HubHistory, read_hub_history
 from gridaccord.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, stated_voltages
 from gridaccord.results.ledger_blocks import read_blocks, validator_names
-from gridaccord.results.production import Costs, RunCase, offers_at_cost, production_rows, sites_of, true_costs
+from gridaccord.results.production import (
+    Costs,
+    RunCase,
+    offers_at_cost,
+    production_rows,
+    sites_of,
+    store_rows,
+    true_costs,
+)
 from gridaccord.results.region_history import Bill, RegionHistory, read_region_history
 from gridaccord.results.run_grid import RunLedgers, open_run
 from gridaccord.results.run_ledgers import ChainFile
@@ -156,6 +164,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "forecasts": list(case.forecast_rows(record.regions)),
         "emissions": list(case.emission_rows(record.regions)),
         "reserves": [row for region in record.regions for row in reserve_rows(region)],
+        "stores": list(store_rows(record.folder.path, record.regions, [ended.interval for ended in record.hub.ended])),
         "faults": list(fault_rows(record.events)),
         "intervals": list(_interval_rows(record, costs or {})),
     }

@@ -8,17 +8,17 @@ their emissions, and the forecasts.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 import pyarrow.parquet as pq
 
-from actors.fleet.plan import STORES
+from actors.fleet.plan import PER_MILLE, STORES, PlannedStore
 from actors.fleet.production import honest_offers, operation, stored_price
-from actors.fleet.storage import UNITS_PER_WH, stored_after
+from actors.fleet.storage import UNITS_PER_WH, stored_and_spilled
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import Store
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
@@ -29,15 +29,16 @@ from gridaccord.runner.day_ahead import as_planned
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.runner.run_market import stored_case, stored_choices, stored_market
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
-from gridaccord.scenario.day_ahead.inputs import region_days
 from gridaccord.scenario.forecast import expected_prices
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario, read_scenario
+from gridaccord.simulation.incidents.shortfall import Shortfall
 from topology.dc import DcNetwork
 from topology.grid import load_name
 from topology.units import W_PER_MW
 from topology.varying import Emissions, of_network, varied_grid
 
+STORE_TOTALS = ("missing_mwh", "spilled_mwh")
 Costs = Mapping[tuple[Interval, str], Curve]
 """True costs by interval and resource, for units whose offers may differ from their costs."""
 
@@ -72,6 +73,16 @@ def _trusted(run: Path, scenario: Scenario) -> Scenario | None:
     return scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})
 
 
+def trusted_market(run: Path) -> ScenarioMarket | None:
+    """Return the market of a run without its fleets, or None if its files are missing or have changed."""
+    folder = RunFolder(run)
+    path = run / "scenario.yaml"
+    scenario = _trusted(run, read_scenario(path)) if path.is_file() else None
+    if scenario is None or (choices := stored_choices(folder)) is None:
+        return None
+    return market_of(scenario, stored_case(folder, scenario), choices=choices, with_plans=False)
+
+
 class RunCase:
     """The forecasts and emissions of a run, which only its case has. They are unknown without its unchanged files."""
 
@@ -93,16 +104,6 @@ class RunCase:
         if self._ahead is None or not (values := of_network(self._changes.get(start_s, {}))):
             return None
         return self._ahead.network_of(varied_grid(self._ahead.case.grid, values))
-
-    def real_stores(self, day: Interval, region: str) -> tuple[Store, ...]:
-        """Return a region's stores in the real intervals of a day, or nothing if they are unknown."""
-        if (market := self._market) is None:
-            return ()
-        intervals = [one for one in market.intervals if day.start_s <= one.start_s < day.end_s]
-        days = region_days(
-            market.case, intervals, market.region_of_site, [()] * len(intervals), market.parameters.rules
-        )
-        return days[region].assets.stores
 
     def true_days(self, day: Interval) -> Mapping[str, RegionDay]:
         """Return what the units with strategies would have offered for a day without them, by their regions."""
@@ -147,6 +148,63 @@ class RunCase:
                     yield (timed.start_s * 1000, region.name, row.resource, co2_t)
 
 
+class StoreStep(NamedTuple):
+    """A store in the interval with this `number`. Its levels and its spill are in `UNITS_PER_WH`."""
+
+    store: PlannedStore
+    region: RegionHistory
+    number: int
+    interval: Interval
+    power_w: int
+    before: int
+    after: int
+    spilled: int
+
+
+def known_stores(run: Path, regions: Sequence[RegionHistory]) -> list[PlannedStore]:
+    """Return the stores whose levels follow from their schedules.
+
+    Before 0.5.0, the stores of a day-ahead plan could have finer efficiencies than the run's folder has kept.
+    """
+    models = (
+        model for region in regions for day in region.day_ahead.days.values() for model in day.planned.assets.stores
+    )
+    finer = {model.name for model in models if model.charge_ppm % PER_MILLE or model.discharge_ppm % PER_MILLE}
+    sites = sites_of(regions)
+    return [
+        store for store in RunFolder(run).stores() if store.name in sites and (store.physics or store.name not in finer)
+    ]
+
+
+def store_steps(
+    stores: Iterable[PlannedStore], regions: Sequence[RegionHistory], intervals: Sequence[Interval]
+) -> Iterator[StoreStep]:
+    """Yield each schedule of these stores, in order of time. `intervals` are all those of the run so far."""
+    store_of = {store.name: store for store in stores}
+    level = {name: store.stored_wh * UNITS_PER_WH for name, store in store_of.items()}
+    for number, interval in enumerate(intervals if store_of else ()):
+        for region in (region for region in regions if interval in region.schedules):
+            for row in region.schedules[interval].schedule.rows:
+                if store := store_of.get(row.resource):
+                    before = level[store.name]
+                    after, spilled = stored_and_spilled(store, number, before, row.power_w, interval.duration_s)
+                    level[store.name] = after
+                    yield StoreStep(store, region, number, interval, row.power_w, before, after, spilled)
+
+
+def store_rows(run: Path, regions: Sequence[RegionHistory], intervals: Sequence[Interval]) -> Iterator[Row]:
+    """Yield the rows of the table `stores`."""
+    stores = known_stores(run, regions)
+    shortfalls = {store.name: Shortfall() for store in stores}
+    for store, region, number, interval, _, _, after, spilled in store_steps(stores, regions, intervals):
+        level_wh = after / UNITS_PER_WH
+        spilled_wh = spilled / UNITS_PER_WH
+        missing_wh = shortfalls[store.name].added_wh(store, number, level_wh, interval.duration_s)
+        value = store.targets[number].value_micro_per_mwh / MICRO if store.targets else None
+        who = (interval.start_s * 1000, region.name, store.name, region.resources[store.name].kind)
+        yield (*who, level_wh / W_PER_MW, spilled_wh / W_PER_MW, missing_wh / W_PER_MW, value)
+
+
 def production_rows(
     run: Path, network: DcNetwork, costs: Costs, regions: Sequence[RegionHistory], intervals: Sequence[Interval]
 ) -> dict[Interval, Row]:
@@ -158,24 +216,19 @@ def production_rows(
     else:
         prices = {name: choices.forecast.get(site, ()) for name, site in site_of.items()}
     stores = {store.name: store for store in RunFolder(run).stores()}
-    stored = {name: store.stored_wh * UNITS_PER_WH for name, store in stores.items()}
+    gained = Counter[Interval]()
+    # The look-ahead gives leftover energy no value.
+    for step in store_steps(
+        (store for store in stores.values() if not store.targets), regions, intervals if known else ()
+    ):
+        gained[step.interval] += (step.after - step.before) * stored_price(prices[step.store.name], step.store)
     rows: dict[Interval, Row] = {}
     switching_micro = _switching_micro(regions)
     for interval in known:
         dispatched = list(_dispatched(regions, interval, costs))
         done, worth = operation(dispatched), None
-        powers_w = {name: power_w for name, _, power_w in dispatched if name.startswith(STORES)}
-        if powers_w.keys() <= stores.keys():
-            number, duration_s = intervals.index(interval), interval.duration_s
-            after = {
-                name: stored_after(stores[name], number, stored[name], power_w, duration_s)
-                for name, power_w in powers_w.items()
-            }
-            gained = sum(
-                (held - stored[name]) * stored_price(prices[name], stores[name]) for name, held in after.items()
-            )
-            worth = gained * SECONDS_PER_HOUR / (duration_s * UNITS_PER_WH * W_PER_MW * MICRO)
-            stored |= after
+        if all(name in stores for name, _, _ in dispatched if name.startswith(STORES)):
+            worth = gained[interval] * SECONDS_PER_HOUR / (interval.duration_s * UNITS_PER_WH * W_PER_MW * MICRO)
         cost = done.production_cost + switching_micro[interval] / MICRO * SECONDS_PER_HOUR / interval.duration_s
         rows[interval] = (cost, done.flexed_cost, worth, done.shed_mw, done.curtailed_mw)
     return rows
@@ -210,7 +263,7 @@ def _dispatched(regions: Sequence[RegionHistory], interval: Interval, costs: Cos
 
 
 def production_totals(run: Path) -> dict[str, float | None]:
-    """Return the run's total for each column in `PRODUCTION`, in EUR or MWh, and its CO2 in t if units emit.
+    """Return the run's total for each column in `PRODUCTION`, its CO2 in t if units emit, and `STORE_TOTALS`.
 
     A sum is None if an interval lacks the value, or if the verification has found the run incomplete.
     """
@@ -226,4 +279,13 @@ def production_totals(run: Path) -> dict[str, float | None]:
         totals[total] = None if is_partial or None in values else sum(v * h for v, h in zip(values, hours, strict=True))
     if (emitted := run / FOLDER / "emissions.parquet").is_file():
         totals["co2_t"] = None if is_partial else sum(pq.read_table(emitted)["co2_t"].to_pylist())
-    return totals
+    return totals | (dict.fromkeys(STORE_TOTALS) if is_partial else _store_totals(run))
+
+
+def _store_totals(run: Path) -> Mapping[str, float | None]:
+    """Return the `STORE_TOTALS`. They are unknown if the table `stores` lacks a store that has a schedule."""
+    scheduled = pq.read_table(run / FOLDER / "dispatch.parquet", columns=["resource"])["resource"].unique().to_pylist()
+    file = run / FOLDER / "stores.parquet"
+    columns = pq.read_table(file, columns=["resource", *STORE_TOTALS]).to_pydict() if file.is_file() else {}
+    is_known = {name for name in scheduled if name.startswith(STORES)} <= set(columns.get("resource", ()))
+    return {name: sum(columns.get(name, ()), 0.0) if is_known else None for name in STORE_TOTALS}

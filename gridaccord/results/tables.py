@@ -712,6 +712,17 @@ DAY_AHEAD_TABLES = (
     ),
 )
 """The tables that a run has only with a day-ahead plan."""
+WARNINGS = Table(
+    "warnings",
+    "warning about the results",
+    (
+        Column("kind", _TEXT, "", "kind of the warning, such as `shed`, `missing`, `ramp` or `price_cap`"),
+        Column("first_interval", _TIME, "UTC", "start of the first interval that it covers"),
+        Column("last_interval", _TIME, "UTC", "start of the last one"),
+        Column("intervals", _WHOLE, "", "number of intervals that it covers"),
+        Column("text", _TEXT, "", "the warning, with its cause"),
+    ),
+)
 OPTIONAL_TABLES = (
     Table(
         "positions",
@@ -766,6 +777,26 @@ OPTIONAL_TABLES = (
         "interval and unit that emits",
         (_INTERVAL, _REGION, _RESOURCE, Column("co2_t", _REAL, "t", "CO2 that its schedule emits")),
     ),
+    Table(
+        "stores",
+        "interval and store whose limits the run's folder has",
+        (
+            _INTERVAL,
+            _REGION,
+            _RESOURCE,
+            _KIND,
+            Column("stored_mwh", _REAL, "MWh", "level at the end of the interval, according to the schedules"),
+            Column("spilled_mwh", _REAL, "MWh", "energy that did not fit into the store"),
+            Column("missing_mwh", _REAL, "MWh", "energy that its owner newly lacked in this interval"),
+            Column(
+                "energy_value_eur_per_mwh",
+                _REAL,
+                "EUR/MWh",
+                "value of stored energy in the look-ahead; null without one",
+            ),
+        ),
+    ),
+    WARNINGS,
 )
 """A run has each of these tables only if it has rows for it."""
 

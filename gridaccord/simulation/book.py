@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -25,6 +26,13 @@ class Book:
     owner: IntArray
     width_w: IntArray
     price_micro_per_mwh: IntArray
+
+    @staticmethod
+    def of_curves(curves: Sequence[Curve]) -> Book:
+        """Return the book with a resource for each curve."""
+        fixed = np.array([(curve.fixed_w, curve.fixed_cost_micro_per_h) for curve in curves], dtype=np.int64)
+        steps = np.array([(place, *step) for place, curve in enumerate(curves) for step in curve.steps], dtype=np.int64)
+        return Book(*fixed.reshape(-1, 2).T, *steps.reshape(-1, 3).T)
 
     def by_resource(self, of_steps: FloatArray | IntArray) -> FloatArray:
         """Return the sum over each resource's steps."""

@@ -50,8 +50,14 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         strategies: Mapping[str, object],
         rule: PricingRule,
         max_mark_up: float,
+        warn: Callable[[Sequence[str]], None] | None = None,
     ) -> None:
-        """`setting_of` takes a seed, or None for that of the scenario. Raises ConfigurationError."""
+        """`setting_of` takes a seed, or None for that of the scenario. Raises ConfigurationError.
+
+        `warn` receives only the first warning of each kind, because training repeats an episode very often.
+        """
+        self._warn = warn
+        self._warned: set[str] = set()
         if not 0 < max_mark_up < np.inf:
             raise ConfigurationError(f"max_mark_up: {max_mark_up} is not allowed; give a positive price per MWh")
         self._setting_of, self._strategies, self._rule = setting_of, strategies, rule
@@ -73,8 +79,15 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
     def __deepcopy__(self, memo: dict[int, object]) -> MarketEnv:
         """Return an environment that continues from the same state. It shares the study, which never changes."""
         memo[id(self._setting_of)], found = self._setting_of, copy(self)
+        memo[id(self._warn)] = self._warn
+        memo[id(self._warned)] = self._warned
         found.__dict__.update(deepcopy(vars(self), memo))
         return found
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings of the present episode so far."""
+        return self._simulation.warnings if hasattr(self, "_simulation") else self.setting.warnings
 
     def observation_space(self, agent: str) -> Box:
         return self.observation_spaces[agent]
@@ -114,6 +127,10 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             values = self._checked(agent, action)
             mark_up[self._steered[agent]] = values
         outcome = self._simulation.step(mark_up)
+        log = self._simulation.monitor.log
+        if self._warn and (new_kinds := log.kinds - self._warned):
+            self._warned |= new_kinds
+            self._warn([notice.text for notice in log.notices() if notice.kind in new_kinds])
         profit, is_over = outcome.profit, self._simulation.is_over
         rewards = {agent: float(profit[places].sum()) for agent, places in self._owned.items()}
         infos = {

@@ -18,7 +18,7 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, L
 from gridaccord.study import display
 from gridaccord.study.coupled import IntervalResult
 from gridaccord.study.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
-from gridaccord.study.output import ResultFolder, claim_folder
+from gridaccord.study.output import STORE_COLUMNS, ResultFolder, claim_folder, store_records
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
 from gridaccord.terminal import echo
@@ -345,22 +345,20 @@ def _run_scenario(
     )
     show_line(display.interval_heading(study.area_labels, settings.asset))
     documents: list[display.Json] = []
-    with (
-        ResultFolder(target, SOLD_COLUMNS if settings.day_ahead else {})
-        if target is not None
-        else nullcontext() as written
-    ):
+    more_columns = (SOLD_COLUMNS if settings.day_ahead else {}) | (STORE_COLUMNS if study.has_stores else {})
+    with ResultFolder(target, more_columns) if target is not None else nullcontext() as written:
 
         def coupled() -> Iterator[IntervalResult]:
             for result in map(study.couple, intervals):
                 show_line(display.interval_line(result))
                 if as_json:
-                    documents.append(display.interval_json(result))
+                    documents.append(display.interval_json(result) | {"stores": store_records(study.store_rows)})
                 if written is not None:
-                    written.add(result, study.sold)
+                    written.add(result, {**study.sold, "stores": study.store_rows} if study.has_stores else study.sold)
                 yield result
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
+        summary = replace(summary, missing_mwh=study.totals["missing_mwh"], spilled_mwh=study.totals["spilled_mwh"])
         inputs = {path.name: path for path in input_files(folder, settings.regions)}
         if (day_ahead := study.day_ahead) is not None:
             summary = summary.with_day_ahead(replace(day_ahead.report(), real_time=study.real_time))

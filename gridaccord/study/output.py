@@ -29,6 +29,8 @@ _COLUMNS: Mapping[str, str] = {
     "events": "time event name mw",
     "outages": "time branch outage factor flow_mw limit_mw shadow_price",
 }
+STORE_COLUMNS = {"stores": "time store bus stored_mwh spilled_mwh missing_mwh energy_value"}
+"""The table of a market in which stores take part."""
 
 _FORMAT = Format("study")
 _Cell = str | int | float | None
@@ -103,6 +105,11 @@ def records(result: IntervalResult, table: str) -> list[dict[str, _Cell]]:
     """Return the rows of a table as dictionaries by column, without the time."""
     columns = _COLUMNS[table].split()[1:]
     return [dict(zip(columns, row, strict=True)) for row in _rows(result)[table]]
+
+
+def store_records(rows: Iterable[Sequence[_Cell]]) -> list[dict[str, _Cell]]:
+    """Return rows of the table `stores` as dictionaries by column, without the time."""
+    return [dict(zip(STORE_COLUMNS["stores"].split()[1:], row, strict=True)) for row in rows]
 
 
 def _rows(result: IntervalResult) -> Mapping[str, Iterator[Sequence[_Cell]]]:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from math import isnan
 from pathlib import Path
 
 from coordinator.commitment.model import CommitmentError
@@ -17,7 +18,7 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, D
 from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.day.market_days import TOTALS
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.simulation import ClearedOutcome, Simulation
 from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
 from gridaccord.study.day_ahead import COMMITTED, DayAhead, shown_names, sold_rows
 from gridaccord.study.reading import CoupledInterval, read_outcome
@@ -99,7 +100,19 @@ class Study:
         """The intervals of the plans. With two stages, `intervals` are those of real time."""
         self.sold: dict[str, list[Sequence[str | float]]] = {}
         """With two stages: the rows of the `SOLD_COLUMNS` in the interval that was coupled last."""
+        self.store_rows: list[Sequence[str | float | None]] = []
+        """The rows of the `STORE_COLUMNS` in the same interval."""
         self._offers: list[Offer] = []
+
+    @property
+    def has_stores(self) -> bool:
+        """Whether any store takes part in the market."""
+        return bool(self._simulation.setting.market.parameters.stores)
+
+    @property
+    def totals(self) -> dict[str, float]:
+        """The sums of the simulation so far."""
+        return self._simulation.totals
 
     @property
     def day_ahead(self) -> DayAhead | None:
@@ -153,6 +166,7 @@ class Study:
         market, tables = self._simulation.markets.latest, self._simulation.setting.tables
         named = zip(tables.names, tables.sites, outcome.book.curves(), strict=True)
         self._offers = offers = self._shown(curve.offer(name, site) for name, site, curve in named)
+        self.store_rows = [*self._store_rows(outcome)]
         if outcome.sold:
             interval = self.intervals[number]
             self.sold = sold_rows(self._simulation.setting, outcome.sold, outcome.power_mw)
@@ -164,6 +178,14 @@ class Study:
         co2 = self._simulation.setting.co2_t_per_mwh(self.intervals[number]) @ outcome.power_mw
         result = replace(read_outcome(coupled), production_cost=float(cost), co2_t_per_h=float(co2))
         return at_true_costs(result, offers, lost_decimals(self.case, self.intervals[number], offers))
+
+    def _store_rows(self, outcome: ClearedOutcome) -> Iterator[Sequence[str | float | None]]:
+        sites = self._simulation.setting.market.parameters.stores
+        columns = (outcome.stored_mwh.tolist(), outcome.spilled_mwh.tolist(), outcome.energy_value_per_mwh.tolist())
+        for site, stored_mwh, spilled_mwh, value in zip(sites, *columns, strict=True):
+            name = site.store.name
+            missing_mwh = self._simulation.monitor.lacking_mwh.get(name, 0.0)
+            yield self._names[name], site.bus, stored_mwh, spilled_mwh, missing_mwh, None if isnan(value) else value
 
     def central(self, interval: MarketInterval) -> CentralReference:
         """Solve one interval centrally, with all data and the true costs. Raises OfferError, SolverError.

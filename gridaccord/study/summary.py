@@ -81,6 +81,9 @@ class RunSummary:
     co2_t: float = 0.0
     limit_hours: dict[str, float] = field(default_factory=dict)
     """How long each limit of a further kind, such as an interface, was binding."""
+    missing_mwh: float = 0.0
+    """The energy that the owners of all stores lacked."""
+    spilled_mwh: float = 0.0
 
     def with_day_ahead(self, report: DayAheadReport) -> RunSummary:
         """Return the totals with the costs of starts and stops. Units then have their own rules for ramps."""

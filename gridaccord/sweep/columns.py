@@ -87,7 +87,9 @@ FIGURES = (
     Column("reserve_cost", _REAL, _MONEY, "what they asked for these reserves"),
     Column("quick_starts", _REAL, "", "number of starts in real time that no plan had"),
     Column("beyond_limits_mwh", _REAL, _ENERGY, "with `connection_limits`: scheduled energy that they do not allow"),
-    Column("warnings", _TEXT, "", "what the market left out, approximated or overloaded, a line for each; or null"),
+    Column("warnings", _TEXT, "", "the warnings about the input and the results, a line for each; or null"),
+    Column("missing_mwh", _REAL, _ENERGY, "energy that the owners of stores lacked, such as a car that left short"),
+    Column("spilled_mwh", _REAL, _ENERGY, "energy that did not fit into stores"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")

@@ -73,7 +73,8 @@ def sweep(
         "table": str(folder / "results.parquet"),
     }
     if as_json:
-        echo(json.dumps(summary, indent=2, allow_nan=False))
+        shown = sweeping.shown_warnings(table.column("warnings").to_pylist())
+        echo(json.dumps(summary | {"warnings": shown}, indent=2, allow_nan=False))
     else:
         _show(summary)
         echo("\n".join(["", *comparison(plan.keys, table.to_pylist())]))

@@ -10,7 +10,7 @@ import platform
 import re
 import warnings
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -45,6 +45,7 @@ _FAILURES = (
     CommitmentError,
 )
 """These errors affect only the combination that raised them. The other combinations continue."""
+_WARNINGS_SHOWN = 10
 _TRIES = 3
 """Number of attempts for a combination whose worker crashes."""
 _IDLE_S = 60.0
@@ -108,13 +109,30 @@ def sweep(
     """
     with locked_folder(folder, create=True):
         table = _sweep(plan, SweepFolder(folder), address, resume, listener, notice)
-    for text in dict.fromkeys("\n".join(table.column("warnings").drop_null().to_pylist()).splitlines()):
+    for text in shown_warnings(table.column("warnings").to_pylist()):
         notice(f"warning: {text}")
         warnings.warn(f"sweep {plan.name}: {text}", SweepWarning, stacklevel=2)
     if errors := table.column("error").drop_null().to_pylist():
         failed = f"{len(errors)} of {len(table)} combinations failed; see the column `error`"
         warnings.warn(f"sweep {plan.name}: {failed}. The first error is: {errors[0]}", SweepWarning, stacklevel=2)
     return table
+
+
+def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
+    """Return each warning once. Of those that only some rows have, return the first few, with their rows."""
+    rows_of: dict[str, list[int]] = {}
+    for number, lines in enumerate(by_row):
+        for text in (lines or "").splitlines():
+            rows_of.setdefault(text, []).append(number)
+    common = [text for text, rows in rows_of.items() if len(rows) == len(by_row)]
+    others = [
+        f"{text} (row {rows[0]}{f' and {len(rows) - 1:,} more' if rows[1:] else ''})"
+        for text, rows in rows_of.items()
+        if len(rows) < len(by_row)
+    ]
+    if len(others) > _WARNINGS_SHOWN:
+        others[_WARNINGS_SHOWN:] = [f"and {len(others) - _WARNINGS_SHOWN:,} more, in the column `warnings`"]
+    return [*common, *others]
 
 
 def _sweep(

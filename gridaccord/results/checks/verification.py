@@ -12,6 +12,7 @@ from gridaccord.results.checks.audits import Auditors, audits
 from gridaccord.results.checks.completeness import Completeness
 from gridaccord.results.checks.day_ahead.market import PositionChecks
 from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
+from gridaccord.results.checks.day_ahead.stores import StoreChecks
 from gridaccord.results.checks.ledgers import LedgerChecks
 from gridaccord.results.checks.market import MarketChecks
 from gridaccord.results.checks.money import MoneyChecks
@@ -36,8 +37,18 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
     planned.run()
     sold = PositionChecks(record)
     sold.run()
-    checks = (*market.checks, *money.checks, *planned.checks, *sold.checks, *ledgers.checks, whole.check)
-    unchecked = (*whole.unchecked, *planned.unchecked, *sold.unchecked, *ledgers.unchecked)
+    stores = StoreChecks(record)
+    stores.run()
+    checks = (
+        *market.checks,
+        *money.checks,
+        *planned.checks,
+        *sold.checks,
+        *stores.checks,
+        *ledgers.checks,
+        whole.check,
+    )
+    unchecked = (*whole.unchecked, *planned.unchecked, *sold.unchecked, *stores.unchecked, *ledgers.unchecked)
     if any(one.schedule.limits is not None for region in record.regions for one in region.schedules.values()):
         unchecked += ("whether the limits of connections follow from the grid; they rest on the quorum's signatures",)
     return Verification(

@@ -27,6 +27,7 @@ SCARCITY = 1
 SURPLUS = -1
 SAME_PER_MWH = 0.01
 LINE_OUTAGE = "outage of line {}"
+ALONE = "region {} cleared its own market"
 _EXTREME_SHARE = 0.1
 """A price, or a difference of prices, is extreme from this share of the cap on."""
 _WITHHELD = "withheld offers of {}"
@@ -141,7 +142,9 @@ class Diagnosis:
         honest_w = cleared.honest.fixed_w[place] + cleared.honest.offered_w[place]
         if store := self._roster.stores.get(place):
             limits = store.limits_in(cleared.number)
-            is_empty = self._level_wh[place] <= limits.least_wh + rounding_wh(store, interval.duration_s)
+            is_empty = self._level_wh[place] <= limits.least_wh + rounding_wh(
+                store, cleared.number, interval.duration_s
+            )
             phrase = _WITHHELD if store.strategy or offered_w < honest_w else "energy that {} keeps for later"
             yield "empty store {}" if is_empty else phrase, limits.discharge_w + limits.solar_w - max(offered_w, 0)
             yield "charging that {} cannot put off", min(-offered_w, -cleared.power_w[place])
@@ -174,9 +177,8 @@ class Diagnosis:
         store = self._roster.stores.get(place)
         planned = self._planned.get(place)
         if store and fixed_w <= 0:
-            if store.direction < 0 and self._level_wh[place] >= store.capacity_wh - rounding_wh(
-                store, interval.duration_s
-            ):
+            room_wh = store.physics_in(cleared.number).capacity_wh - self._level_wh[place]
+            if store.direction < 0 and room_wh <= rounding_wh(store, cleared.number, interval.duration_s):
                 yield "full store {}", store.limits_in(cleared.number).charge_w + fixed_w
         elif planned and fixed_w > planned.range_w(interval)[0] + ROUNDING_W:
             is_ramping = planned.reach_w(interval)[0] >= fixed_w - ROUNDING_W

@@ -86,7 +86,7 @@ class IncidentLog:
         """Note an incident, unless `sizes` is empty. It has a positive number for each resource, bus or limit."""
         if sizes:
             named = {phrase: Counter(names) for phrase, names in causes.items()}
-            incident = _Group({interval.start_s: interval.time}, sizes, max(sizes.values()), named)
+            incident = _Group({interval.start_s: interval.time.replace(" ", "T", 1)}, sizes, max(sizes.values()), named)
             self._groups.setdefault(kind, {}).setdefault(frozenset(causes), _Group()).merge(incident)
 
     def notices(self) -> Iterator[Notice]:

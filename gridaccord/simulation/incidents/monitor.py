@@ -6,10 +6,12 @@ from collections.abc import Iterable
 
 import numpy as np
 
+from actors.fleet.plan import CONVERTER
 from coordinator.commitment.model import Assets
+from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
-from gridaccord.simulation.incidents.causes import SAME_PER_MWH, SCARCITY, SURPLUS, Diagnosis
+from gridaccord.simulation.incidents.causes import ALONE, SAME_PER_MWH, SCARCITY, SURPLUS, Diagnosis
 from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import Causes, IncidentLog, Kind
 from gridaccord.simulation.incidents.shortfall import Shortfall
@@ -29,8 +31,9 @@ class Monitor:
         self._roster = roster
         self._cap = roster.rules.price_cap_micro_per_mwh / MICRO - SAME_PER_MWH
         self._floor = roster.rules.price_floor_micro_per_mwh / MICRO + SAME_PER_MWH
+        self._has_converters = any(name.startswith(CONVERTER) for name in roster.names)
         self._planned: dict[int, WatchedUnit] = {}
-        self._day_s: int | None = None
+        self._days_s: set[int] = set()
         self._previous: MarketInterval | None = None
         self._shortfalls = {place: Shortfall() for place in roster.stores}
         self._hindered: dict[int, Causes] = {}
@@ -44,19 +47,20 @@ class Monitor:
         return tuple(notice.text for notice in self.log.notices())
 
     def follow_plan(self, day_s: int, regions: Iterable[Assets]) -> None:
-        """Watch the units of the plan that begins at `day_s`, from the next interval on. Repeated calls do nothing."""
-        if day_s == self._day_s:
+        """Watch the units of the plans that begin at `day_s`, until these end. A repeated call does nothing."""
+        if day_s in self._days_s:
             return
+        self._days_s.add(day_s)
         roster = self._roster
         rules_of = {rules.id: rules for rules in roster.case.commitment.units} if roster.case else {}
-        before = self._planned
-        self._day_s = day_s
-        self._planned = {}
         for assets in regions:
+            end_s = day_s + assets.count * assets.duration_s
             for model in assets.units:
                 place = roster.place[model.name]
-                unit = WatchedUnit(roster, place, model, rules_of.get(roster.shown[place]), day_s, assets.duration_s)
-                if earlier := before.get(place):
+                unit = WatchedUnit(
+                    roster, place, model, rules_of.get(roster.shown[place]), day_s, end_s, assets.duration_s
+                )
+                if earlier := self._planned.get(place):
                     unit.last_w = earlier.last_w
                     unit.is_on = earlier.is_on
                     unit.switched_s = earlier.switched_s
@@ -65,15 +69,17 @@ class Monitor:
     def check(self, cleared: ClearedInterval, *, has_shed: bool) -> None:
         """Note the incidents of the next interval."""
         diagnosis = None
-        is_curtailed = np.count_nonzero(cleared.power_w < cleared.offers.fixed_w)
+        if self._planned:
+            start_s = cleared.interval.start_s
+            self._planned = {place: unit for place, unit in self._planned.items() if unit.day_s <= start_s < unit.end_s}
+        # At a bus, curtailment shows in the price.
+        is_curtailed = self._has_converters and np.count_nonzero(cleared.power_w < cleared.offers.fixed_w)
         if has_shed or is_curtailed or self._is_extreme(cleared.lmp):
             diagnosis = Diagnosis(self._roster, self._planned, cleared)
             self._check_balance(cleared, diagnosis)
         for limit in cleared.limits:
             if limit.overload_w:
-                cause = "no offer could relieve {} for less than the penalty"
-                sizes = {limit.name: limit.overload_w / W_PER_MW}
-                self.log.add(Kind.OVERLOAD, cleared.interval, sizes, {cause: [limit.name]})
+                self._note_overload(cleared, limit)
         if self._shortfalls:
             self._check_stores(cleared, diagnosis)
         if self._planned:
@@ -95,6 +101,15 @@ class Monitor:
 
     def _is_beyond(self, sign: int, prices: FloatArray) -> BoolArray:
         return prices >= self._cap if sign == SCARCITY else prices <= self._floor
+
+    def _note_overload(self, cleared: ClearedInterval, limit: LimitResult) -> None:
+        """A market that has seen an overload has priced it with the penalty."""
+        alone = sorted({barrier.name for barrier in cleared.barriers if barrier.phrase == ALONE})
+        penalty = self._roster.rules.line_violation_micro_per_mwh / MICRO
+        causes = {"no offer could relieve {} for less than the penalty": [limit.name]}
+        if alone and limit.shadow_price_per_mwh < penalty - SAME_PER_MWH:
+            causes = {f"{ALONE}, so no market saw the whole flow": alone}
+        self.log.add(Kind.OVERLOAD, cleared.interval, {limit.name: limit.overload_w / W_PER_MW}, causes)
 
     def _check_balance(self, cleared: ClearedInterval, diagnosis: Diagnosis) -> None:
         """Note shed demand, extreme prices, and the curtailed units that have no plan."""

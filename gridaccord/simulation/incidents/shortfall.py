@@ -4,22 +4,23 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore
+from actors.fleet.plan import MILLION, PlannedStore
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.simulation.incidents.facts import ROUNDING_W
 
 
-def rounding_wh(store: PlannedStore, duration_s: int) -> float:
+def rounding_wh(store: PlannedStore, number: int, duration_s: int) -> float:
     """Return the energy by which rounding may take a store beyond a limit."""
-    return ROUNDING_W * duration_s / SECONDS_PER_HOUR * PER_MILLE / store.discharge_per_mille
+    return ROUNDING_W * duration_s / SECONDS_PER_HOUR * MILLION / store.physics_in(number).discharge_ppm
 
 
 @dataclass(slots=True)
 class Shortfall:
     """The shortfalls of one store that have been counted.
 
-    A level below zero stands for energy that the owner could not use. Later levels are too low by this `unused_wh`,
-    until the store is full. `below_wh` is the distance to the lowest allowed level, of which only growth counts.
+    A level below zero stands for energy that the owner could not use. A price taker keeps that debt, so its later
+    levels are too low by `unused_wh`, until it is full. Other stores go on from zero.
+    `below_wh` is the distance to the lowest allowed level, of which only growth counts.
     """
 
     unused_wh: float = 0.0
@@ -38,8 +39,9 @@ class Shortfall:
         below_wh = least_wh - max(level_wh, 0.0)
         self.below_wh = min(self.below_wh, below_wh)
         missing_wh = unused_wh + below_wh - self.below_wh
-        if round(missing_wh, 3) <= rounding_wh(store, duration_s):
+        if round(missing_wh, 3) <= rounding_wh(store, number, duration_s):
             return 0.0
-        self.unused_wh += unused_wh
+        if store.is_price_taker:
+            self.unused_wh += unused_wh
         self.below_wh = below_wh
         return missing_wh

@@ -19,13 +19,14 @@ from topology.units import W_PER_MW
 
 @dataclass
 class WatchedUnit:
-    """A unit whose `model` counts periods of `period_s` from `day_s` on. It last started or stopped at `switched_s`."""
+    """A unit whose `model` counts periods of `period_s` from `day_s` to `end_s`. It last switched at `switched_s`."""
 
     roster: Roster
     place: int
     model: Unit
     rules: UnitRules | None
     day_s: int
+    end_s: int
     period_s: int
     last_w: float | None = None
     is_on: bool | None = None

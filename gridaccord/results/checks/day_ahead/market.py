@@ -6,11 +6,9 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import astuple
 
-from coordinator.commitment.model import MILLION, CommitmentError
-from coordinator.commitment.pricing.blocks import TOLERANCE_W
+from coordinator.commitment.model import CommitmentError
 from coordinator.commitment.pricing.certificate import check_region, check_terms
 from coordinator.commitment.pricing.result import Priced
-from coordinator.commitment.storage import TOLERANCE_WH, energy_after_wh
 from coordinator.day_ahead.history import PlannedDay
 from coordinator.interval.statements.topics import Interval
 from gridaccord.results.checks.day_ahead.grid import GridChecks
@@ -33,12 +31,11 @@ class PositionChecks:
         self._days = [(region, day, day.planned.priced) for region, day in days if day.planned.priced]
         self.positions = Check("positions", 0.0, "")
         self.payments = Check("position_payments", 0.0, "micro-units")
-        self.stores = Check("stored_energy", TOLERANCE_WH, "Wh")
 
     @property
     def checks(self) -> tuple[Check, ...]:
         """The checks, or none if the run has no day-ahead prices."""
-        return (self.positions, self.payments, *[self.stores][: self.stores.checked]) if self._days else ()
+        return (self.positions, self.payments) if self._days else ()
 
     @property
     def unchecked(self) -> list[str]:
@@ -52,13 +49,11 @@ class PositionChecks:
         """Check all priced plans in the ledgers."""
         if not self._days:
             return
-        case, energies_wh = RunCase(self._record.folder.path), dict[tuple[str, str], int]()
+        case = RunCase(self._record.folder.path)
         together: dict[tuple[int, bytes], list[Priced]] = {}
         for region, day, priced in self._days:
             if self._optimum(region, day, priced):
                 together.setdefault((day.planned.day.start_s, priced.terms.digest), []).append(priced)
-            if day.planned.assets.stores:
-                self._stores(region, day, case, energies_wh)
             for interval in day.planned.intervals_of(region.parameters.duration_s):
                 if region.bills_of(interval):
                     self._payments(
@@ -90,26 +85,6 @@ class PositionChecks:
             is_there = one.name in region.resources and region.resources[one.name].bus == one.site
             expect(is_there, one.name, f"it is not connected at {one.site}")
         return not problem
-
-    def _stores(
-        self, region: RegionHistory, day: PlannedDay, case: RunCase, held_wh: dict[tuple[str, str], int]
-    ) -> None:
-        """Check that no schedule takes a planned store beyond its limits. `held_wh` goes on from day to day."""
-        if not case.has_forecast:
-            self._gaps["the energy of stores in real time, in days whose actual values no case gives"] += 1
-        for store in case.real_stores(day.planned.day, region.name):
-            energy_wh = held_wh.get((region.name, store.name), store.initial_wh)
-            for number, interval in enumerate(day.planned.intervals_of(region.parameters.duration_s)):
-                if (found := region.schedules.get(interval)) is None:
-                    break
-                power_w = sum(row.power_w for row in found.schedule.rows if row.resource == store.name)
-                idle_wh = energy_after_wh(store, number, energy_wh, 0, interval.duration_s)
-                energy_wh = energy_after_wh(store, number, energy_wh, power_w, interval.duration_s)
-                beyond_wh = max(0, min(store.min_wh, idle_wh) - energy_wh, energy_wh - max(store.max_wh, idle_wh))
-                # A position may be off by 100 W, and by more than 100 Wh in a long interval or after losses.
-                rounding_wh = TOLERANCE_W * interval.duration_s / 3600 * MILLION / store.discharge_ppm
-                self.stores.add_deviation(max(0, beyond_wh - rounding_wh), interval, region.name, store.name)
-                energy_wh = held_wh[region.name, store.name] = max(energy_wh, 0)
 
     def _payments(self, region: RegionHistory, interval: Interval, number: int, priced: Priced) -> None:
         schedule = region.schedules[interval].schedule

@@ -1,0 +1,166 @@
+"""Gives the intervals on the ledgers to the monitor of simulations, and keeps its warnings in a table."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pyarrow.parquet as pq
+
+from actors.fleet.storage import UNITS_PER_WH
+from coordinator.day_ahead.books import DayPlan
+from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.limits import LimitResult
+from coordinator.market.offers import MICRO
+from gridaccord.results.checks.verdict import Verification
+from gridaccord.results.collect import RunRecord, complete_manifest
+from gridaccord.results.hub_history import EndedInterval
+from gridaccord.results.interval_outcome import RULES
+from gridaccord.results.production import Costs, known_stores, sites_of, store_steps, true_costs, trusted_market
+from gridaccord.results.tables import FOLDER, WARNINGS, write_tables
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.simulation.book import Book, shed_w
+from gridaccord.simulation.incidents.causes import ALONE, LINE_OUTAGE
+from gridaccord.simulation.incidents.facts import Barrier, ClearedInterval, Roster
+from gridaccord.simulation.incidents.log import Notice
+from gridaccord.simulation.incidents.monitor import DAY_AHEAD_MARKET, Monitor
+from topology.units import W_PER_MW, watts
+
+_FILE = Path(FOLDER, f"{WARNINGS.name}.parquet")
+_NO_OFFER = Curve(0, ())
+_Limits = Mapping[int, Sequence[LimitResult]]
+"""Limits that bind or are exceeded, by the start of their interval in ms."""
+
+
+def write_warnings(record: RunRecord, verification: Verification) -> dict[str, int]:
+    """Write the table `warnings` if there are any, and return its number of rows."""
+    run = record.folder.path
+    limits = _verified_limits(verification)
+    # Reading the case takes time. It is needed only for causes, and for the limits of units in real time.
+    is_priced = any(day.planned.priced for region in record.regions for day in region.day_ahead.days.values())
+    is_calm = not is_priced and not _notices(record, limits, None, {})
+    notices = [] if is_calm else _notices(record, limits, trusted_market(run), true_costs(run) or {})
+    if not notices and not (run / _FILE).exists():
+        return {}
+    rows = [(kind, first_s * 1000, last_s * 1000, *rest) for kind, first_s, last_s, *rest in notices]
+    counts = write_tables(run / FOLDER, [WARNINGS], {WARNINGS.name: rows})
+    complete_manifest(run, counts)
+    return counts
+
+
+def read_warnings(run: Path) -> list[str]:
+    """Return the warnings of a run whose report has been written."""
+    return pq.read_table(run / _FILE)["text"].to_pylist() if (run / _FILE).is_file() else []
+
+
+def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, costs: Costs) -> list[Notice]:
+    names = list(sites_of(record.regions))
+    stores = known_stores(record.folder.path, record.regions)
+    monitor = Monitor(Roster(names, RULES, stores, market.case if market else None))
+    of_case = {timed.start_s: timed for timed in market.intervals} if market else {}
+    levels_mwh = {store.name: store.stored_wh / W_PER_MW for store in stores}
+    changed_mwh = defaultdict[int, dict[str, float]](dict)
+    for step in store_steps(stores, record.regions, [ended.interval for ended in record.hub.ended]):
+        changed_mwh[step.number][step.store.name] = step.after / UNITS_PER_WH / W_PER_MW
+    for number, ended in enumerate(record.hub.ended):
+        interval = ended.interval
+        levels_mwh |= changed_mwh[number]
+        if interval not in record.outcomes:
+            continue
+        then = record.at(ended)
+        curves = {name: curve for region in then.regions for name, curve in region.offers.get(interval, {}).items()}
+        power_w = {
+            row.resource: row.power_w for region in then.regions for row in region.schedules[interval].schedule.rows
+        }
+        offered = [curves[name] if name in power_w else _NO_OFFER for name in names]
+        offers = Book.of_curves(offered)
+        honest = (costs.get((interval, name), curve) for name, curve in zip(names, offered, strict=True))
+        time = datetime.fromtimestamp(interval.start_s, UTC).isoformat()
+        cleared = ClearedInterval(
+            number,
+            of_case.get(interval.start_s) or MarketInterval(time, interval.start_s, interval.duration_s),
+            then.study.grid.network,
+            np.array([*map(then.study.site, sites_of(then.regions).values())], dtype=np.int64),
+            offers,
+            Book.of_curves([*honest]) if costs else offers,
+            np.array([power_w.get(name, 0) for name in names], dtype=np.float64),
+            record.outcomes[interval].price,
+            [*_line_limits(then, interval), *limits.get(interval.start_s * 1000, ())],
+            np.array([*levels_mwh.values()]),
+            [*_barriers(then, ended)],
+        )
+        plans = _plans(record, interval)
+        for day_s in {plan.day.start_s for plan in plans}:
+            monitor.follow_plan(day_s, (plan.assets for plan in plans if plan.day.start_s == day_s))
+        monitor.check(cleared, has_shed=bool(shed_w(offers, cleared.power_w).any()))
+        if sold_at := _day_ahead_prices(plans, interval):
+            prices = np.array([sold_at.get(bus, np.nan) for bus in cleared.network.bus_ids])
+            monitor.check_earlier_prices(cleared, prices, DAY_AHEAD_MARKET)
+    return list(monitor.log.notices())
+
+
+def _plans(record: RunRecord, interval: Interval) -> list[DayPlan]:
+    """Return the plan of each region that has one for an interval."""
+    plans = (day.planned for region in record.regions for day in region.day_ahead.days.values())
+    return [plan for plan in plans if plan.day.start_s <= interval.start_s < plan.day.end_s]
+
+
+def _day_ahead_prices(plans: Sequence[DayPlan], interval: Interval) -> dict[str, float]:
+    return {
+        site: prices[(interval.start_s - plan.day.start_s) // plan.priced.duration_s] / MICRO
+        for plan in plans
+        if plan.priced
+        for site, prices in plan.priced.prices
+    }
+
+
+def _limit(kind: str, name: str, flow_w: float, limit_w: int, shadow_price: float, beyond_w: float) -> LimitResult:
+    """Flows are computed again from the schedules, so an excess within the market's tolerance is no overload."""
+    overload_w = round(beyond_w) if beyond_w > RULES.tolerance_w else 0
+    return LimitResult(kind, name, round(flow_w), limit_w, shadow_price, overload_w)
+
+
+def _line_limits(record: RunRecord, interval: Interval) -> Iterator[LimitResult]:
+    network = record.study.grid.network
+    outcome = record.outcomes[interval]
+    allowed_w = outcome.flow_w.clip(network.flow_min_w, network.flow_max_w)
+    beyond_w = np.abs(outcome.flow_w - allowed_w)
+    for line in np.flatnonzero(outcome.shadow_price + beyond_w).tolist():
+        powers_w = (outcome.flow_w[line], round(allowed_w[line]))
+        yield _limit("line", network.branch_ids[line], *powers_w, outcome.shadow_price[line], beyond_w[line])
+
+
+def _verified_limits(verification: Verification) -> _Limits:
+    """Return the limits other than the ratings of lines, from the rows of the tables `limits` and `outages`."""
+    rows: list[Sequence[Any]] = list(verification.limits)
+    outages: Sequence[Sequence[Any]] = verification.outages
+    for start_ms, outage, branch, _, flow_mw, limit_mw, shadow_price, _ in outages:
+        name = f"branch {branch} after the outage of {outage}"
+        rows.append((start_ms, "outage", name, flow_mw, limit_mw, shadow_price, abs(flow_mw) - limit_mw))
+    limits = defaultdict[int, list[LimitResult]](list)
+    for start_ms, kind, name, flow_mw, limit_mw, shadow_price, beyond_mw in rows:
+        label = name if kind in ("outage", "voltage", "current") else f"{kind} {name}"
+        limits[start_ms].append(_limit(kind, label, watts(flow_mw), watts(limit_mw), shadow_price, watts(beyond_mw)))
+    return limits
+
+
+def _barriers(record: RunRecord, ended: EndedInterval) -> Iterator[Barrier]:
+    """Yield the tie-lines that are out of service, and those of the regions that cleared their own markets."""
+    grid = record.study.grid
+    network = grid.network
+    opened = grid.branches_of(ended.ties_out).tolist()
+    for line in grid.tie_branches.tolist():
+        ends = [network.from_bus[line], network.to_bus[line]]
+        buses = [network.bus_ids[bus] for bus in ends]
+        if line in opened:
+            yield Barrier(LINE_OUTAGE, network.branch_ids[line], *buses)
+            continue
+        for region in grid.region_of_bus[ends].tolist():
+            if region in record.outcomes[ended.interval].alone:
+                yield Barrier(ALONE, record.regions[region].name, *buses)
