@@ -69,6 +69,11 @@ class Monitor:
     def check(self, cleared: ClearedInterval, *, has_shed: bool) -> None:
         """Note the incidents of the next interval."""
         diagnosis = None
+        if self._previous and self._previous.end_s != cleared.interval.start_s:
+            # After a gap, units and stores begin anew.
+            self._previous = None
+            self._hindered = {}
+            self._shortfalls = {place: Shortfall() for place in self._shortfalls}
         if self._planned:
             start_s = cleared.interval.start_s
             self._planned = {place: unit for place, unit in self._planned.items() if unit.day_s <= start_s < unit.end_s}
@@ -159,7 +164,7 @@ class Monitor:
 
     def _check_units(self, cleared: ClearedInterval, diagnosis: Diagnosis | None) -> None:
         interval = cleared.interval
-        previous = self._previous if self._previous and self._previous.end_s == interval.start_s else None
+        previous = self._previous
         power_w = cleared.power_w.tolist()
         fixed_w = cleared.offers.fixed_w.tolist()
         for place, unit in self._planned.items():

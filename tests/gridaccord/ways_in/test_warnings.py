@@ -24,6 +24,7 @@ from gridaccord.sweep.sweeping import run_combination, shown_warnings
 from tests.gridaccord.simulation.stages import two_areas
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.support import gridaccord
+from tests.gridaccord.test_report import Shown, in_a_browser, opened
 from topology.csv_folder import write_csv_folder
 
 MW = 10**6
@@ -226,6 +227,17 @@ def test_a_run_warns_and_claims_only_what_it_checked(blackout, tmp_path, keys):
     assert document["totals"]["missing_mwh"] is None
     assert "stored_energy" not in document["checks"]
     assert any("storage-lake" in line for line in document["unchecked"])
+
+
+@pytest.mark.slow
+@in_a_browser
+def test_the_report_shows_warnings_and_stores(blackout, tmp_path):
+    run = ga.Study(blackout, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)
+    text, complaints = opened(run.report, tmp_path / "profile")
+    assert complaints == []
+    assert ">⚠ 3 warnings<" in text
+    assert f"<li>{BLACKOUT[0]}.</li>" in text
+    assert [float(Shown(text).figures[name]) for name in ("missing_mwh", "spilled_mwh")] == pytest.approx([3, 10])
 
 
 @pytest.mark.slow
