@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
-from actors.fleet.plan import CONVERTER
+from actors.fleet.plan import CONVERTER, STORES
 from coordinator.commitment.model import Assets
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
@@ -127,7 +127,9 @@ class Monitor:
             for site, sizes in by_system.values():
                 self.log.add(kind, cleared.interval, sizes, diagnosis.causes(sign, site))
 
-        shed = [place for place in np.flatnonzero(diagnosis.shed_w).tolist() if place not in roster.stores]
+        shed = [
+            place for place in np.flatnonzero(diagnosis.shed_w).tolist() if not roster.names[place].startswith(STORES)
+        ]
         if diagnosis.shed_w[shed].sum() > ROUNDING_W:
             shed_mwh = diagnosis.shed_w * cleared.interval.hours / W_PER_MW
             note(Kind.SHED, SCARCITY, ((cleared.site[place], roster.shown[place], shed_mwh[place]) for place in shed))
