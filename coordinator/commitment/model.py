@@ -102,8 +102,10 @@ class Store(Record):
     """A store. It must end the day with at least `final_wh`. Inflow that does not fit is spilled.
 
     Efficiencies are in parts per million. `kept_ppm` is the share of the energy that is left after one interval.
+    Unless a store `has_fine_energy`, each interval rounds its energy down to a Wh, as before protocol version 4.
     """
 
+    ADDED = 1
     name: str
     min_wh: Int64
     max_wh: Int64
@@ -115,6 +117,7 @@ class Store(Record):
     charge_ppm: Uint32 = MILLION
     discharge_ppm: Uint32 = MILLION
     kept_ppm: Uint32 = MILLION
+    has_fine_energy: bool = False
 
 
 @dataclass(frozen=True, slots=True)

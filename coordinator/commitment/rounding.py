@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from math import ceil, floor
 
 from coordinator.commitment.bands import own_limits
 from coordinator.commitment.costs import shares_micro
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Plan, Store, Unit, UnitPlan
-from coordinator.commitment.storage import energy_after_wh
+from coordinator.commitment.storage import TOLERANCE_WH, energy_after, units_per_wh
+
+_IMBALANCE_W = 10
+"""Beyond this, the stores of a region use the tolerance of their energy rather than that of the balance."""
 
 
 def unit_plan(unit: Unit, on: tuple[bool, ...], power_mw: Sequence[float]) -> UnitPlan:
@@ -42,19 +46,29 @@ def with_required_reserve(plans: Sequence[Plan], required_w: Sequence[int]) -> t
     )
 
 
-def store_plan(store: Store, power_mw: Sequence[float], duration_s: int) -> tuple[int, ...]:
-    """Return the powers in whole watts, reduced where they would overfill or drain the store."""
-    energy_wh, found = store.initial_wh, []
+def store_plan(
+    store: Store, power_mw: Sequence[float], duration_s: int, excess_w: list[float] | None = None
+) -> tuple[int, ...]:
+    """Return the powers in whole watts, reduced where they would overfill or drain the store.
+
+    `excess_w` has for each interval what rounding has added to other stores. This store offsets that, and updates it.
+    """
+    excess_w = excess_w or [0.0] * len(power_mw)
+    per_wh = units_per_wh(store)
+    energy = store.initial_wh * per_wh
+    powers_w = []
     for number, wanted_mw in enumerate(power_mw):
-        power_w = min(max(round(wanted_mw * MILLION), -store.charge_w[number]), store.discharge_w[number])
-        after_wh = energy_after_wh(store, number, energy_wh, power_w, duration_s)
+        wanted_w = round(wanted_mw * MILLION, 2)
+        power_w = min(max(round(wanted_w - excess_w[number]), floor(wanted_w)), ceil(wanted_w))
+        power_w = min(max(power_w, -store.charge_w[number]), store.discharge_w[number])
+        after = energy_after(store, number, energy, power_w, duration_s, per_wh)
         least_wh = store.final_wh if number == len(power_mw) - 1 else store.min_wh
-        if power_w < 0 and after_wh > store.max_wh:
-            excess_w = (after_wh - store.max_wh) * SECONDS_PER_HOUR * MILLION // (duration_s * store.charge_ppm)
-            power_w = min(power_w + excess_w, 0)
-        elif after_wh < least_wh:
-            lacking_w = (least_wh - after_wh) * SECONDS_PER_HOUR // duration_s
-            power_w = max(power_w - lacking_w, -store.charge_w[number])
-        found.append(power_w)
-        energy_wh = energy_after_wh(store, number, energy_wh, power_w, duration_s)
-    return tuple(found)
+        spare_wh = TOLERANCE_WH // 2 if abs(excess_w[number]) > _IMBALANCE_W else 0
+        if power_w < 0 and (surplus := after - (store.max_wh + spare_wh) * per_wh) > 0:
+            power_w = min(power_w + surplus * SECONDS_PER_HOUR * MILLION // (duration_s * store.charge_ppm * per_wh), 0)
+        elif (lacking := (least_wh - spare_wh) * per_wh - after) > 0:
+            power_w = max(power_w - lacking * SECONDS_PER_HOUR // (duration_s * per_wh), -store.charge_w[number])
+        powers_w.append(power_w)
+        excess_w[number] += power_w - wanted_w
+        energy = energy_after(store, number, energy, power_w, duration_s, per_wh)
+    return tuple(powers_w)

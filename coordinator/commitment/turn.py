@@ -258,10 +258,14 @@ def _dispatched(
     plans = []
     for one, unit_columns, store_columns in zip(day.disclosures, day.units, day.stores, strict=True):
         stores = zip(one.assets.stores, store_columns, strict=True)
+        excess_w = [0.0] * count
         plans.append(
             Plan(
                 tuple(map(of_unit, one.assets.units, decided[one.region], unit_columns)),
-                tuple(store_plan(store, power_mw(at.power[:count]), one.assets.duration_s) for store, at in stores),
+                tuple(
+                    store_plan(store, power_mw(at.power[:count]), one.assets.duration_s, excess_w)
+                    for store, at in stores
+                ),
             )
         )
     required_w = required_reserve_w(disclosures)

@@ -1,6 +1,6 @@
 """The day-ahead stage on chains. Solvers run at the regions' operators; the chains carry, check and pay.
 
-lengths   refuses days that are too long for a chain's version
+newer_records  refuses records that are too new for a chain's version
 results   the hub accepts the shared result of the day-ahead market
 board     the hub's module: rounds in which regions exchange their messages
 books     a region's entries, transactions and events

@@ -26,7 +26,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.day_ahead.lengths import refuse_long_day
+from coordinator.day_ahead.newer_records import refuse_newer_record
 from coordinator.day_ahead.results import RESULT, Result, accept_result
 from coordinator.interval.statements.changes import WAIT_MAX_S
 from coordinator.interval.statements.moment import Moment
@@ -159,7 +159,7 @@ def _on_leave(context: Context, content: bytes) -> None:
 
 def _on_result(context: Context, content: bytes) -> None:
     result = Result.decode(content)
-    refuse_long_day(context.view, result)
+    refuse_newer_record(context.view, result)
     _check_operator(context, result.region)
     accept_result(context, result)
 

@@ -28,7 +28,7 @@ from coordinator.day_ahead.books import (
     Released,
     names_of,
 )
-from coordinator.day_ahead.lengths import EARLIER_INTERVALS_MAX, refuse_long_day
+from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX, refuse_newer_record
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFER_KEY, PREFIX
 from coordinator.interval.statements.schedules import Curve, check_curve
@@ -52,7 +52,7 @@ def on_models(context: Context, content: bytes) -> None:
     region, models = RegionIntervals(context), Models.decode(content)
     day, assets = models.day, models.assets
     refuse_additions(context.view, models)
-    refuse_long_day(context.view, models)
+    refuse_newer_record(context.view, models, assets.stores)
     _check_day(region, day, assets, may_be_longer=Rule.DAY_AHEAD_MARKET.applies(context.view))
     _check_sold(models)
     for name in models.singles():
@@ -106,6 +106,8 @@ def _check_day(region: RegionIntervals, day: Interval, assets: Assets, *, may_be
         raise Rejected("gate_closed", f"the gate of the interval at {day.start_s} s is closed; plan a later day")
     if not len({*names}) == len(names) <= ASSETS_MAX:
         raise Rejected("bad_model", f"give at most {ASSETS_MAX} units and stores, and each of them once")
+    if assets.count > EARLIER_INTERVALS_MAX and not Rule.LONG_DAYS.applies(region.records.view):
+        raise Rejected("bad_model", f"a day has {assets.count} intervals; give 1 to {EARLIER_INTERVALS_MAX}")
     try:
         check_assets(assets, MarketRules())
     except CommitmentError as error:
@@ -134,7 +136,7 @@ def on_plan(context: Context, content: bytes) -> None:
     region, books, given = RegionIntervals(context), DayAhead(context.records), DayPlan.decode(content)
     day, assets = given.day, given.assets
     refuse_additions(context.view, given)
-    refuse_long_day(context.view, given)
+    refuse_newer_record(context.view, given, assets.stores)
     if context.signer != region.parameters.operator:
         raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may set its plan")
     _check_day(region, day, assets, may_be_longer=given.priced is not None)

@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import replace
+from datetime import datetime, time, timedelta
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
@@ -20,6 +21,7 @@ from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.day_ahead import board, books
 from coordinator.day_ahead.books import DayPlan, names_of
+from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX
 from coordinator.day_ahead.selling import offers_to_register, only_registered, with_registered
 from coordinator.day_ahead.talking import Looking, Outcome, talk
 from coordinator.interval.chain import hub_books
@@ -63,7 +65,10 @@ def plan(
         Path, typer.Argument(metavar="FORECAST", help="A case with the region's units, and its series for the day.")
     ],
     start: Annotated[str, typer.Option("--from", help="The start of the day, such as 2030-01-01T00:00Z.")],
-    hours: Annotated[int, typer.Option(min=1, max=168, help="The length of the day.")] = 24,
+    hours: Annotated[
+        int | None,
+        typer.Option(min=1, max=168, help="The length of the day. Default: 24, or from midnight to midnight."),
+    ] = None,
     chain: Annotated[str, typer.Option("--chain", help="The region. Default: the only one of the node.")] = "",
     alone: Annotated[bool, typer.Option("--alone", help="Plan without other regions, and expect no trade.")] = False,
     again: Annotated[bool, typer.Option("--again", help="Replace the day's plan, and drop all later ones.")] = False,
@@ -111,10 +116,13 @@ def _region(home: Home, name: str) -> str:
     raise ConfigurationError(f"--chain: give one of the regions {', '.join(regions)}")
 
 
-def _intervals(case: Case, source: str, start: str, hours: int) -> tuple[list[MarketInterval], list[MarketInterval]]:
+def _intervals(
+    case: Case, source: str, start: str, hours: int | None
+) -> tuple[list[MarketInterval], list[MarketInterval]]:
     """Return the intervals of the day, and those that follow it in the same steps."""
     every = run_intervals(case, source, None)
     first = interval_at(every, start, source)
+    hours = hours or _hours_of_day(first, every)
     end_s = first.start_s + hours * SECONDS_PER_HOUR
     found = [one for one in every if first.start_s <= one.start_s < end_s]
     if [one.start_s for one in found] != [*range(first.start_s, end_s, first.duration_s)] or found[-1].end_s != end_s:
@@ -125,6 +133,16 @@ def _intervals(case: Case, source: str, start: str, hours: int) -> tuple[list[Ma
     later = enumerate(one for one in every if one.start_s >= end_s)
     steps = takewhile(lambda pair: pair[1].end_s == end_s + (pair[0] + 1) * first.duration_s, later)
     return found, [one for _, one in steps]
+
+
+def _hours_of_day(first: MarketInterval, every: Sequence[MarketInterval]) -> int:
+    """Return 24, or 23 or 25 if the day begins at local midnight and the clocks change in it."""
+    start = datetime.fromisoformat(first.time)
+    if start.time() != time():
+        return 24
+    last = [timed for timed in every if datetime.fromisoformat(timed.time).date() == start.date()][-1]
+    end = start.replace(tzinfo=datetime.fromisoformat(last.time).tzinfo) + timedelta(days=1)
+    return (end - start) // timedelta(hours=1)
 
 
 class _Operator:
@@ -161,6 +179,11 @@ class _Operator:
         here, name = RegionIntervals.of(view), self._calls.organization
         public = read_public(self._home.chain_folder(self._hub_name), here.parameters.topology)
         known = region_knowledge(view, public, self._home.chain_folder(self._region))
+        views = (view, await self._hub.view(PROTOCOL))
+        self._has_fine_energy = all(map(Rule.FINE_STORED_ENERGY.applies, views))
+        if len(self._intervals) > EARLIER_INTERVALS_MAX and not all(map(Rule.LONG_DAYS.applies, views)):
+            problem = f"over {EARLIER_INTERVALS_MAX} intervals need protocol version {Rule.LONG_DAYS.since}"
+            raise ConfigurationError(f"--hours: {problem}; raise it on the region and the hub, or give fewer hours")
         expected, offers = self._forecast(case, known, self._intervals)
         rounds, is_operator = HubRounds(self._hub, self._region, self._day), name == here.parameters.operator
         found: dict[str, object] = {"region": self._region, "from": self._intervals[0].time}
@@ -171,7 +194,7 @@ class _Operator:
                 await sign_result(self._hub, existing, harmless="gate_closed")
                 await rounds.leave()
             return found | _summary(existing) | {"is_new": False}
-        if self._is_priced and not all(map(Rule.DAY_AHEAD_MARKET.applies, (view, await self._hub.view(PROTOCOL)))):
+        if self._is_priced and not all(map(Rule.DAY_AHEAD_MARKET.applies, views)):
             needed = Rule.DAY_AHEAD_MARKET.since
             raise ConfigurationError(f"--day-ahead: the region and the hub need protocol version {needed}; raise it")
         resources, length_s = here.resources(), expected.assets.duration_s
@@ -233,6 +256,8 @@ class _Operator:
         offers = [_offers(case, known, one) for one in intervals]
         region_of = case.grid.region_of_site(of_bus)
         day = region_days(case, intervals, region_of, offers, known.rules, day_ahead=self._is_priced)[self._region]
+        stores = tuple(replace(store, has_fine_energy=self._has_fine_energy) for store in day.assets.stores)
+        day = replace(day, assets=replace(day.assets, stores=stores))
         return day, [[offer for offer in given if offer.bus in own] for given in offers]
 
     def _looking(self, case: Case, known: RegionKnowledge, day: RegionDay) -> Looking:

@@ -177,6 +177,7 @@ class _Market:
 
     def positions(self, region: Region, placed: Sequence[_Placed]) -> tuple[Position, ...]:
         models = (*region.assets.units, *region.assets.stores, *region.book.bids)
+        excess_w = [0.0] * region.assets.count
         found = []
         for place, (model, one) in enumerate(zip(models, placed, strict=True)):
             choices = one.block.choices
@@ -186,7 +187,8 @@ class _Market:
                 kept = unit_plan(model, region.plan.units[place].on, [own / MILLION for own in power_w])
                 power_w, up_w = kept.power_w, tuple(map(min, up_w, kept.reserve_w))
             elif isinstance(model, Store):
-                power_w = store_plan(model, [own / MILLION for own in power_w], region.assets.duration_s)
+                wanted_mw = [self._megawatts(one, choice.power) for choice in choices]
+                power_w = store_plan(model, wanted_mw, region.assets.duration_s, excess_w)
             duals = (
                 (row, dual)
                 for row, (at, constraint) in enumerate(zip(one.rows, one.block.constraints, strict=True))
@@ -198,4 +200,7 @@ class _Market:
         return tuple(found)
 
     def _watts(self, placed: _Placed, terms: Sum) -> int:
-        return round(sum(self._values.item(column) * factor for column, factor in placed.expression(terms)) * MILLION)
+        return round(self._megawatts(placed, terms) * MILLION)
+
+    def _megawatts(self, placed: _Placed, terms: Sum) -> float:
+        return float(sum(self._values.item(column) * factor for column, factor in placed.expression(terms)))

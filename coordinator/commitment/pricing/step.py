@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Generator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -65,12 +66,14 @@ def solution(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: Ma
         terms, positions = solve([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules, easing_w)
         return Solution(terms, tuple(positions)).encode()
 
-    try:
-        checked(message := solved(_EASING_W), disclosures, plans, rules)
-    except CommitmentError:
+    # The energy with which each store must end is rounded too.
+    store_count = sum(len(plan.stores) for plan in plans)
+    for easing_w in (min(_EASING_W + store_count, TOLERANCE_W // 2), 1):
         # On a limit with tiny factors, a few watts can move a resource past the end of a step.
-        return solved(0)
-    return message
+        with suppress(CommitmentError):
+            checked(message := solved(easing_w), disclosures, plans, rules)
+            return message
+    return solved(0)
 
 
 def checked(message: bytes, disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> Solution:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
 
 from coordinator.commitment.pricing.result import with_positions
 from coordinator.day_ahead.board import DAY_AHEAD_HUB
-from coordinator.day_ahead.books import MODELS, PAID_EVENT, PLAN, DayPlan, SidePayments
+from coordinator.day_ahead.books import INSTRUCT, MODELS, PAID_EVENT, PLAN, DayAhead, DayPlan, Instruction, SidePayments
 from coordinator.day_ahead.module import DAY_AHEAD
 from coordinator.day_ahead.results import RESULT, Result
 from coordinator.day_ahead.selling import only_registered
@@ -25,6 +26,7 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.market.fixed_point import PRICE_BITS
+from gridaccord.cli.consortium.contents import encode_content
 from tests.coordinator.commitment.markets import RESERVE, M, priced_day, with_position, written
 from tests.coordinator.commitment.test_prices import more, moved, repriced
 from tests.coordinator.interval.interval_chain import IntervalChain
@@ -177,3 +179,23 @@ def test_the_hub_takes_a_result_once_all_its_regions_have_signed_it(planned):
     reserve = 40 * (23 - 35 * 15 / 185)
     assert 4000 + found["north"].amount / M == pytest.approx(62 * 60 - 12 * 80 + 62 * 30 / 2 + reserve, abs=0.001)
     assert found["north"].amount + found["south"].amount == 0
+
+
+def test_only_the_operator_instructs_planned_units_in_open_intervals(planned):
+    def instruct(signer="carol", **changes):
+        instruction = {"resource": "unit-oil", "start_s": 7200, "end_s": 10_800, "on": False} | changes
+        content = encode_content(INSTRUCT, json.dumps({"instructions": [instruction]}))
+        return chain.block((INSTRUCT, content), signer=signer)[0]
+
+    chain = south(planned)
+    assert instruct() == "not_planned"
+    assert submitted(chain, planned) == ""
+    assert state(chain, Topic(Interval(3600, 3600), Step.GATE), b"") == ""
+    assert instruct("alice") == "not_operator"
+    assert instruct(resource="load-south") == "not_planned"
+    assert instruct(start_s=3600) == "gate_closed"
+    assert {instruct(end_s=end_s) for end_s in (7200, 10_801, DAY.end_s + 3600)} == {"no_such_interval"}
+    assert instruct(setpoint_w=-1) == "bad_model"
+    assert instruct(output={"min_w": 0, "steps": [[-1, 5]]}) == "bad_model"
+    assert instruct() == ""
+    assert DayAhead.of(chain.state.view).instructions(DAY) == [Instruction("unit-oil", 7200, 10_800, False)]

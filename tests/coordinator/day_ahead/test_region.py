@@ -219,6 +219,38 @@ def test_a_store_offers_its_planned_power() -> None:
     assert books(chain).offers(FIRST) == {"battery": Curve(-M, ())}
 
 
+@pytest.mark.parametrize(
+    ("version", "fitted"), [(3, Curve(-M, ())), (4, Curve(-M, (OfferStep(M, 5), OfferStep(M, 9))))]
+)
+def test_a_store_bids_within_its_limits_from_version_4_on(version: int, fitted: Curve) -> None:
+    chain = planning_region(version)
+    assets = Assets(2, 3600, (), (Store("battery", 0, 2 * M, 0, 0, (M, M), (M, M), (0, 0)),))
+    assert register(chain, assets) == ""
+    assert chain.block((PLAN, DayPlan(DAY, assets, Plan((), ((-M, M),)), (0, 0)).encode()), signer="carol") == [""]
+    assert offer(chain, "alice", FIRST, battery=Curve(-2 * M, (OfferStep(2 * M, 5), OfferStep(3 * M, 9)))) == ""
+    assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    assert books(chain).offers(FIRST) == {"battery": fitted}
+
+
+@pytest.mark.parametrize(("version", "code"), [(3, "malformed"), (4, "")])
+def test_long_days_and_fine_energy_need_version_4(version: int, code: str) -> None:
+    chain = planning_region(version)
+    lake = Store("battery", 0, 10**14, 10**14, 0, (0,) * 300, (M,) * 300, (0,) * 300)
+    assert register(chain, Assets(300, 3600, (), (lake,)), Interval(3600, 300 * 3600)) == code
+    fine = Store("battery", 0, M, 0, 0, (M, M), (M, M), (0, 0), has_fine_energy=True)
+    assert register(chain, Assets(2, 3600, (), (fine,))) == code
+
+
+@pytest.mark.parametrize(("version", "uplift"), [(3, 730), (4, 720)])
+def test_a_unit_bears_the_margin_that_it_forgoes_from_version_4_on(version: int, uplift: int) -> None:
+    chain = planning_region(version)
+    assert (register(chain), plan(chain)) == ("", "")
+    schedule(chain, FIRST, 6 * M)
+    schedule(chain, SECOND, 7 * M)
+    bill(chain, FIRST, 6 * M)
+    assert bill(chain, SECOND, 7 * M)["unit"] == uplift * M
+
+
 def test_consumers_cover_the_loss_of_a_unit_once() -> None:
     chain = planned_region()
     schedule(chain, FIRST, 6 * M)

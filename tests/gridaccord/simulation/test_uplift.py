@@ -1,10 +1,15 @@
 """Uplift covers what a unit loses by following the market, and nothing else. All values are worked out by hand."""
 
+from dataclasses import replace
+
 import pandas as pd
 import pytest
 
 import gridaccord as ga
-from tests.gridaccord.simulation.stages import series, two_areas
+from coordinator.day_ahead.books import PlanRules
+from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
+from gridaccord.results.collect import read_run
+from tests.gridaccord.simulation.stages import random_days, series, two_areas
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 OIL = {"oil": ("south", 0, 200, 300)}
@@ -129,6 +134,21 @@ def test_chains_pay_the_same(name, tmp_path):
     assert_paid(study.run(output=tmp_path / "run", in_process=True), uplift)
 
 
+@pytest.mark.slow
+def test_a_refund_of_an_outage_is_verified_only_under_the_earlier_rule(tmp_path):
+    study_of("fails")[0].run(output=tmp_path / "run", in_process=True)
+    record = read_run(tmp_path / "run")
+    (day,) = next(region for region in record.regions if region.name == "south").day_ahead.days.values()
+    debit, credit = day.lines
+    refund = credit.cost - credit.revenue
+    assert refund / 1e6 == pytest.approx(50_400)
+    day.lines = [replace(debit, amount=-refund), replace(credit, amount=refund)]
+    for rules, failures in ((day.rules, 2), (PlanRules(), 0)):
+        day.rules = rules
+        (checks := DayAheadChecks(record, is_finished=True)).run()
+        assert len(checks.payments.failures) == failures
+
+
 def assert_paid(run, uplift):
     assert run.verified, [*run.verification.failures]
     lines = run.tables["side_payments"].to_pandas()
@@ -152,3 +172,27 @@ def test_the_operator_of_a_region_without_consumers_pays():
 def test_that_operator_also_pays_on_its_chain(tmp_path):
     study = ga.Study(gas(bus="north"), commitment=True, devices={"meters": 8, "flexible_share": 0})
     assert_paid(study.run(output=tmp_path / "run", in_process=True), 4000)
+
+
+def after_an_outage(seed, minutes, hours=12):
+    frames = random_days(seed, hours) | {"actual": series({"unit_in_service:g0": [1, 1, 0, 0] + [1] * (hours - 4)})}
+    errors = {"available": 0.2 * (seed % 2)}
+    return ga.Study(frames, day_ahead=True, real_time_minutes=minutes, forecast_errors=errors, devices={"meters": 20})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("minutes", [60, 15])
+@pytest.mark.parametrize("seed", range(8))
+def test_no_healthy_unit_loses_through_the_outage_of_another(seed, minutes):
+    profits = after_an_outage(seed, minutes).simulate().profits.sum()
+    assert profits[["g1", "g2", "g3", "g4", "g5"]].min() > -0.5
+
+
+@pytest.mark.slow
+def test_chains_pay_for_the_setpoints_of_a_new_commitment(tmp_path):
+    study = after_an_outage(1, 30, hours=5)
+    uplift = study.simulate(coupled=True).totals["extra_payments"]
+    run = study.run(output=tmp_path / "run", in_process=True)
+    assert run.verified, [*run.verification.failures]
+    assert run.tables["side_payments"].to_pandas()["amount_micro"].clip(0).sum() / 1e6 == pytest.approx(uplift, abs=0.1)
+    assert uplift > 0

@@ -84,6 +84,9 @@ class DayAheadChecks:
         if planned.priced:
             rows = [{one.name: one.power_w[at] for one in planned.priced.positions} for at in range(len(intervals))]
         self._gaps.update("a unit or store that was released from its plan" for _ in day.released)
+        self._gaps.update(
+            "whether an operator's instruction was needed, and states true costs" for _ in day.instructions
+        )
 
         def powers(name: str) -> Powers:
             pairs = zip(intervals, rows, strict=True)

@@ -1,11 +1,12 @@
-"""Keeps days of more than 288 intervals from chains whose nodes may be unable to decode them."""
+"""Keeps the records of protocol version 4 from chains whose nodes may be unable to decode them."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import cache
 from typing import get_args, get_type_hints
 
-from coordinator.commitment.model import INTERVALS_MAX
+from coordinator.commitment.model import INTERVALS_MAX, Store
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Record, Size
 from coordinator.ledger.machine.versions import Rule
@@ -15,8 +16,12 @@ EARLIER_INTERVALS_MAX = 288
 _fields = cache(lambda kind: get_type_hints(kind, include_extras=True))
 
 
-def refuse_long_day(view: View, record: Record) -> None:
-    """Raise DecodeError, as earlier releases do, if a record has a series that is too long for the chain's version."""
+def refuse_newer_record(view: View, record: Record, stores: Iterable[Store] = ()) -> None:
+    """Raise DecodeError, as earlier releases do, if a record or one of its stores needs a later version."""
+    if not Rule.FINE_STORED_ENERGY.applies(view) and any(store.has_fine_energy for store in stores):
+        raise DecodeError(
+            f"this store needs protocol version {Rule.FINE_STORED_ENERGY.since}; raise the chain's version"
+        )
     if not Rule.LONG_DAYS.applies(view) and _is_too_long(record, None):
         problem = f"a day of over {EARLIER_INTERVALS_MAX} intervals needs protocol version {Rule.LONG_DAYS.since}"
         raise DecodeError(f"{problem}; raise the chain's version")
