@@ -96,7 +96,8 @@ def _undo_interrupted_start(folder: Path, chain_id: bytes, public_key: bytes) ->
 async def _finish_recovered_blocks(host: ChainHost) -> None:
     """Wait until the ledger has the blocks that a killed command left in the journal, so that nothing is sent twice."""
     heights = [record.header.height for record in host.core.checkpoint() if isinstance(record, CertifiedRecord)]
-    while host.durable_state.header.height < max(heights, default=0):
+    heights.append(host.core.status.delivered.height)
+    while host.durable_state.header.height < max(heights):
         await host.new_block.wait()
 
 

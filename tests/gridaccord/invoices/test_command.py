@@ -19,6 +19,7 @@ from coordinator.economy.supply.usage import MonthUsage, month_usage
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.node.chain import invoicing
+from coordinator.node.setup.home import Pace
 from gridaccord.invoices.ledger import ledger_path
 from tests.gridaccord.invoices.support import assert_books_add_up, assert_right, books_of, edit, invoice, totals
 from tests.gridaccord.support import ROOT, gridaccord
@@ -217,6 +218,8 @@ def test_a_command_that_is_killed_between_two_writes_can_be_repeated(folder, tmp
     # The command writes these files in another thread, and can write them again.
     pages = shutil.ignore_patterns("*.html*", "*.new")
     with monkeypatch.context() as patch:
+        # Without heartbeats, no copy is made while the command imports.
+        patch.setattr("gridaccord.invoices.validator._ALONE", Pace(delay_ms=60_000, heartbeat_ms=60_000))
         patch.setattr(JournalFile, "create", copying(JournalFile.create))
         patch.setattr(SignGuard, "remember", copying(SignGuard.remember))
         uninterrupted = totals(invoice(folder, "2025-06"))
