@@ -48,7 +48,7 @@ def write_warnings(record: RunRecord, verification: Verification) -> dict[str, i
     notices = [] if is_calm else _notices(record, limits, trusted_market(run), true_costs(run) or {})
     if not notices and not (run / _FILE).exists():
         return {}
-    rows = [(kind, first_s * 1000, last_s * 1000, *rest) for kind, first_s, last_s, *rest in notices]
+    rows = [(kind, first_s * 1000, last_s * 1000, count, text) for kind, first_s, last_s, count, text in notices]
     counts = write_tables(run / FOLDER, [WARNINGS], {WARNINGS.name: rows})
     complete_manifest(run, counts)
     return counts

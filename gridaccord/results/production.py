@@ -282,7 +282,7 @@ def production_totals(run: Path) -> dict[str, float | None]:
     return totals | (dict.fromkeys(STORE_TOTALS) if is_partial else _store_totals(run))
 
 
-def _store_totals(run: Path) -> Mapping[str, float | None]:
+def _store_totals(run: Path) -> dict[str, float | None]:
     """Return the `STORE_TOTALS`. They are unknown if the table `stores` lacks a store that has a schedule."""
     scheduled = pq.read_table(run / FOLDER / "dispatch.parquet", columns=["resource"])["resource"].unique().to_pylist()
     file = run / FOLDER / "stores.parquet"

@@ -118,7 +118,9 @@ class Study:
     def day_ahead(self) -> DayAhead | None:
         """The plans so far, if the study has a day-ahead stage."""
         days = self._simulation.days
-        return days and DayAhead(
+        if days is None:
+            return None
+        return DayAhead(
             self.case,
             iter(days.planned) if days.has_positions else self._simulation.setting.plans,
             passed=days.accounts.passed,
