@@ -1,0 +1,131 @@
+"""Each way in refuses each pair of the table, with the table's reason and remedy."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import gridaccord as ga
+from coordinator.interval.statements.schedules import STEPS_MAX
+from gridaccord.runner.prepare import prepare
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.sweep.sweeping import run_combination
+from gridaccord_base.combinations import REFUSALS, Option
+from tests.gridaccord.support import ROOT, gridaccord, hour
+from topology.series import Series
+
+pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+
+RING = Path(__file__).with_name("option_pairs")
+"""Four regions in a ring. The last one has a feeder."""
+CARRIERS = ROOT / "examples/carriers/grid"
+KEYS = {
+    Option.CHAINS: {},
+    Option.COMMITMENT: {"commitment": True},
+    Option.DAY_AHEAD: {"day_ahead": True},
+    Option.LOOK_AHEAD: {"look_ahead_h": 0},
+    Option.FORECAST_ERRORS: {"forecast_errors": {}},
+    Option.REAL_TIME_MINUTES: {"real_time_minutes": 30},
+    Option.PLAN: {"plan": True},
+    Option.KEPT_MINIMUMS: {"minimums": "kept"},
+    Option.RELAXED_MINIMUMS: {"minimums": "relaxed"},
+    Option.SAVED: {"saved": True},
+    Option.CO2_PRICE: {"co2_price": 9},
+    Option.MANY_SEGMENTS: {"segments": STEPS_MAX + 1},
+    Option.OTHER_PRICING: {"pricing": "zonal"},
+    Option.PAY_AS_BID: {"pricing": "pay-as-bid"},
+    Option.MIN_MARGIN: {"min_margin": 0.5},
+    Option.WINDOW: {"market": {"window_per_mwh": 9}},
+    Option.LOAD_PROFILE: {"load_profile": {"start": hour(0), "factors": [1]}},
+    Option.SERIES: {},
+    Option.CARRIERS: {"case": CARRIERS},
+    Option.VOLTAGE: {"voltage": True},
+    Option.MESHED_VOLTAGE: {"voltage": True},
+    Option.GROUPS: {"groups": 2},
+    Option.SECURITY: {"security": "n-1"},
+    Option.CONVERTERS: {"case": CARRIERS},
+    Option.HELD_FALLBACK: {"market": {"fallback": "held"}},
+    Option.TIE_METER_FAULTS: {"faults": [{"kind": "false_bills", "interval": 1, "region": "A", "factor": 0.5}]},
+    Option.OUTAGE_FAULTS: {"faults": [{"kind": "islanded", "interval": 1, "region": "A"}]},
+    Option.CHANGING_GRID: {},
+}
+FLAGS = {
+    Option.COMMITMENT: "--commitment",
+    Option.DAY_AHEAD: "--day-ahead",
+    Option.LOOK_AHEAD: "--look-ahead=0",
+    Option.REAL_TIME_MINUTES: "--real-time-minutes=30",
+    Option.PLAN: "--plan",
+    Option.KEPT_MINIMUMS: "--keep-minimum",
+    Option.RELAXED_MINIMUMS: "--relax-minimum",
+    Option.SAVED: "--saved",
+    Option.CO2_PRICE: "--co2-price=9",
+    Option.MANY_SEGMENTS: f"--segments={STEPS_MAX + 1}",
+    Option.VOLTAGE: "--voltage",
+    Option.MESHED_VOLTAGE: "--voltage",
+    Option.GROUPS: "--group-size=2",
+    Option.SECURITY: "--security=n-1",
+}
+ONLY_ON_CHAINS = {
+    Option.CHAINS,
+    Option.HELD_FALLBACK,
+    Option.TIE_METER_FAULTS,
+    Option.OUTAGE_FAULTS,
+    Option.CHANGING_GRID,
+}
+NEVER_ON_CHAINS = {Option.OTHER_PRICING, Option.PAY_AS_BID, Option.PLAN}
+
+
+def pairs(is_possible):
+    """Parametrize a test with each refusal and its options. The tests of `init` have `tie_meters`."""
+    cases = [(row, (row.option,) if row.needs else (row.option, other)) for row in REFUSALS for other in row.others]
+    cases = [(row, options) for row, options in cases if Option.TIE_METERS not in options and is_possible({*options})]
+    names = ["-".join(option.name for option in options) for _, options in cases]
+    return pytest.mark.parametrize(("refusal", "options"), cases, ids=names)
+
+
+def study_with(options):
+    keys = {key: value for option in options for key, value in KEYS[option].items()}
+    case = keys.pop("case", RING)
+    if Option.CHANGING_GRID in options:
+        case = ga.read_case(case)
+        ratings = {("rating", "de"): case.table.columns["demand", "c"]}
+        case = replace(case, series=Series(case.table.times, {**case.table.columns, **ratings}))
+    return ga.Study(case, intervals=2, devices={"meters": 100}, **keys)
+
+
+def simulate(study):
+    study.simulate()
+
+
+def sweep(study):
+    (combination,) = ga.make_sweep("pairs", study, {"study.foresight": [False]}).combinations
+    if error := run_combination(combination, study.case).get("error"):
+        raise ga.GridAccordError(error)
+
+
+@pytest.mark.parametrize("way", [simulate, sweep])
+@pairs(lambda options: not options & ONLY_ON_CHAINS)
+def test_a_study_refuses_a_pair(refusal, options, way):
+    with pytest.raises(ga.GridAccordError, match=f"{refusal.reason}; {refusal.remedy}"):
+        way(study_with(options))
+
+
+@pairs(lambda options: Option.CHAINS in options or not options & NEVER_ON_CHAINS)
+def test_a_run_refuses_a_pair_before_it_writes(refusal, options, tmp_path):
+    with pytest.raises(ga.GridAccordError, match=f"{refusal.reason}; {refusal.remedy}"):
+        prepare(study_with(options).scenario, RunFolder(tmp_path / "run"), resume=False)
+    assert not (tmp_path / "run").exists()
+
+
+@pairs(lambda options: options <= FLAGS.keys())
+def test_a_command_refuses_a_pair(refusal, options):
+    ran = gridaccord("couple", RING, "--quiet", *(FLAGS[option] for option in options))
+    assert ran.code
+    assert f"{refusal.reason}; {refusal.remedy}" in " ".join(ran.err.replace("│", "").split())
+
+
+def test_an_error_names_the_options_that_the_user_gave():
+    with pytest.raises(ga.GridAccordError, match="`voltage` does not work with `day_ahead`"):
+        ga.Study(RING, voltage=True, day_ahead=True).simulate()
+    assert "--look-ahead needs --commitment" in gridaccord("clear", RING, "--look-ahead=0").err
+    assert Option.MANY_SEGMENTS.endswith(f" {STEPS_MAX}")
