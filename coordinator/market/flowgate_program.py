@@ -57,6 +57,9 @@ _FEW_COLUMNS = 50
 LAZY_TOLERANCE_W = 0.25
 MISS_W = 4.0
 """If a solution violates a row by more than this, the program is solved again, more accurately."""
+_MISPRICED_MICRO = 2**-4
+_MISPRICED_SHARE = 2**-34
+"""The certificate refuses a price that is off by the first amount, plus this share of the largest price."""
 ROOM_W = 1_000
 DISPLACEMENT_MIN_W = 16
 DISPLACEMENT_MAX_W = 63
@@ -350,13 +353,28 @@ class _LazyProgram:
             return sp.csr_matrix(factors[:, columns][gates])
         return sp.csr_matrix(factors[gates])[:, columns]
 
+    def _gain_micro(self, solved: _LazySolution) -> FloatArray:
+        """Return by how much the LMP of each column is above its price."""
+        program = self._program
+        worth = (solved.energy_price @ self._balances)[
+            : program.balance.columns
+        ] + solved.shadow_price @ program.factors
+        return np.asarray(worth - program.price_micro_per_mwh)
+
+    def _is_mispriced(self, solved: _LazySolution) -> bool:
+        """Return whether a column in the solver would gain by moving at these prices."""
+        gain = self._gain_micro(solved)
+        room_w = np.abs(np.where(gain > 0, self._program.upper_w, self._program.lower_w) - solved.quantity_w)
+        largest = np.abs(np.append(solved.energy_price, solved.shadow_price)).max(initial=0)
+        is_wrong = (np.abs(gain) > _MISPRICED_MICRO + _MISPRICED_SHARE * largest) & (room_w > MISS_W)
+        return bool(is_wrong[self._columns].any())
+
     def _add_useful_columns(self, solved: _LazySolution) -> bool:
         """Add the missing columns that would lower the cost most at these prices. Return False if none would."""
         program, count = self._program, self._program.balance.columns
         if len(self._columns) == count:
             return False
-        worth = (solved.energy_price @ self._balances)[:count] + solved.shadow_price @ program.factors
-        gain = (worth - program.price_micro_per_mwh) * np.where(program.upper_w > 0, 1, -1)
+        gain = self._gain_micro(solved) * np.where(program.upper_w > 0, 1, -1)
         gain[self._columns] = 0
         useful = np.flatnonzero(gain > DUAL_NOISE_MICRO)
         if not useful.size:
@@ -412,7 +430,8 @@ class _LazyProgram:
 
         HiGHS can report a solution as feasible although it violates a row. The solver applies its tolerances to a
         rescaled copy of the problem, and loses accuracy when rows are added between solves. A solution is therefore
-        checked against the program itself, and recomputed more accurately if it violates a row.
+        checked against the program itself, and recomputed more accurately if it violates a row. The same holds for its
+        prices: HiGHS takes a narrow step for a fixed one, and does not check whether the prices fit it.
         """
         for solve in (self._model.solve, self._model.solve_unscaled, self._model.solve_from_scratch):
             solution = solve()
@@ -420,9 +439,12 @@ class _LazyProgram:
             quantity_w[self._columns] = solution.columns[self._places] * POWER_UNIT_W
             flow_w = self._program.factors @ quantity_w
             missed_w = self._missed_w(solution, quantity_w, flow_w, shift)
-            if missed_w <= MISS_W:
+            if missed_w > MISS_W:
+                _LOG.warning(
+                    "HiGHS (%s) missed a row by %.0f W (%d flowgates)", solve.__name__, missed_w, len(self._rows)
+                )
+            elif not self._is_mispriced(self._with_all_gates(solution, quantity_w)):
                 break
-            _LOG.warning("HiGHS (%s) missed a row by %.0f W (%d flowgates)", solve.__name__, missed_w, len(self._rows))
         return solution, quantity_w, flow_w
 
     def _missed_w(self, solution: Solution, quantity_w: FloatArray, flow_w: FloatArray, shift: FloatArray) -> float:

@@ -1,7 +1,7 @@
 """A thin wrapper around the solver HiGHS that returns a proven optimum or raises an error.
 
 HiGHS can return garbage with a status other than optimal (seen on 9241-bus cases), so every solve checks the status. If
-the chosen algorithm fails, the wrapper logs a warning and tries the other one.
+the chosen algorithm fails, the wrapper tries the other one.
 """
 
 from __future__ import annotations
@@ -200,7 +200,7 @@ class LinearProgram:
             if status in _INFEASIBLE:
                 raise InfeasibleError("no dispatch respects all limits; check minimum flows, phase shifts and ratings")
             tried.append(f"{algorithm}: {self._highs.modelStatusToString(status)}")
-            _LOG.warning("HiGHS did not prove an optimum (%s)", tried[-1])
+            _LOG.info("HiGHS did not prove an optimum (%s)", tried[-1])
             self._highs.clearSolver()
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
 
