@@ -85,15 +85,19 @@ def _bids(
     aimed_w = reaching(target.level - duration_s * PER_MILLE // 2)
     if target.level >= capacity:
         aimed_w = max(aimed_w, planned_w)
-    sliver_w = 0
+    expected = (store.fuel_micro_per_mwh or 0) - store.direction * target.price_micro_per_mwh
+    sliver_w = beyond_w = 0
     if abs(aimed_w - planned_w) <= ROUNDING_W:
         if planned_w:
             sliver_w = min(max(abs(planned_w) // PER_MILLE, _LEAST_SLIVER_W), _MOST_SLIVER_W)
+            beyond_w = max(min(sliver_w, _MOST_SLIVER_W * MILLION // physics.charge_ppm), 1)
             planned_w = min(max(aimed_w, -limits.discharge_w), limits.charge_w)
+        elif _is_indifferent(physics, target.value_micro_per_mwh, expected):
+            sliver_w = _LEAST_SLIVER_W
         aimed_w = planned_w
     full_w = reaching(capacity + 1) - 1
-    room_w = max(full_w + sliver_w, 0) if store.fuel_micro_per_mwh is None else limits.charge_w
-    needed_w = reaching(target.lowest_level) - sliver_w
+    room_w = max(full_w + beyond_w, 0) if store.fuel_micro_per_mwh is None else limits.charge_w
+    needed_w = reaching(target.lowest_level) - beyond_w
     if 0 < needed_w <= _MOST_SLIVER_W and not aimed_w:
         needed_w = 0
     least_w = min(max(needed_w, -limits.discharge_w), limits.charge_w)
@@ -104,7 +108,6 @@ def _bids(
     scale = daily_energy(store, number)
     cuts_w = {least_w, most_w, 0, full_w, reserved_w, aimed_w, planned_w, planned_w - sliver_w, planned_w + sliver_w}
     cuts_w.update(reaching(target.level + side * scale // part) for part in _LADDER for side in (-1, 1))
-    expected = (store.fuel_micro_per_mwh or 0) - store.direction * target.price_micro_per_mwh
 
     def bid_for(low_w: int, high_w: int) -> int:
         if planned_w - sliver_w <= low_w and high_w <= planned_w + sliver_w:
@@ -126,6 +129,12 @@ def _bids(
 
     spans = pairwise(sorted(cut_w for cut_w in cuts_w if least_w <= cut_w <= most_w))
     return least_w, [(high_w - low_w, bid_for(low_w, high_w)) for low_w, high_w in spans]
+
+
+def _is_indifferent(physics: Physics, value_micro: int, price_micro: int) -> bool:
+    """Return whether an idle store could just as well charge or discharge at a price. It then sets that price."""
+    limits = value_micro * physics.charge_ppm // MILLION, value_micro * MILLION // physics.discharge_ppm
+    return any(abs(limit - price_micro) < HELD_MICRO_PER_MWH for limit in limits)
 
 
 def _power_for(physics: Physics, energy: int, duration_s: int) -> int:

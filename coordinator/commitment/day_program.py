@@ -22,8 +22,10 @@ from coordinator.commitment.unit_rows import StoreColumns, UnitColumns
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 
-_LEAST_ROOM_MW = 0.001
-"""The plan stays this far from limits, so that rounding to watts cannot make power scarce."""
+_LEAST_ROOM_MW = 4e-6
+_MOST_ROOM_MW = 0.001
+_ROOM_SHARE = 1e-4
+"""The plan stays this share of the demand from limits, so that rounding to watts cannot make power scarce."""
 _SPARE_RAMP, _SPARE_RAMP_IN_DOUBT = 0.0001, 0.02
 _WEAR_PER_MWH = 1e-3
 """A tiny cost keeps a store from charging and discharging at once."""
@@ -66,7 +68,8 @@ class DayProgram:
         count, duration_s = disclosures[0].assets.count, disclosures[0].assets.duration_s
         self._hours = duration_s / SECONDS_PER_HOUR
         self._lost = rules.value_of_lost_load_micro_per_mwh * self._hours / MILLION
-        self._room_mw, spare, wear = (0.0, 0.0, 0.0) if is_exact else (_LEAST_ROOM_MW, _SPARE_RAMP, _WEAR_PER_MWH)
+        self._rounding_mw = _rounding_mw(disclosures)
+        self._room_mw, spare, wear = (0.0, 0.0, 0.0) if is_exact else (self._rounding_mw, _SPARE_RAMP, _WEAR_PER_MWH)
         spare = _SPARE_RAMP_IN_DOUBT if is_in_doubt(disclosures) else spare
         self._missed: list[int] = []
         self._not_produced: list[int] = []
@@ -98,7 +101,7 @@ class DayProgram:
         for number, one in enumerate(self._limits):
             flow = one.factors @ solved.values[one.feeds]
             excess = np.where(one.added, -np.inf, np.maximum(one.low - flow, flow - one.high))
-            is_exceeded |= excess.max(initial=0) > _LEAST_ROOM_MW / 2
+            is_exceeded |= excess.max(initial=0) > self._rounding_mw / 2
             span = np.minimum(one.high - one.low, 4 * np.minimum(abs(one.low), abs(one.high)))
             for row in np.flatnonzero(excess > -_CLOSE * span):
                 terms = list(zip(one.feeds.tolist(), one.factors[row].tolist(), strict=True))
@@ -184,6 +187,12 @@ class DayProgram:
         self.program.row([*terms, (under, 1), (over, -1)], low, high)
         self._not_produced += (under, over)
         self._missed += (under, over) if number < self._binding else ()
+
+
+def _rounding_mw(disclosures: Sequence[Disclosure]) -> float:
+    demand_w = sum(max(abs(row_w) for period in region.periods for row_w in period.fixed_w) for region in disclosures)
+    rounded_w = sum(len(region.sites) for region in disclosures)
+    return min(max(max(demand_w * _ROOM_SHARE, rounded_w) / MILLION, _LEAST_ROOM_MW), _MOST_ROOM_MW)
 
 
 def is_in_doubt(disclosures: Sequence[Disclosure]) -> bool:
