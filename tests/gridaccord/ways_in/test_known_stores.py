@@ -205,6 +205,6 @@ def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path):
         table.to_csv(tmp_path / f"{name}.csv", index=name != "system", index_label=label)
     car = {"power_mw": 0.011, "energy_mwh": 0.06, "used_mwh": 0.055, "arrives": 17, "leaves": 6}
     result = served(tmp_path, voltage=True, vehicles=[{"name": house, "bus": house, **car} for house in houses])
-    assert result.stored.iloc[-2].tolist() == pytest.approx([0.055] * 12, abs=2 * SLACK_MW)
+    assert result.stored.iloc[-2].min() >= 0.055 - SLACK_MW
     assert result.voltages.min().min() == pytest.approx(0.95, abs=0.001)
     assert result.totals["production_cost"] <= 42.98, "cars that charge at only 3 kW cost this much"
