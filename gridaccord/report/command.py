@@ -168,7 +168,7 @@ def show(verification: Verification, file: Path) -> None:
     """Print the totals of a run, the results of its verification, and the paths of its page and tables."""
     totals = production_totals(file.parent)
     for name, total in totals.items():
-        if name in STORE_TOTALS and not total:
+        if name in STORE_TOTALS and not round(total or 0, 2):
             continue
         label, _, unit = (
             name.replace("_", " ").replace("eur", "EUR").replace("mwh", "MWh").replace("co2", "CO2").rpartition(" ")
@@ -192,8 +192,10 @@ def show(verification: Verification, file: Path) -> None:
         more["voltages"] = "; the voltages and currents of feeders fit an AC power flow, and keep their limits"
         answers["optimal"] = answers["optimal"].replace(_ANSWERS["optimal"], _OPTIMAL_FOR_ROWS)
     answers["feasible"] += "".join(more.get(check.name, "") for check in verification.checks if not check.failures)
-    if used := [*_last_resorts(file.parent), *(["energy missing in stores"] if totals["missing_mwh"] else [])]:
+    if used := _last_resorts(file.parent):
         answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
+    if totals["missing_mwh"]:
+        answers["feasible"] = f"{answers['feasible'].removeprefix('yes: ')}; but stores lack energy"
     for question, names in _QUESTIONS.items():
         if question == "committed" and not any(check.checked for check in verification.checks if check.name in names):
             continue

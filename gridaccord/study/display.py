@@ -416,7 +416,7 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
             "curtailed": _total(summary.curtailed_mwh),
             "shed": _total(summary.shed_mwh),
             **({"missing": f"{summary.missing_mwh:,.3f} MWh in stores"} if summary.missing_mwh else {}),
-            **({"spilled": f"{summary.spilled_mwh:,.3f} MWh"} if summary.spilled_mwh else {}),
+            **({"spilled": f"{summary.spilled_mwh:,.3f} MWh"} if round(summary.spilled_mwh, 3) else {}),
             "violated": _total(summary.violation_mwh),
             "commitment": f"{commitment.note}; {commitment.below_minimum_unit_hours:g} of "
             f"{commitment.running_unit_hours:g} unit-hours of operation were below the published minimum, "

@@ -84,6 +84,11 @@ def test_a_slow_unit_sheds_demand_and_then_breaks_its_ramp():
     assert causes(texts, f"ramps, by up to 30 MW (coal) at {TEN}") == ["too little demand within the ramps of coal"]
 
 
+def test_a_day_ahead_price_at_the_cap_is_named_although_real_time_is_calm():
+    _, texts = simulated(two_areas(UNITS, {"demand:south": [80, 170]}, {"demand:south": [80, 80]}), day_ahead=True)
+    assert causes(texts, f"at {NINE}. Cause") == ["the day-ahead market had no other offer left for energy or reserve"]
+
+
 def test_a_kept_minimum_is_broken_at_the_floor():
     _, texts = simulated(two_areas({"coal": ("north", 60, 100, 20)}, {"demand:south": [80, 40]}), minimums="kept")
     wanted = ["too little demand for the minimum power of coal"]
@@ -218,7 +223,7 @@ def test_a_run_warns_and_claims_only_what_it_checked(blackout, tmp_path, keys):
     assert_blackout(run.warnings, run.totals)
     assert run.tables["stores"].to_pandas()[[*LAKE]].round(4).to_dict("list") == LAKE
     printed = gridaccord("report", run.folder).out
-    assert "only with shed demand and energy missing in stores" in printed
+    assert "as a last resort; but stores lack energy" in printed
     assert all(text in printed and text in run.report.read_text() for text in BLACKOUT)
 
     node = shutil.copytree(next((run.folder / "consortium").glob("*/chains")).parent, tmp_path / "node")
