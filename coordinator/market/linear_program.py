@@ -200,7 +200,7 @@ class LinearProgram:
             if status in _INFEASIBLE:
                 raise InfeasibleError("no dispatch respects all limits; check minimum flows, phase shifts and ratings")
             tried.append(f"{algorithm}: {self._highs.modelStatusToString(status)}")
-            _LOG.info("HiGHS did not prove an optimum (%s)", tried[-1])
+            _LOG.debug("HiGHS did not prove an optimum (%s)", tried[-1])
             self._highs.clearSolver()
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
 
