@@ -5,7 +5,8 @@ It only advises. Each store bids from its `Target`s, and the market of each inte
 periods     the inputs: the offers and the network of each period, and the limits of stores as arrays
 grid_rows   the limits of the grid, which join the program when a solution exceeds them
 program     the program of consecutive periods
-targets     turns planned powers and prices into the targets of a store, and those into a terminal value
+targets     turns planned powers and prices into the targets of a store
+terminal    the value of the energy that is left when a window or a day's plan ends
 coarse      a coarse pass over a long horizon, which gives water values
 outlook     plans a horizon of any length, window by window
 """

@@ -17,7 +17,7 @@ from coordinator.commitment.model import Worth
 from coordinator.market.offers import MarketRules, StepKind, StepLoads, StepTable
 from topology.arrays import FloatArray, IntArray
 
-_MOST_BLOCKS = 104
+_MOST_BLOCKS = 52
 _LEAST_BLOCKS = 12
 _LEAST_INTERVALS = 8
 _MOST_COLUMNS = 100_000

@@ -18,13 +18,15 @@ from actors.fleet.store_offers import daily_energy
 from actors.look_ahead.coarse import CoarsePlan, columns_of
 from actors.look_ahead.periods import Period, StoreLimits, StoreSite
 from actors.look_ahead.program import LookAhead
-from actors.look_ahead.targets import Trajectory, targets_of, terminal_value
+from actors.look_ahead.targets import Trajectory, targets_of
+from actors.look_ahead.terminal import probed_values, steering_value
 from coordinator.commitment.model import Worth
 from coordinator.market.offers import MICRO, MarketRules
 
 _COLUMNS = 16_000
 """A window has about this many columns, but covers two days at least."""
 _SECONDS_PER_DAY = 86_400
+_PROBED_DAYS = 1.5
 _STEERING_DAYS = 14
 """A store that ends a window this many days of full power below the coarse level values its energy twice as much."""
 
@@ -65,6 +67,7 @@ class Outlook:
             Worth(max(store.limits_in(numbers[-1]).least_wh, store.stored_wh * refills)) for store in self._stores
         ]
         self._targets: list[list[Target]] = [[] for _ in sites]
+        self._probed: dict[int, list[Worth]] = {}
 
     def target(self, column: int, number: int) -> Target:
         """Return the target of the store with this place among the sites. Raises SolverError."""
@@ -74,6 +77,23 @@ class Outlook:
 
     def terminal_values(self, stop: int) -> list[Worth]:
         """Return what the energy in each store is worth to a shorter plan that ends before the interval `stop`."""
+        if stop == self.numbers.stop or not self._sites:
+            return self._final
+        if stop not in self._probed:
+            self._probed[stop] = self._probe(stop)
+        return self._probed[stop]
+
+    def _probe(self, first: int) -> list[Worth]:
+        later = range(first, self.numbers.stop)[: ceil(_PROBED_DAYS * _SECONDS_PER_DAY / self._duration_s)]
+        limits = StoreLimits.of(self._stores, later)
+        level_wh = np.array([self.target(at, first - 1).level / UNITS_PER_WH for at in range(len(self._stores))])
+        least_wh = np.array([float(worth.least_wh) for worth in self._towards_targets(first)])
+        reach_wh = np.array([_PROBED_DAYS * daily_energy(store, first) / UNITS_PER_WH for store in self._stores])
+        terminal = self._towards_targets(later.stop)
+        program = LookAhead([*map(self._period_of, later)], self._sites, limits, level_wh, terminal, self._rules)
+        return probed_values(program, level_wh, least_wh, limits.most_wh[0], reach_wh, self._rules)
+
+    def _towards_targets(self, stop: int) -> list[Worth]:
         if stop == self.numbers.stop:
             return self._final
         values = []
@@ -90,7 +110,7 @@ class Outlook:
         scale_wh = min(days * daily_energy(store, stop) // UNITS_PER_WH, store.capacity_wh)
         value_micro = round(value_per_mwh * MICRO)
         capacity_wh = store.physics_in(stop - 1).capacity_wh
-        return terminal_value(round(level_wh), value_micro, least_wh, capacity_wh, scale_wh, self._rules)
+        return steering_value(round(level_wh), value_micro, least_wh, capacity_wh, scale_wh, self._rules)
 
     @cached_property
     def _lowest(self) -> list[list[int]]:

@@ -118,6 +118,7 @@ class LookAhead:
         self._add_stores(np.array([(site.store.fuel_micro_per_mwh or 0) / MICRO for site in sites]))
         self._add_terminal_values(terminal)
         self._soft_rows: list[_SoftRows] = []
+        self._is_loaded = False
 
     def prefer(self, power_w: FloatArray) -> None:
         """Among equal plans, choose the nearest to these powers of the stores in the first periods."""
@@ -135,7 +136,7 @@ class LookAhead:
 
     def plan(self) -> Plan:
         """Return the optimum. Raises SolverError."""
-        solution = self._solve(is_reserving=False)
+        solution = self._solve(is_estimate=False)
         columns = self._columns
         values = solution.columns * self._unit_w
         price = (sp.vstack(self._factors).T @ solution.duals).reshape(len(self._periods), self._buses)
@@ -145,11 +146,22 @@ class LookAhead:
             np.sum([values[positions] * sign for positions, sign in self._power_terms], axis=0),
             values[self._level] + self._initial_wh,
             price[:, self._store_bus] / self._weight,
-            -solution.duals[: self._level.size].reshape(self._level.shape) / self._energy_weight,
+            self._water_values(solution),
             [values[positions] for positions in self._steps],
             values[self._initial] + self._initial_wh,
             np.bincount(period + 1, money, len(self._periods) + 1)[1:],
         )
+
+    def initial_values(self, initial_wh: FloatArray) -> FloatArray:
+        """Return the value per MWh of the stores' first energy, if they begin at these levels. Raises SolverError."""
+        self.trade_initial_energy(initial_wh, initial_wh, np.zeros_like(initial_wh))
+        if self._is_loaded:
+            bound = self._columns.low[self._initial] / self._unit_w
+            self._model.set_column_bounds(self._initial, bound, bound)
+        return np.asarray(self._water_values(self._solve(is_estimate=True))[0] * self._limits.kept[0])
+
+    def _water_values(self, solution: Solution) -> FloatArray:
+        return -solution.duals[: self._level.size].reshape(self._level.shape) / self._energy_weight
 
     def reserved_wh(self, plan: Plan) -> FloatArray:
         """Return the lowest levels from which all stores together still serve what the plan serves, at any cost.
@@ -165,7 +177,8 @@ class LookAhead:
         columns.cost[self._level] = self._energy_weight
         columns.high[self._level] = np.maximum(plan.level_wh - self._initial_wh, columns.low[self._level])
         columns.high[self._spill] = np.inf
-        return self._solve(is_reserving=True).columns[self._level] * self._unit_w + self._initial_wh
+        self._load()
+        return self._solve(is_estimate=True).columns[self._level] * self._unit_w + self._initial_wh
 
     # The columns.
 
@@ -273,21 +286,25 @@ class LookAhead:
 
     # Solving.
 
-    def _solve(self, *, is_reserving: bool) -> Solution:
-        """Solve until no row is missing. Losses and voltages may never settle, and the last plan then serves."""
-        self._load()
+    def _solve(self, *, is_estimate: bool) -> Solution:
+        """Solve until no row is missing. Losses and voltages may never settle, and the last plan then serves.
+
+        A solution that `is_estimate` keeps the rows for losses as they are, and may waste energy.
+        """
+        if not self._is_loaded:
+            self._load()
         for _ in range(MAXIMUM_ROUNDS):
             solution = self._model.solve()
             values = solution.columns[: self._feeds.shape[1]] * self._unit_w
             injection_w = (self._feeds @ values + self._fixed_w).reshape(-1, self._buses)
             loss_w = (self._loss_shares @ values[len(self._columns.cost) :]).reshape(-1, self._buses)
             accepted_w = [values[positions] for positions in self._steps]
-            added = self._grid.extend(injection_w, loss_w, accepted_w, refines_losses=not is_reserving)
+            added = self._grid.extend(injection_w, loss_w, accepted_w, refines_losses=not is_estimate)
             if added is None:
                 self._load()
             elif added:
                 self._add(*self._grid_rows(added))
-            elif is_reserving or not self._forbid_waste(values):
+            elif is_estimate or not self._forbid_waste(values):
                 return solution
         return self._model.solve()
 
@@ -326,6 +343,7 @@ class LookAhead:
             np.append(columns.high, range_w) / self._unit_w,
             presolve=False,
         )
+        self._is_loaded = True
         for rows in self._soft_rows:
             self._add(self._no_factors(len(rows.period)), rows)
         if limits := self._grid.limits():

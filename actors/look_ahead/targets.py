@@ -1,20 +1,16 @@
-"""Turns the planned powers and prices of a store into its targets, and a planned level into a terminal value."""
+"""Turns the planned powers and prices of a store into its targets."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import pairwise
 from typing import NamedTuple
 
 from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore, Target
 from actors.fleet.storage import UNITS_PER_WH, charging_w, stored_and_spilled
-from actors.fleet.store_offers import ROUNDING_W, sloped_value
+from actors.fleet.store_offers import ROUNDING_W
 from actors.look_ahead.program import Plan
-from coordinator.commitment.model import Worth
-from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.offers import MICRO
 from topology.arrays import FloatArray
-
-_TERMINAL_LADDER = (1 / 64, 1 / 16, 1 / 8, 1 / 4, 1 / 2, 1)
 
 
 class Trajectory(NamedTuple):
@@ -81,19 +77,3 @@ def _nearest_value(store: PlannedStore, number: int, power_w: int, price_micro: 
     if charged_w > -limits.discharge_w:
         value = max(value, bought if charged_w > 0 else sold)
     return value
-
-
-def terminal_value(
-    level_wh: int, value_micro: int, least_wh: int, capacity_wh: int, scale_wh: int, rules: MarketRules
-) -> Worth:
-    """Return a value that steers a plan towards a level: `value_micro` there, more below it, and less above it."""
-    distances_wh = (side * round(scale_wh * share) for share in _TERMINAL_LADDER for side in (-1, 1))
-    cuts_wh = {least_wh, level_wh, capacity_wh, *(level_wh + distance_wh for distance_wh in distances_wh)}
-    steps = []
-    for low_wh, high_wh in pairwise(sorted(cut_wh for cut_wh in cuts_wh if least_wh <= cut_wh <= capacity_wh)):
-        price = sloped_value(max(value_micro, 0), (low_wh + high_wh) // 2 - level_wh, scale_wh)
-        # Energy that the plan has for free may still be valuable later, so the store must not end without it.
-        price += MICRO // 100 if high_wh <= level_wh else 0
-        if price:
-            steps.append((high_wh - low_wh, min(price, rules.price_cap_micro_per_mwh - 1)))
-    return Worth(least_wh, tuple(steps))

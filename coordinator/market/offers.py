@@ -396,8 +396,12 @@ def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:
     """Merge offer steps with the same bus and price, and add steps for shedding demand and curtailing injections."""
     lost = rules.value_of_lost_load_micro_per_mwh
     key = np.stack([book.bus, book.price_micro_per_mwh])
-    merged, step_of_row = np.unique(key, axis=1, return_inverse=True)
-    step_of_row = step_of_row.reshape(-1)
+    # This is `np.unique` along the columns, but several times as fast.
+    order = np.lexsort(key[::-1])
+    is_new = np.diff(key[:, order], prepend=-1).any(axis=0)
+    merged = key[:, order[is_new]]
+    step_of_row = np.empty_like(order)
+    step_of_row[order] = np.cumsum(is_new) - 1
     width = np.zeros(merged.shape[1], dtype=np.int64)
     np.add.at(width, step_of_row, book.width_w)
     shed = np.flatnonzero(book.sheddable_w)

@@ -7,7 +7,7 @@ their emissions, and the forecasts.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pyarrow.parquet as pq
 
 from actors.fleet.plan import PER_MILLE, STORES, PlannedStore
-from actors.fleet.production import honest_offers, operation, stored_price
+from actors.fleet.production import Inventory, honest_offers, operation
 from actors.fleet.storage import UNITS_PER_WH, stored_and_spilled
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.interval.statements.schedules import Curve
@@ -216,19 +216,18 @@ def production_rows(
     else:
         prices = {name: choices.forecast.get(site, ()) for name, site in site_of.items()}
     stores = {store.name: store for store in RunFolder(run).stores()}
-    gained = Counter[Interval]()
-    # The look-ahead gives leftover energy no value.
-    for step in store_steps(
-        (store for store in stores.values() if not store.targets), regions, intervals if known else ()
-    ):
-        gained[step.interval] += (step.after - step.before) * stored_price(prices[step.store.name], step.store)
+    inventories = {name: Inventory.of(store, prices.get(name, ()), store.targets) for name, store in stores.items()}
+    gained = defaultdict[Interval, float](float)
+    for step in store_steps(stores.values(), regions, intervals if known else ()):
+        value_at = inventories[step.store.name].gained
+        gained[step.interval] += value_at(step.after / UNITS_PER_WH) - value_at(step.before / UNITS_PER_WH)
     rows: dict[Interval, Row] = {}
     switching_micro = _switching_micro(regions)
     for interval in known:
         dispatched = list(_dispatched(regions, interval, costs))
         done, worth = operation(dispatched), None
         if all(name in stores for name, _, _ in dispatched if name.startswith(STORES)):
-            worth = gained[interval] * SECONDS_PER_HOUR / (interval.duration_s * UNITS_PER_WH * W_PER_MW * MICRO)
+            worth = gained[interval] * SECONDS_PER_HOUR / interval.duration_s
         cost = done.production_cost + switching_micro[interval] / MICRO * SECONDS_PER_HOUR / interval.duration_s
         rows[interval] = (cost, done.flexed_cost, worth, done.shed_mw, done.curtailed_mw)
     return rows

@@ -14,7 +14,6 @@ import numpy as np
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy
-from actors.fleet.production import stored_price
 from actors.fleet.strategies import LiveStrategy
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.connection_limits import ConnectionLimit
@@ -392,14 +391,19 @@ class Simulation:
             sums["overload_mwh"] += limit.overload_w / W_PER_MW * hours
 
     @property
+    def stored_values(self) -> dict[str, float]:
+        """The value of the energy that each store has gained since the start."""
+        prices = self.setting.tables.expected_prices
+        repetitions = self.setting.market.repetitions
+        stores = self._bidders.stores.items()
+        return {name: repetitions * store.gained_value(self.number, prices[name]) for name, store in stores}
+
+    @property
     def totals(self) -> dict[str, float]:
-        """The sums over the intervals so far. Profits and the net cost count the energy left in price takers."""
+        """The sums over the intervals so far. Profits and the net cost count the change of the energy in stores."""
         setting, (paid, cost, value), sums = self.setting, self._money, self._sums
-        stores, profit = [site.store for site in setting.market.parameters.stores], paid + value - cost
-        stored_value = setting.market.repetitions * sum(
-            (held_mwh - one.stored_wh / W_PER_MW) * stored_price(setting.tables.expected_prices[one.name], one) / MICRO
-            for one, held_mwh in zip(stores, self.stored_mwh.tolist(), strict=True)
-        )
+        profit = paid + value - cost
+        stored_value = sum(self.stored_values.values())
         withdrawal_value = value[setting.is_unit].sum()
         totals = {
             "production_cost": cost.sum(),

@@ -106,7 +106,9 @@ class _Horizon:
         self._cuts = [cut] * len(self.weights_h) if isinstance(cut, RegionCut) else cut
         self.stores = stores = [site.store for site in market.parameters.stores]
         self._sites = [StoreSite(resources[store.name].bus, store) for store in stores]
-        prices = [stored_price(prices_micro_per_mwh.get(store.name, ()), store) for store in stores]
+        prices = [
+            stored_price(prices_micro_per_mwh[store.name], store) if store.is_price_taker else 0 for store in stores
+        ]
         self.last_value_per_mwh = np.array(prices, dtype=np.float64) / MICRO
         self._fuel_per_mwh = np.array([(store.fuel_micro_per_mwh or 0) / MICRO for store in stores])
 

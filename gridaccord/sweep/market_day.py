@@ -80,7 +80,7 @@ class MarketDay:
     """The results of all intervals of a combination.
 
     `stored_mwh` is the energy in all batteries at the end. `stored_value` = (final energy - initial energy) * price,
-    summed over all stores. The price comes from `actors.fleet.production.stored_price`. `foresight` has the lowest cost
+    summed over all stores. The price comes from `actors.fleet.production.Inventory`. `foresight` has the lowest cost
     that is possible if all intervals are known in advance. It is None unless the study asks for this comparison.
     """
 
@@ -118,6 +118,9 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
         in_order = [cuts[id(one)] for one in networks]
         market = market.with_offers(simulation.stages.offers()) if simulation.stages else market
         best = foresight(market, in_order, market.parameters.rules, resources, tables.expected_prices)
+        # The optimum, too, has to pay for the first energy of the stores that follow the look-ahead.
+        values = simulation.stored_values
+        best = replace(best, cost=best.cost - sum(values[site.store.name] for site in market.outlook().followers))
     stored = zip(market.parameters.stores, simulation.stored_mwh.tolist(), strict=True)
     return MarketDay(
         intervals,

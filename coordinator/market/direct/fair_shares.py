@@ -166,7 +166,7 @@ def _max_min(
             np.append(np.minimum(low - used, 0), np.where(is_free, -taken, -np.inf)),
             np.append(np.maximum(high - used, 0), np.full(count, np.inf)),
         )
-        bounds = np.append(np.minimum(-taken, 0) * may_move, 0), np.append(np.maximum(width - taken, 0) * may_move, 1)
+        bounds = np.append(np.minimum(-taken, 0) * may_move, -1), np.append(np.maximum(width - taken, 0) * may_move, 1)
         program.set_column_bounds(np.arange(count + 1), *bounds)
         try:
             solution = program.solve()

@@ -62,8 +62,8 @@ def _money_slack(days, result, resource, bus):
 def optimal_cost(days, result):
     """The stated cost is that of the dispatch. With an exact forecast, it is that of the program over all hours."""
     cost = sum(_cost(days, result, unit).sum() for unit in days.units)
-    for total in ("production_cost", "net_cost"):
-        if abs(result.totals[total] / cost - 1) > 1e-4:
+    for total, gained in (("production_cost", 0), ("net_cost", result.totals["stored_value"])):
+        if abs((result.totals[total] + gained) / cost - 1) > 1e-4:
             yield f"all intervals and units: {total} is {result.totals[total]:.8g}, but the dispatch costs {cost:.8g}"
     if days.is_exact:
         least = optimum(days).cost
