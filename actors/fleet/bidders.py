@@ -95,8 +95,13 @@ class Store(Bidder):
         target_in: Callable[[int], Target] | None = None,
         rules: MarketRules = USUAL_RULES,
     ) -> None:
-        """`target_in` replaces the store's `targets` while the look-ahead is still being made."""
+        """`target_in` replaces the store's `targets` while the look-ahead is still being made.
+
+        With neither, the store plans alone, from the forecast in `plan`.
+        """
         super().__init__(())
+        if not (target_in or store.targets):
+            store = store.as_price_taker()
         self._store = store
         self._duration_s = plan.duration_s
         self._rules = rules

@@ -287,6 +287,10 @@ class PlannedStore:
     def is_price_taker(self) -> bool:
         return not self.physics
 
+    @property
+    def planned_prices(self) -> tuple[int, ...]:
+        return tuple(target.price_micro_per_mwh for target in self.targets)
+
     def as_price_taker(self) -> PlannedStore:
         return replace(self, physics=())
 
@@ -335,7 +339,7 @@ class FleetPlan:
 
     `owner` submits the offers of all resources. It owns most of them, and acts as the agent of the other owners.
 
-    `forecast_micro_per_mwh` maps the name of each price taker to the prices that it expects, one per interval.
+    `forecast_micro_per_mwh` maps the name of each store to the prices that it expects, one per interval.
     """
 
     region: str

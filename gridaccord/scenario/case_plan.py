@@ -195,9 +195,11 @@ def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str
 def prices_of_stores(
     case: Case, parameters: FleetParameters, resources: Sequence[PlannedResource]
 ) -> dict[str, tuple[int, ...]]:
-    """Return the prices that each price taker can expect if these units and loads bid honestly."""
+    """Return the prices that each store can expect if these units and loads bid honestly."""
     if parameters.forecast is not None:
-        return {site.store.name: parameters.forecast.get(site.bus, ()) for site in parameters.stores}
+        return {
+            at.store.name: at.store.planned_prices or parameters.forecast.get(at.bus, ()) for at in parameters.stores
+        }
     names, by_interval = [one.name for one in resources], zip(*(one.curves for one in resources), strict=True)
     offers = (dict(zip(names, curves, strict=True)) for curves in by_interval)
     return expected_prices(build_dc_network(case.grid), buses_of_resources(case, parameters), offers, parameters.rules)

@@ -288,8 +288,13 @@ class ScenarioMarket:
         def aimed(store: PlannedStore) -> PlannedStore:
             return replace(store, targets=tuple(targets.get(store.name, ())))
 
+        def with_prices(plan: FleetPlan) -> FleetPlan:
+            stores = tuple(map(aimed, plan.stores))
+            prices = {store.name: store.planned_prices for store in stores if store.targets}
+            return replace(plan, stores=stores, forecast_micro_per_mwh={**plan.forecast_micro_per_mwh, **prices})
+
         stores = tuple(replace(site, store=aimed(site.store)) for site in self.parameters.stores)
-        plans = {region: replace(plan, stores=tuple(map(aimed, plan.stores))) for region, plan in self.plans.items()}
+        plans = {region: with_prices(plan) for region, plan in self.plans.items()}
         return replace(self._with(stores=stores), plans=plans)
 
     def focused(self) -> ScenarioMarket:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 
@@ -11,13 +10,13 @@ import pytest
 from actors.fleet.bidders import Store as Bidder
 from actors.fleet.bidders import bidder_of
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import STORES, FleetPlan, PlannedStore
-from actors.fleet.production import stored_price
+from actors.fleet.plan import STORES, FleetPlan
 from actors.fleet.storage import check_store
 from coordinator.interval.statements.topics import Interval
+from gridaccord import Study
 from gridaccord.scenario.market import ScenarioMarket, market_of
-from gridaccord.scenario.scenario import Strategy, read_scenario
-from gridaccord.scenario.stores import HeatPump, OwnStore, Store, Vehicle
+from gridaccord.scenario.scenario import STORE_KEYS, Strategy, read_scenario
+from gridaccord.scenario.stores import Battery, HeatPump, OwnStore, Store, Vehicle
 from tests.gridaccord.support import ROOT
 from topology.case_files import read_case
 from topology.grid import ELECTRICITY, Measure
@@ -34,26 +33,31 @@ def week() -> ScenarioMarket:
     return market_of(EXAMPLE, read_case(EXAMPLE.case))
 
 
-def cost_of_week(plan: FleetPlan, store: PlannedStore, prices: Sequence[int]) -> float:
-    """Return what a device pays at these prices, less the value of the energy that its store gained."""
-    bidder, paid = Bidder(plan, store), 0
-    for number, price in enumerate(prices):
-        curve = bidder.offer(number)
-        power_w = curve.fixed_w + sum(step.width_w for step in curve.steps if step.price_micro_per_mwh <= price)
-        bidder.operate(number, power_w, 0)
-        assert store.limits_in(number).least_wh <= bidder.stored_wh <= store.capacity_wh
-        paid -= power_w * (price - (store.fuel_micro_per_mwh or 0))
-    return (paid - (bidder.stored_wh - store.stored_wh) * stored_price(prices, store)) / MILLION**2
+@cache
+def cost_of_week(careless=""):
+    """Return the net cost of the example, if the device with this name does not plan."""
+    devices = {
+        key: tuple(one.model_copy(update={"plans_ahead": one.resource != careless}) for one in getattr(EXAMPLE, key))
+        for key in STORE_KEYS
+    }
+    totals = Study(EXAMPLE.model_copy(update=devices)).simulate().totals
+    assert totals[["shed_mwh", "missing_mwh"]].tolist() == [0, 0]
+    return totals["net_cost"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("device", EXAMPLE.stores.values(), ids=lambda device: device.resource)
 def test_planning_saves_in_a_week_what_the_guide_says(device: Store) -> None:
-    plan, prices = week().plans[week().region_of_site[device.bus]], week().expected_prices()[device.resource]
-    stores = (device.model_copy(update={"plans_ahead": plans}).planned(plan.intervals) for plans in (False, True))
-    careless, planned = (cost_of_week(plan, store, prices) for store in stores)
-    assert planned < careless
-    assert f"| `{device.resource}` | {careless:,.0f} | {planned:,.0f} |" in PAGE
+    saving = cost_of_week(device.resource) - cost_of_week()
+    assert saving > 0
+    assert f"| `{device.resource}` | {saving:,.0f} |" in PAGE
     assert device.resource.startswith(STORES)
+
+
+def test_a_store_without_targets_plans_alone_from_the_prices_of_its_fleet() -> None:
+    store = Battery(name="b", bus="b", power_mw=1, energy_mwh=1, initial=0, efficiency=1).planned(WEEK[:2])
+    plan = FleetPlan("land", "owner", 0, WEEK[:2], (), (store,), {store.name: (10 * MILLION, 50 * MILLION)})
+    assert Bidder(plan, store).offer(0).steps == ((MILLION, 50 * MILLION),)
 
 
 def test_a_vehicle_never_leaves_with_less_than_it_needs() -> None:
@@ -62,7 +66,7 @@ def test_a_vehicle_never_leaves_with_less_than_it_needs() -> None:
     assert [number for number, one in enumerate(limits[:24]) if one.charge_w] == [0, 1, 2, 3, 4, 20, 21, 22, 23]
     assert [number for number, one in enumerate(limits[:48]) if one.used_wh] == [5, 29]
     slow = vehicle.model_copy(update={"power_mw": 1})
-    with pytest.raises(FleetError, match=r"vehicle-v: it lacks 1.25 MWh in interval 5, even if it always charges"):
+    with pytest.raises(FleetError, match=r"vehicle-v: it lacks 1.26 MWh in interval 5, even if it always charges"):
         check_store(slow.planned(WEEK), HOURS, 3600)
 
 

@@ -86,7 +86,7 @@ def test_without_the_minimum_margin_less_is_traded():
 def test_stores_and_plans_see_the_margins_of_each_hour():
     store = ga.Battery(name="b", bus="bay", power_mw=0.001, energy_mwh=0.001)
     setting = ga.Study(ring(), stores=[store], pricing="flow-based").environment().setting
-    same(np.array(setting.tables.expected_prices["battery-b"]) / 1e6, [20, 25, 10])
+    same([target.price_micro_per_mwh / 1e6 for target in setting.tables.outlook.targets()["battery-b"]], [20, 25, 10])
     # The turbine is needed at 09:00, and at 08:00 only without the minimum margin.
     tables = ring(units=ring()["units"].assign(min_mw=[0, 0, 0, 5, 0, 0]))
     for min_margin, sold_mw in ((0.7, [0, 25, 0]), (0, [155, 25, 0])):

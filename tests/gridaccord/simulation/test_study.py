@@ -53,8 +53,8 @@ def test_a_strategy_without_methods_offers_at_cost():
 
 def test_a_store_of_the_program_buys_ahead():
     result = ga.Study(frames(), stores=[Boiler(name="hot", bus="b", used_mwh=3)]).simulate()
-    assert result.dispatch["storage-hot"].tolist() == pytest.approx([-5, 0])
-    assert result.stored["storage-hot"].tolist() == pytest.approx([4, 1])
+    assert result.dispatch["storage-hot"].tolist() == pytest.approx([-4, 0])
+    assert result.stored["storage-hot"].tolist() == pytest.approx([3, 0])
 
 
 def test_a_simulation_says_what_it_leaves_out():

@@ -51,7 +51,7 @@ def test_without_devices_of_its_own_it_is_what_the_case_is_coupled_to() -> None:
         assert ours.operation.curtailed_mw == pytest.approx(sum(power.mw for power in theirs.curtailed))
 
 
-def test_it_is_the_same_each_time_and_the_seed_moves_what_batteries_expect() -> None:
+def test_it_is_the_same_each_time_and_the_seed_does_not_move_batteries() -> None:
     again = run_day(
         Scenario(name="other", case=JANUARY, intervals=HOURS, seed=1, batteries=SITES).model_copy(
             update={"devices": Scenario(name="x", case=JANUARY).devices.model_copy(update={"flexible_share": 0.0})}
@@ -60,13 +60,13 @@ def test_it_is_the_same_each_time_and_the_seed_moves_what_batteries_expect() -> 
         read_case(JANUARY),
     )
     assert again.intervals == day().intervals
-    assert day(seed=2).intervals != day().intervals
+    assert day(seed=2).totals["net_cost"] == pytest.approx(day().totals["net_cost"])
 
 
 def test_state_of_charge_follows_from_what_batteries_did() -> None:
     found = day()
     moved = sum(one.operation.charged_mw * 0.9**0.5 - one.operation.discharged_mw / 0.9**0.5 for one in found.intervals)
-    assert found.stored_mwh == pytest.approx(400 + moved, rel=1e-2)
+    assert found.stored_mwh == pytest.approx(400 + moved, abs=1e-3)
     assert any(one.operation.charged_mw + one.operation.discharged_mw for one in found.intervals)
 
 

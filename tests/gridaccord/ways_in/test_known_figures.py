@@ -139,12 +139,16 @@ def test_a_store_plans_with_the_prices_of_its_bus():
 
 
 def test_a_run_keeps_the_forecast_with_which_it_began(tmp_path):
-    scenario = ga.Study(folder_of(BEHIND_LINE, tmp_path), stores=[BATTERY], devices={"meters": 9}).scenario
+    stores = [BATTERY.model_copy(update=update) for update in ({"plans_ahead": False}, {"name": "planned"})]
+    scenario = ga.Study(folder_of(BEHIND_LINE, tmp_path), stores=stores, devices={"meters": 9}).scenario
     folder, file = RunFolder(tmp_path / "run"), tmp_path / "run" / "market.json"
     assert prepare(scenario, folder, resume=False).parts == prepare(scenario, folder, resume=True).parts
     assert set(stored_market(folder, scenario).expected_prices()["battery-b"]) == {20e6, 90e6}
     file.write_text(file.read_text().replace('"forecast"', '"unknown"'))
     assert set(stored_market(folder, scenario).expected_prices()["battery-b"]) == {20e6}
+    (tmp_path / "run" / "stores.json").unlink()
+    with pytest.raises(ga.GridAccordError, match=r"stores\.json: the file is missing or damaged; restore it"):
+        prepare(scenario, folder, resume=True)
 
 
 def test_couple_lets_the_stores_of_a_case_bid(tmp_path):
