@@ -53,8 +53,10 @@ _ALWAYS_COUNTED = {
     "Lying": "share_ppm lies from_s until_s shown_per_mille",
     "Late": "share_ppm from_s until_s",
     "PlannedTie": "name shown_per_mille from_s until_s",
+    "Position": "power_w price forecast_w reserve_micro_per_h held held_micro_per_mwh",
+    "Store": "name min_wh max_wh initial_wh final_wh charge_w discharge_w inflow_w charge_ppm discharge_ppm kept_ppm",
 }
-"""The fields that each class had at commit 70d8284. Do not add to this table."""
+"""The fields that each class had at commit 70d8284 or, for the last two, in 0.4.0. Do not add to this table."""
 
 
 def counted_settings(settings: BaseModel) -> dict[str, JsonValue]:
@@ -89,6 +91,8 @@ def counted_repr(value: object) -> str:
         return f"{name}({', '.join(f'{one}={counted_repr(getattr(value, one))}' for one in counted)})"
     if type(value) is tuple and value and is_dataclass(value[0]):
         return f"({', '.join(map(counted_repr, value))}{',' * (len(value) == 1)})"
+    if type(value) is dict:
+        return "{" + ", ".join(f"{key!r}: {counted_repr(item)}" for key, item in value.items()) + "}"
     return repr(value)
 
 

@@ -45,6 +45,7 @@ def test_a_new_field_counts_only_where_it_is_set():
         added: dict = field(default_factory=dict)
 
     assert counted_repr((Late(5, 1, 2),)) == "(Late(share_ppm=5, from_s=1, until_s=2),)"
+    assert counted_repr({3: Late(5, 1, 2)}) == "{3: Late(share_ppm=5, from_s=1, until_s=2)}"
     assert counted_repr((Late(5, added={1: 2}),)) != counted_repr((Late(5),))
 
 
