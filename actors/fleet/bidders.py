@@ -36,6 +36,7 @@ from topology.units import W_PER_MW, watts
 _SECONDS_PER_HOUR = 3600
 _WORD = 1 << 62
 _SLIVER_W = 10
+ANCHOR_W = 2
 
 
 class Bidder:
@@ -195,12 +196,14 @@ class Committed(Bidder):
 
     def offer(self, number: int) -> Curve:
         """Return the cost, at the prices to which the position holds the unit."""
-        return held(self.cost(number), self.course.positions[number])
+        position = self.course.positions[number]
+        curve = held(self.cost(number), position)
+        return _anchored(curve, position) if position.anchors else curve
 
     def operate(self, number: int, power_w: int, price: int) -> None:
         """Note the output."""
         curve = self.curves[number]
-        self.last_w = max(power_w, curve.fixed_w) if curve.highest_w else None
+        self.last_w = min(max(power_w, curve.fixed_w), curve.highest_w) if curve.highest_w else None
 
     def state(self) -> list[int]:
         """Return the last output, if there is one."""
@@ -283,6 +286,18 @@ def held(curve: Curve, position: Position) -> Curve:
                 steps.append(Step(high_w - low_w, min(price, limit) if high_w <= edge_w else price))
         begin_w += width_w
     return replace(curve, steps=tuple(steps))
+
+
+def _anchored(curve: Curve, position: Position) -> Curve:
+    """Return an offer that has the day-ahead price for a few watts on both sides of the position, even at a limit."""
+    if not curve.fixed_w <= position.power_w <= curve.highest_w:
+        return curve
+    low_w = position.power_w - ANCHOR_W
+    below = as_curve(within(as_output(curve), Band(min(curve.fixed_w, low_w), low_w)))
+    above = as_curve(within(as_output(curve), Band(position.power_w + ANCHOR_W, curve.highest_w)))
+    slivers = (Step(ANCHOR_W, position.held_micro_per_mwh + side * HELD_MICRO_PER_MWH) for side in (-1, 1))
+    steps = sorted((*below.steps, *slivers, *above.steps), key=lambda step: step.price_micro_per_mwh)
+    return replace(below, steps=tuple(steps))
 
 
 class Strategic(Bidder):

@@ -110,7 +110,8 @@ class Position:
     price beyond `held_micro_per_mwh`.
 
     A ramp may be exceeded by `tolerance_w` to reach the position, which is rounded. As far as its ramps allow, the
-    unit stays in `corridor_w`, from which it can follow its later schedule.
+    unit stays in `corridor_w`, from which it can follow its later schedule. If no offer is marginal at the positions,
+    one unit `anchors` the day-ahead price.
     """
 
     power_w: int
@@ -121,6 +122,7 @@ class Position:
     held_micro_per_mwh: int = 0
     tolerance_w: int = 0
     corridor_w: tuple[int, int] | None = None
+    anchors: bool = False
 
 
 @dataclass(frozen=True, slots=True)

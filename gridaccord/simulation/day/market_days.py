@@ -34,10 +34,10 @@ from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
 from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.day.instructions import instructions
 from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
-from gridaccord.simulation.day.positions import planned_costs, positions, with_strategies
+from gridaccord.simulation.day.positions import anchoring_units, planned_costs, positions, with_strategies
 from gridaccord.simulation.day.schedules import Expected, Schedule, schedules
 from gridaccord.simulation.day.stores import RunningStores
-from gridaccord.simulation.day.switching import Clear, Trial, restore_balance, switch_fast_start_units
+from gridaccord.simulation.day.switching import Clear, Trial, hand_over, restore_balance, switch_fast_start_units
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray
 from topology.units import watts
@@ -147,6 +147,9 @@ class MarketDays:
         if outages != self._latest.outages:
             self._recommit(outages, may_decommit=has_returned(self._day_ahead.outages, outages))
         trial = self._switch_units(clear)
+        if not (self.has_deviated or self._is_inexact):
+            for name in anchoring_units(self.day, period - self._day_ahead.first, strategies):
+                self.units[name].anchor()
         # A stop that lasts beyond this interval may cause a shortage later, so only a plan can decide it.
         if trial and trial.has_surplus and period != self._surplus_period and self._could_stop(trial):
             self._surplus_period = period
@@ -170,12 +173,23 @@ class MarketDays:
         is_urgent = self._latest is not self._known_to_stores
         self._known_to_stores = self._latest
         self.stores.open(self._opened, self._expected, has_deviated=self.has_deviated, is_urgent=is_urgent)
-        if not units or not (self.has_deviated or needs_corridor or self.day.misses):
+        if not units or not (self.has_deviated or needs_corridor or self._is_inexact):
             return None
-        return restore_balance(units, clear, switch_fast_start_units(units, clear, clear()))
+        trial = hand_over(units, clear, clear())
+        if self.has_deviated or self._is_inexact:
+            trial = switch_fast_start_units(units, clear, trial)
+        return restore_balance(units, clear, trial)
+
+    @property
+    def _is_inexact(self) -> bool:
+        """Whether the positions may fail to balance real time, even if the forecast is right."""
+        scenario = self._setting.scenario
+        has_unplanned_stores = len(self._setting.market.parameters.stores) > len(self.stores.targets)
+        return self.day.misses or scenario.losses or bool(scenario.events) or has_unplanned_stores
 
     def _could_stop(self, trial: Trial) -> bool:
-        return any(unit.is_on and unit.may_be_off and trial.prices[unit.site] < 0 for unit in self.units.values())
+        able = (unit for unit in self.units.values() if unit.is_on and unit.may_be_off)
+        return self.has_deviated and any(trial.prices[unit.site] < 0 for unit in able)
 
     def _begin_day(self, strategies: Mapping[str, Strategic]) -> None:
         index, periods = next(day for day in enumerate(self._days) if self._opened // self._parts in day[1])
@@ -264,7 +278,7 @@ class MarketDays:
             self._failures.append(f"at {time}, the rest of the day could not be committed again: {error}")
             self._latest = _Commitment(self._latest.day, self._latest.first, outages)
             return
-        if outages != self._latest.outages or not day.misses or day.missing_w <= self._latest.day.missing_w:
+        if outages != self._latest.outages or not day.misses:
             self._follow(_Commitment(day, self._opened // self._parts, outages))
 
     def _rest_of_day(self, outages: Values, *, may_decommit: bool) -> PlannedDay:

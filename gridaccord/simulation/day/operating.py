@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from actors.fleet.bidders import Committed, as_curve
+from actors.fleet.bidders import ANCHOR_W, Committed, as_curve
 from actors.fleet.plan import Course, Position
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import start_cost_micro
@@ -21,8 +21,9 @@ from topology.grid import UnitRules
 
 _OFF = Curve(0, ())
 _FAST_START_H = 3.0
+_TRANSITION_PERIODS = 2
 _RAMP_ROOM_W = 1000
-"""A corridor leaves this much of a ramp unused if it can, so that the next interval has a marginal unit."""
+"""Corridors, starts and stops leave this much of a ramp unused if they can, so that some unit is marginal."""
 
 
 def is_fast_start(rules: UnitRules) -> bool:
@@ -46,6 +47,10 @@ class RunningUnit:
         self._on: list[bool] = []
         self.bidder = Committed(self._curves, Course())
         self.is_on = False
+        self._transition = 0
+        """1 if the unit is on its way up to its minimum in the next interval, and -1 if on its way down from it."""
+        self._transitions = 0
+        """The sum of that over the unbroken spell of such intervals that has just passed."""
 
     def begin_day(self, first: int, model: Unit, sold: UnitPlan, *, is_continued: bool) -> None:
         """`model` describes the intervals of real time, from the one with the number `first` on."""
@@ -107,7 +112,7 @@ class RunningUnit:
         if self._wanted[place] or self.model.has_to_run(place):
             self.switch(self._may_be_on)
         else:
-            runs_unplanned = self._is_fast_start and place > 0 and not self._wanted[place - 1]
+            runs_unplanned = self._is_fast_start and place > 0 and not self._wanted[place - 1] and not self._transitions
             self.switch(self.state.on and self._may_be_on and (runs_unplanned or not self._may_pause))
 
     def switch(self, is_on: bool, *, is_released: bool = False) -> None:
@@ -115,10 +120,38 @@ class RunningUnit:
         number = self._first + self._place
         self.is_on = is_on
         self._is_released = is_released
+        self._transition = 0
         self._curves[number] = as_curve(self._output(is_released=is_released)) if is_on else _OFF
         corridor_w = self._corridor_w if is_on and not is_released else None
         if corridor_w != self.position.corridor_w:
             self.bidder.course.positions[number] = replace(self.position, corridor_w=corridor_w)
+
+    def anchor(self) -> None:
+        """Let the unit keep the day-ahead price in the next interval."""
+        self.bidder.course.positions[self._first + self._place] = replace(self.position, anchors=True)
+
+    @property
+    def may_take_longer(self) -> bool:
+        """Whether the unit is starting or stopping, and may spread that over intervals shorter than a period."""
+        if self._parts == 1 or self._transition or abs(self._transitions) >= _TRANSITION_PERIODS * self._parts:
+            return False
+        return self._may_be_on and (self.is_on != self.state.on or (self.is_on and self._transitions > 0))
+
+    def take_longer(self, imbalance_w: int) -> None:
+        """Run below the minimum: a starting unit by about the system's surplus, a stopping one with its shortage."""
+        output = self._output()
+        is_starting = self.is_on
+        power_w = output.min_w - imbalance_w - _RAMP_ROOM_W if is_starting else imbalance_w + _RAMP_ROOM_W
+        if 0 < power_w < output.min_w:
+            self.switch(True, is_released=True)
+            self._curves[self._first + self._place] = Curve(power_w, (), output.min_cost_micro_per_h)
+            self._transition = 1 if is_starting else -1
+
+    def beyond_ramp_w(self, *, is_upward: bool) -> int:
+        """Return the power that the unit cannot reach in the next interval, but later."""
+        limits = self._curves[self._first + self._place]
+        reach = self.bidder.cost(self._first + self._place)
+        return limits.highest_w - reach.highest_w if is_upward else reach.fixed_w - limits.fixed_w
 
     @property
     def is_restricted(self) -> bool:
@@ -130,7 +163,7 @@ class RunningUnit:
     @property
     def may_switch(self) -> bool:
         """Whether the unit may do the opposite of `is_on` in the next interval."""
-        return self._may_pause if self.is_on else self._may_be_on
+        return not self._transition and (self._may_pause if self.is_on else self._may_be_on)
 
     @property
     def has_choice(self) -> bool:
@@ -201,6 +234,9 @@ class RunningUnit:
 
     def close(self, power_w: int) -> None:
         """End the interval. The bidder must have been operated."""
+        if self.position.anchors and abs(power_w - self.position.power_w) <= ANCHOR_W:
+            power_w = self.position.power_w
+        self._transitions = self._transition and self._transitions + self._transition
         self._on.append(self.is_on)
         self._power_w.append(power_w)
         lasted, last_w = self.state.intervals if self.is_on == self.state.on else 0, self.bidder.last_w or 0

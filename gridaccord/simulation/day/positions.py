@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 
-from actors.fleet.bidders import as_curve, as_output
+from actors.fleet.bidders import ANCHOR_W, as_curve, as_output
 from actors.fleet.plan import Position
 from actors.fleet.production import operation
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH
+from coordinator.commitment.bands import Band
 from coordinator.commitment.costs import day_cost_micro
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import SECONDS_PER_HOUR, Output, Unit
@@ -86,11 +87,38 @@ def positions(
 def _held(position: Position, offered: Output, rules: MarketRules) -> Position:
     """Return a position that says whether the unit would rather have sold more or less at its price."""
     price = position.price >> PRICE_BITS
-    least_w, most_w = (
-        offered.min_w + sum(width_w for width_w, asked in offered.steps if asked < price + slack)
-        for slack in (-_SAME_MICRO_PER_MWH, _SAME_MICRO_PER_MWH)
-    )
+    least_w, most_w = _best_power_w(offered, price)
     floor = rules.price_floor_micro_per_mwh + HELD_MICRO_PER_MWH
     cap = rules.price_cap_micro_per_mwh - HELD_MICRO_PER_MWH
     held = (position.power_w > most_w) - (position.power_w < least_w)
-    return replace(position, held=held, held_micro_per_mwh=min(max(price, floor), cap)) if held else position
+    return replace(position, held=held, held_micro_per_mwh=min(max(price, floor), cap))
+
+
+def _best_power_w(offered: Output, price_micro_per_mwh: int) -> Band:
+    """Return the range in which an offer earns most at a price."""
+    limits = (price_micro_per_mwh - _SAME_MICRO_PER_MWH, price_micro_per_mwh + _SAME_MICRO_PER_MWH)
+    return Band(*(offered.min_w + sum(w for w, asked in offered.steps if asked < limit) for limit in limits))
+
+
+def anchoring_units(day: PlannedDay, period: int, strategic: Collection[str]) -> Iterator[str]:
+    """Yield a running unit of each region whose prices no marginal offer sets, as when demand just fills a unit.
+
+    A whole range of prices is then optimal, which may reach the value of lost load.
+    """
+    if any(inputs.curved for inputs in day.inputs.values()):
+        return
+    sold = {position.name: position for priced in day.priced.values() for position in priced.positions}
+    price_at = {site: prices[period] for priced in day.priced.values() for site, prices in priced.prices}
+    offered = {unit.name: unit.output(period) or Output(0) for _, unit, plan in day.units if plan.on[period]}
+    offered |= {bid.id: Output.of(bid) for inputs in day.inputs.values() for bid in inputs.offers[period] if bid.steps}
+    marginal_prices = []
+    for name, output in offered.items():
+        price = price_at[sold[name].site]
+        low_w, high_w = _best_power_w(output, price)
+        if low_w + ANCHOR_W < sold[name].power_w[period] < high_w - ANCHOR_W:
+            marginal_prices.append(price)
+    for region, inputs in day.inputs.items():
+        prices = (prices[period] for _, prices in day.priced[region].prices)
+        if not any(abs(price - marginal) <= HELD_MICRO_PER_MWH for price in prices for marginal in marginal_prices):
+            running = (unit.name for unit in inputs.assets.units if sold[unit.name].power_w[period] > ANCHOR_W)
+            yield from [name for name in running if name not in strategic][:1]

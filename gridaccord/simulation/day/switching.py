@@ -81,14 +81,7 @@ def restore_balance(units: Sequence[RunningUnit], clear: Clear, trial: Trial) ->
 
     Running units first offer all that they can reach. Then the cheapest units start, and the dearest stop.
     """
-    if not trial.is_balanced and (restricted := [unit for unit in units if unit.is_restricted]):
-        for unit in restricted:
-            unit.switch(True, is_released=True)
-        if (released := clear()).relieves(trial, may_add_surplus=True):
-            trial = released
-        else:
-            for unit in restricted:
-                unit.switch(True)
+    trial = _release(units, clear, trial)
     # The last pass stops units to make room for those that the second has started.
     for may_add_surplus in (False, True, False):
         if trial.is_balanced:
@@ -97,9 +90,50 @@ def restore_balance(units: Sequence[RunningUnit], clear: Clear, trial: Trial) ->
         for unit in [unit for unit in able if not unit.is_on] + [unit for unit in reversed(able) if unit.is_on]:
             if trial.is_balanced or (trial.prices[unit.site] > 0) == unit.is_on:
                 continue
-            unit.switch(not unit.is_on, is_released=True)
-            if (switched := clear()).relieves(trial, may_add_surplus=may_add_surplus):
+            was_on = unit.is_on
+            unit.switch(not was_on, is_released=True)
+            switched = _slow_down(unit, units, clear, clear())
+            if switched.relieves(trial, may_add_surplus=may_add_surplus):
                 trial = switched
             else:
-                unit.switch(not unit.is_on, is_released=True)
+                unit.switch(was_on, is_released=True)
+    return trial
+
+
+def hand_over(units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
+    """Slow down the starts and stops that the ramps of the other units cannot follow. Return the last trial.
+
+    A plan gives those units a whole period for it, but an interval of real time may be shorter.
+    """
+    if switching := [unit for unit in units if unit.may_take_longer]:
+        trial = _release(units, clear, trial)
+    for unit in switching:
+        trial = _slow_down(unit, units, clear, trial)
+    return trial
+
+
+def _slow_down(unit: RunningUnit, units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
+    is_starting = unit.is_on
+    imbalance_w = round(trial.surplus_w if is_starting else trial.shortage_w)
+    if not unit.may_take_longer or imbalance_w <= _ROUNDING_W:
+        return trial
+    if imbalance_w > sum(other.beyond_ramp_w(is_upward=not is_starting) for other in units):
+        return trial
+    unit.take_longer(imbalance_w)
+    if (slower := clear()).relieves(trial, may_add_surplus=False):
+        return slower
+    unit.switch(is_starting, is_released=True)
+    return trial
+
+
+def _release(units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
+    """Let all running units offer what they can reach, if that relieves an imbalance."""
+    if trial.is_balanced or not (restricted := [unit for unit in units if unit.is_restricted]):
+        return trial
+    for unit in restricted:
+        unit.switch(True, is_released=True)
+    if (released := clear()).relieves(trial, may_add_surplus=True):
+        return released
+    for unit in restricted:
+        unit.switch(True)
     return trial

@@ -139,6 +139,31 @@ def test_a_ramp_that_the_plan_uses_up_does_not_set_the_price_of_lost_load(minute
     assert result.prices["south"].max() < 60.01
 
 
+def at_limits():
+    """Demand is just the maximum of coal, then its minimum, and then its maximum with the minimum of gas."""
+    return two_areas(PLANTS, {"demand:south": [100] * 3 + [40] * 3 + [140] * 2}, rules=GAS_IS_OFF)
+
+
+def test_real_time_keeps_the_day_ahead_price_if_no_unit_is_marginal():
+    result = simulated(at_limits())
+    assert_columns(result.prices, south=result.day_ahead_prices["south"].tolist())
+    assert result.dispatch["coal"].tolist() == [100] * 3 + [40] * 3 + [100] * 2
+
+
+def with_hand_over():
+    """Gas runs for an hour. Coal can make room for its minimum within an hour, but not within a part of one."""
+    rules = {unit: {"ramp_up_mw_per_h": 40, "ramp_down_mw_per_h": 40} for unit in PLANTS}
+    return two_areas(PLANTS, {"demand:south": [90, 120, 90, 60]}, rules=rules)
+
+
+def test_a_start_or_stop_takes_as_many_short_intervals_as_the_other_ramps_need():
+    with pytest.warns(UserWarning, match="minimum"):
+        result = simulated(with_hand_over(), real_time_minutes=15)
+    assert_columns(result.prices, south=[20] * 16)
+    assert result.dispatch["coal"].diff().abs().max() <= 10
+    assert result.dispatch["gas"].iloc[[0, 7, -1]].tolist() == [0, 40, 0]
+
+
 @pytest.mark.parametrize(("first", "hours"), [("2025-03-29 20:00", [4, 23, 5]), ("2025-10-25 20:00", [4, 25, 3])])
 def test_market_days_begin_at_local_midnight(first, hours):
     forecast = {"demand:south": [80] * 32}
