@@ -18,7 +18,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.day_ahead import as_planned, make_plans, plans_for_chains, store_plans, stored_plans
 from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
-from gridaccord.runner.real_time import rehearse, store_real_time, stored_real_time
+from gridaccord.runner.real_time import anchor_ratings_w, rehearse, store_real_time, stored_real_time
 from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runner.run_market import store_market, stored_market, with_stored_targets
 from gridaccord.scenario.case_plan import case_intervals
@@ -87,7 +87,16 @@ def prepare(
         stores = stores_of(scenario, market.case, market.intervals)
         ports, tree = _ports(scenario), groups if is_tree else None
         write_consortium(
-            scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium, tree
+            scenario,
+            market.region_of_site,
+            market.intervals,
+            stores,
+            meters,
+            ports,
+            folder.consortium,
+            tree,
+            load_buses=sorted({*market.case.load_buses} - {*case.load_buses}) if case and market.ahead else (),
+            ratings_w=anchor_ratings_w(market),
         )
     return Run(
         scenario,

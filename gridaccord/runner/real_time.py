@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from pydantic import TypeAdapter, ValidationError
 
+from actors.fleet.bidders import ANCHOR_W
 from actors.fleet.plan import Course, Target
 from coordinator.commitment.model import Unit
 from coordinator.commitment.stage import Say
@@ -16,6 +17,7 @@ from coordinator.day_ahead.books import Instruction
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.interval_genesis import unit_ratings_w
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.market import ScenarioMarket
@@ -68,6 +70,16 @@ def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay]
         tuple(instruction for day in stages.accounts.passed for instruction in day.instructions),
     )
     return list(stages.planned), real_time, stages.stores.targets
+
+
+def anchor_ratings_w(market: ScenarioMarket) -> dict[str, int]:
+    """Return the ratings that the connections of units need if they anchor a price, even at their maximum."""
+    ratings_w = unit_ratings_w(market.case)
+    return {
+        name: ratings_w[name] + ANCHOR_W
+        for name, course in market.parameters.courses.items()
+        if any(position.anchors for position in course.positions.values())
+    }
 
 
 def store_real_time(folder: RunFolder, real_time: RealTime) -> None:

@@ -28,7 +28,13 @@ from coordinator.node.setup.consortium import (
 from coordinator.node.setup.contract_file import ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import checked_chain_name
-from coordinator.node.setup.interval_genesis import RENEWABLE_KINDS, ExtraResource, IntervalSettings, TieMeters
+from coordinator.node.setup.interval_genesis import (
+    RENEWABLE_KINDS,
+    Connection,
+    ExtraResource,
+    IntervalSettings,
+    TieMeters,
+)
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ChainRole
 from coordinator.node.setup.sections.day_ahead import DayAheadSettings
@@ -37,6 +43,8 @@ from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
 from gridaccord.scenario.scenario import Scenario, meters_ties
 from gridaccord.scenario.stores import Store
+from topology.grid import load_name
+from topology.units import W_PER_MW
 
 HUB = "hub"
 HOUSEHOLD = "household"
@@ -75,6 +83,7 @@ def _interval_settings(
     owners: dict[str, str],
     extra: tuple[ExtraResource, ...],
     contracts: tuple[ContractTerms, ...],
+    ratings_w: Mapping[str, int],
 ) -> IntervalSettings:
     market, first = scenario.market, intervals[0]
     return IntervalSettings(
@@ -92,6 +101,7 @@ def _interval_settings(
         stepper=owners,
         owners=owners,
         resources=extra,
+        connections={name: Connection(injects_mw=rating_w / W_PER_MW) for name, rating_w in ratings_w.items()},
         renewable_kinds=(*RENEWABLE_KINDS, HOUSEHOLD),
         collateral=market.collateral,
         step_s=market.step_s,
@@ -160,18 +170,23 @@ def write_consortium(
     ports: Sequence[int],
     output: Path,
     groups: Groups | None = None,
+    *,
+    load_buses: Sequence[str] = (),
+    ratings_w: Mapping[str, int] | None = None,
 ) -> None:
     """Write the folders of all organizations to `output`, which must not exist yet.
 
     `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if they form
-    a tree. Raises ConfigurationError.
+    a tree. `load_buses` have loads that the case's files lack, and `ratings_w` replace the most power of units.
+    Raises ConfigurationError.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     for region in regions:
         _check_region_name(scenario, region)
     owners = {region: owner_of(scenario, regions, region) for region in regions}
     homes = _of_households(scenario, region_of_bus, owners)
-    extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes)
+    loads = (ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in load_buses)
+    extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes, *loads)
     contracts = contracts_of(scenario, case_intervals(intervals))
     parties = {party for one in contracts for party in (one.payer, one.payee)} & {*scenario.organizations}
     others = {region: _other_participants(scenario, region_of_bus, region) for region in regions}
@@ -222,7 +237,7 @@ def write_consortium(
             for name, port in zip(scenario.organizations, ports, strict=True)
         ),
         chains=(hub, *chains.values()),
-        intervals=_interval_settings(scenario, intervals, owners, extra, contracts),
+        intervals=_interval_settings(scenario, intervals, owners, extra, contracts, ratings_w or {}),
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
     )

@@ -37,7 +37,13 @@ from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
 from gridaccord.simulation.day.positions import anchoring_units, planned_costs, positions, with_strategies
 from gridaccord.simulation.day.schedules import Expected, Schedule, schedules
 from gridaccord.simulation.day.stores import RunningStores
-from gridaccord.simulation.day.switching import Clear, Trial, hand_over, restore_balance, switch_fast_start_units
+from gridaccord.simulation.day.switching import (
+    Clear,
+    Trial,
+    continue_transitions,
+    restore_balance,
+    switch_fast_start_units,
+)
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray
 from topology.units import watts
@@ -175,7 +181,7 @@ class MarketDays:
         self.stores.open(self._opened, self._expected, has_deviated=self.has_deviated, is_urgent=is_urgent)
         if not units or not (self.has_deviated or needs_corridor or self._is_inexact):
             return None
-        trial = hand_over(units, clear, clear())
+        trial = continue_transitions(units, clear, clear())
         if self.has_deviated or self._is_inexact:
             trial = switch_fast_start_units(units, clear, trial)
         return restore_balance(units, clear, trial)

@@ -131,6 +131,12 @@ class RunningUnit:
         self.bidder.course.positions[self._first + self._place] = replace(self.position, anchors=True)
 
     @property
+    def is_overdue(self) -> bool:
+        """Whether a start or stop has begun earlier, or has been put off for half a period."""
+        earlier = max(self._place - self._parts // 2, 0)
+        return self.may_take_longer and (bool(self._transitions) or self._wanted[earlier] == self.is_on)
+
+    @property
     def may_take_longer(self) -> bool:
         """Whether the unit is starting or stopping, and may spread that over intervals shorter than a period."""
         if self._parts == 1 or self._transition or abs(self._transitions) >= _TRANSITION_PERIODS * self._parts:

@@ -79,40 +79,43 @@ def switch_fast_start_units(units: Iterable[RunningUnit], clear: Clear, trial: T
 def restore_balance(units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
     """Let any unit leave its plan, within its rules, to relieve a shortage or a surplus. Return the last trial.
 
-    Running units first offer all that they can reach. Then the cheapest units start, and the dearest stop.
+    Running units first offer all that they can reach. Then units switch if that makes nothing worse. As a last resort,
+    starts and stops take longer, and a start may cause a surplus.
     """
+    trial = _switch(units, clear, _release(units, clear, trial), is_last_resort=False)
     trial = _release(units, clear, trial)
-    # The last pass stops units to make room for those that the second has started.
-    for may_add_surplus in (False, True, False):
-        if trial.is_balanced:
-            break
-        able = sorted((unit for unit in units if unit.may_switch), key=lambda unit: unit.cost_per_mwh)
-        for unit in [unit for unit in able if not unit.is_on] + [unit for unit in reversed(able) if unit.is_on]:
-            if trial.is_balanced or (trial.prices[unit.site] > 0) == unit.is_on:
-                continue
-            was_on = unit.is_on
-            unit.switch(not was_on, is_released=True)
-            switched = _slow_down(unit, units, clear, clear())
-            if switched.relieves(trial, may_add_surplus=may_add_surplus):
-                trial = switched
-            else:
-                unit.switch(was_on, is_released=True)
+    for unit in units:
+        trial = _slow_down(unit, units, clear, trial)
+    return _switch(units, clear, trial, is_last_resort=True)
+
+
+def continue_transitions(units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
+    """Go on with the starts and stops that are overdue. Return the last trial."""
+    for unit in (unit for unit in units if unit.is_overdue):
+        trial = _slow_down(unit, units, clear, _release(units, clear, trial))
     return trial
 
 
-def hand_over(units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
-    """Slow down the starts and stops that the ramps of the other units cannot follow. Return the last trial.
-
-    A plan gives those units a whole period for it, but an interval of real time may be shorter.
-    """
-    if switching := [unit for unit in units if unit.may_take_longer]:
-        trial = _release(units, clear, trial)
-    for unit in switching:
-        trial = _slow_down(unit, units, clear, trial)
+def _switch(units: Sequence[RunningUnit], clear: Clear, trial: Trial, *, is_last_resort: bool) -> Trial:
+    """Start the cheapest units, and then stop the dearest, as far as each relieves the imbalance."""
+    if trial.is_balanced:
+        return trial
+    able = sorted((unit for unit in units if unit.may_switch), key=lambda unit: unit.cost_per_mwh)
+    for unit in [unit for unit in able if not unit.is_on] + [unit for unit in reversed(able) if unit.is_on]:
+        was_on = unit.is_on
+        if trial.is_balanced or (trial.prices[unit.site] > 0) == was_on:
+            continue
+        unit.switch(not was_on, is_released=True)
+        switched = _slow_down(unit, units, clear, clear()) if is_last_resort else clear()
+        if switched.relieves(trial, may_add_surplus=is_last_resort):
+            trial = switched
+        else:
+            unit.switch(was_on, is_released=True)
     return trial
 
 
 def _slow_down(unit: RunningUnit, units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
+    """Spread a start or stop that the other units' ramps cannot follow. A plan gives them a whole period for it."""
     is_starting = unit.is_on
     imbalance_w = round(trial.surplus_w if is_starting else trial.shortage_w)
     if not unit.may_take_longer or imbalance_w <= _ROUNDING_W:

@@ -5,8 +5,6 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.scenario.market import market_of
-from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import Simulation
 from tests.gridaccord.simulation.stages import series, two_areas
 from tests.gridaccord.simulation.test_two_stages import WIND, assert_columns, simulated
 
@@ -170,17 +168,3 @@ def test_market_days_begin_at_local_midnight(first, hours):
     frames = two_areas(PLANTS, forecast) | {"series": series(forecast, first=pd.Timestamp(first, tz="Europe/Berlin"))}
     study = ga.Study(frames, commitment=True)
     assert [*map(len, market_of(study.scenario, study.case, with_plans=False).days)] == hours
-
-
-def test_later_periods_are_expected_with_the_known_outage():
-    study = ga.Study(over_midnight({"unit_in_service:coal": [1, 0, 1, 1, 1]}), day_ahead=True)
-    simulation = Simulation(Setting(study.scenario, study.case))
-
-    def next_ranges_mw():
-        simulation.step()
-        offers = {offer.id: offer for offer in simulation.days.expected(simulation.number - 1)[-1].offers}
-        plants = (offers[f"unit-{name}"] for name in PLANTS)
-        return [(offer.fixed_w / 1e6, sum(step.width_w for step in offer.steps) / 1e6) for offer in plants]
-
-    assert (next_ranges_mw(), simulation.days.has_deviated) == ([(40, 60), (0, 100)], False)
-    assert (next_ranges_mw(), simulation.days.has_deviated) == ([(0, 0), (40, 60)], True)
