@@ -406,7 +406,6 @@ def _plans(plan: bool | None, settings: Settings) -> bool:
         Option.COMMITMENT: ("--commitment", settings.commitment),
         Option.DAY_AHEAD: ("--day-ahead", settings.day_ahead),
         Option.PLAN: ("--plan", plan),
-        Option.CO2_PRICE: ("--co2-price", settings.co2_price > 0),
         Option.RELAXED_MINIMUMS: ("--relax-minimum", settings.relax_minimum),
         Option.KEPT_MINIMUMS: ("--keep-minimum", settings.relax_minimum is False),
         Option.LOOK_AHEAD: ("--look-ahead", settings.look_ahead_h != LOOK_AHEAD_H),
