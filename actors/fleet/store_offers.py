@@ -89,8 +89,9 @@ def _bids(
     sliver_w = beyond_w = 0
     if abs(aimed_w - planned_w) <= ROUNDING_W:
         if planned_w:
-            sliver_w = min(max(abs(planned_w) // PER_MILLE, _LEAST_SLIVER_W), _MOST_SLIVER_W)
-            beyond_w = max(min(sliver_w, _MOST_SLIVER_W * MILLION // physics.charge_ppm), 1)
+            sliver_w = _MOST_SLIVER_W
+            most_beyond_w = _MOST_SLIVER_W * MILLION // max(physics.charge_ppm, MILLION)
+            beyond_w = max(min(abs(planned_w) // PER_MILLE, most_beyond_w), _LEAST_SLIVER_W)
             planned_w = min(max(aimed_w, -limits.discharge_w), limits.charge_w)
         elif _is_indifferent(physics, target.value_micro_per_mwh, expected):
             sliver_w = _LEAST_SLIVER_W
@@ -102,7 +103,7 @@ def _bids(
         needed_w = 0
     least_w = min(max(needed_w, -limits.discharge_w), limits.charge_w)
     most_w = max(min(room_w, limits.charge_w), least_w)
-    reserved_w = reaching(target.reserved_level)
+    reserved_w = reaching(target.reserved_level) - _LEAST_SLIVER_W
     if aimed_w == planned_w:
         reserved_w = min(reserved_w, planned_w)
     scale = daily_energy(store, number)

@@ -31,7 +31,7 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval,
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
 from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days, store_name
-from gridaccord.scenario.day_ahead.look_ahead import hours_after, looking_ahead
+from gridaccord.scenario.day_ahead.look_ahead import hours_after, look_ahead_hours, looking_ahead
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
@@ -244,16 +244,20 @@ class ScenarioMarket:
 
         `begin` gives each region its first state, and `update` adds to a forecast what has become known since.
         """
-        horizon = slice(numbers.start, hours_after(self.intervals, numbers, self.look_ahead_h).stop)
+        horizon = slice(numbers.start, self._look_ahead(numbers).stop)
         intervals = list(self.intervals)
         intervals[horizon] = map(update, intervals[horizon])
         inputs = self._looking_ahead(numbers.start, len(numbers), replace(self, intervals=tuple(intervals)))
         inputs = {region: begin(day) for region, day in inputs.items()}
         return planned_day(intervals[horizon], inputs, self._cut_with, self.parameters.rules, say)
 
+    def _look_ahead(self, day: range) -> range:
+        hours = look_ahead_hours(self.case, self.look_ahead_h, has_stores=bool(self.outlook().followers))
+        return hours_after(self.intervals, day, hours)
+
     def _looking_ahead(self, first: int, count: int, known: ScenarioMarket | None = None) -> dict[str, RegionDay]:
         given = self.region_days(first, count, known)
-        later = hours_after(self.intervals, range(first, first + count), self.look_ahead_h)
+        later = self._look_ahead(range(first, first + count))
         ahead = self.region_days(later.start, len(later), known) if later else {}
         worth_of = self.outlook().recorded_values(later.stop)
         return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}

@@ -360,7 +360,10 @@ class Scenario(Strict):
     commitment: bool = False
     """Whether a day-ahead stage decides which units run, within their minimums, ramps and minimum times."""
     look_ahead_h: Annotated[int, Field(ge=0, le=LOOK_AHEAD_MAX_H)] = LOOK_AHEAD_H
-    """With `commitment`, the hours after each day that its plan takes into account. They bind nobody."""
+    """With `commitment`, the hours after each day that its plan takes into account. They bind nobody.
+
+    The default, 12, becomes 24 for a case with stores and at most ten planned units.
+    """
     day_ahead: bool = False
     """Whether energy and reserve are sold a day ahead, and deviations in real time. It sets `commitment`."""
     forecast_errors: ForecastErrors | None = None

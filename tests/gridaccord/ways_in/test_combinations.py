@@ -58,7 +58,6 @@ FLAGS = {
     Option.KEPT_MINIMUMS: "--keep-minimum",
     Option.RELAXED_MINIMUMS: "--relax-minimum",
     Option.SAVED: "--saved",
-    Option.CO2_PRICE: "--co2-price=9",
     Option.MANY_SEGMENTS: f"--segments={STEPS_MAX + 1}",
     Option.VOLTAGE: "--voltage",
     Option.MESHED_VOLTAGE: "--voltage",
