@@ -183,15 +183,17 @@ class Committed(Bidder):
         position = self.course.positions[number]
         limits = Band(curve.fixed_w, curve.highest_w)
         band = limits
+        spare_w = position.tolerance_w // 2
         if self.last_w is not None:
             low_w = self.last_w - ramps_w[1]
             high_w = self.last_w + ramps_w[0]
-            spare_w = position.tolerance_w // 2
             if low_w - spare_w <= position.power_w <= high_w + spare_w:
                 low_w = min(low_w, position.power_w - spare_w)
                 high_w = max(high_w, position.power_w + spare_w)
             band = _clipped((low_w, high_w), band)
-        band = _clipped(position.corridor_w or band, band)
+        if position.corridor_w:
+            low_w, high_w = position.corridor_w
+            band = _clipped((min(low_w, band.high_w - spare_w), max(high_w, band.low_w + spare_w)), band)
         return curve if band == limits else as_curve(within(as_output(curve), band))
 
     def offer(self, number: int) -> Curve:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -58,7 +58,7 @@ Clear = Callable[[], Trial]
 """Clears the present offers of the next interval."""
 
 
-def switch_fast_start_units(units: Iterable[RunningUnit], clear: Clear, trial: Trial) -> Trial:
+def switch_fast_start_units(units: Sequence[RunningUnit], clear: Clear, trial: Trial) -> Trial:
     """Start or stop, one by one, the units that have a choice, if that lowers the cost. Return the last trial.
 
     A unit is tried once, and only if the price at its site speaks for it. The cheapest starts come first.
@@ -67,12 +67,15 @@ def switch_fast_start_units(units: Iterable[RunningUnit], clear: Clear, trial: T
     while wanting := [unit for unit in untried if unit.gains_by_running(trial.prices[unit.site]) != unit.is_on]:
         unit = min(wanting, key=lambda unit: unit.cost_per_mwh)
         untried.remove(unit)
-        unit.switch(not unit.is_on)
+        was_on = unit.is_on
+        unit.switch(not was_on)
         switched = clear()
         if switched.cost_per_h + unit.start_cost_per_h < trial.cost_per_h - _LEAST_SAVING_PER_H:
             trial = switched
+        elif was_on and unit.is_overdue and (slower := _slow_down(unit, units, clear, switched)) is not switched:
+            trial = slower
         else:
-            unit.switch(not unit.is_on)
+            unit.switch(was_on)
     return trial
 
 
@@ -83,7 +86,6 @@ def restore_balance(units: Sequence[RunningUnit], clear: Clear, trial: Trial) ->
     starts and stops take longer, and a start may cause a surplus.
     """
     trial = _switch(units, clear, _release(units, clear, trial), is_last_resort=False)
-    trial = _release(units, clear, trial)
     for unit in units:
         trial = _slow_down(unit, units, clear, trial)
     return _switch(units, clear, trial, is_last_resort=True)
@@ -106,7 +108,9 @@ def _switch(units: Sequence[RunningUnit], clear: Clear, trial: Trial, *, is_last
         if trial.is_balanced or (trial.prices[unit.site] > 0) == was_on:
             continue
         unit.switch(not was_on, is_released=True)
-        switched = _slow_down(unit, units, clear, clear()) if is_last_resort else clear()
+        switched = _release(units, clear, clear())
+        if is_last_resort:
+            switched = _slow_down(unit, units, clear, switched)
         if switched.relieves(trial, may_add_surplus=is_last_resort):
             trial = switched
         else:
@@ -123,7 +127,7 @@ def _slow_down(unit: RunningUnit, units: Sequence[RunningUnit], clear: Clear, tr
     if imbalance_w > sum(other.beyond_ramp_w(is_upward=not is_starting) for other in units):
         return trial
     unit.take_longer(imbalance_w)
-    if (slower := clear()).relieves(trial, may_add_surplus=False):
+    if (slower := _release(units, clear, clear())).relieves(trial, may_add_surplus=False):
         return slower
     unit.switch(is_starting, is_released=True)
     return trial

@@ -171,12 +171,14 @@ class Monitor:
         fixed_w = cleared.offers.fixed_w.tolist()
         for place, unit in self._planned.items():
             if previous is None:
-                unit.begin(interval.start_s)
+                unit.begin(interval.start_s, interval.duration_s)
             causes = self._hindered.pop(place, None)
             if diagnosis and power_w[place] < fixed_w[place]:
                 causes = self._hindered[place] = diagnosis.causes(SURPLUS, cleared.site[place])
             name = self._roster.shown[place]
             for kind, excess in unit.broken_limits(interval, previous, power_w[place], fixed_w[place]):
+                if not causes and unit.is_in_transition(interval, fixed_w[place]):
+                    causes = {"gradual start or stop of {}, because other units ramp slowly": [name]}
                 self.log.add(kind, interval, {name: excess}, causes or {"the offers of {} ignored this limit": [name]})
         for place, unit in self._planned.items():
             unit.operate(interval, power_w[place], fixed_w[place])

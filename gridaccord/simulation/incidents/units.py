@@ -32,7 +32,7 @@ class WatchedUnit:
     is_on: bool | None = None
     switched_s: int | None = None
 
-    def begin(self, start_s: int) -> None:
+    def begin(self, start_s: int, duration_s: int) -> None:
         """Begin in the first state of the plan. Later in its day, the state is unknown."""
         before = self.model.before
         self.last_w = self.is_on = self.switched_s = None
@@ -41,7 +41,7 @@ class WatchedUnit:
             self.switched_s = start_s - before.intervals * self.period_s
             if not before.on:
                 self.last_w = 0
-            elif before.power_w and before.power_w[0] == before.power_w[1]:
+            elif before.power_w and before.power_w[0] == before.power_w[1] and duration_s == self.period_s:
                 self.last_w = before.power_w[0]
 
     def range_w(self, interval: MarketInterval) -> tuple[int, int]:
@@ -60,6 +60,11 @@ class WatchedUnit:
         if not self.is_on:
             highest_w = self.model.start_w if self.range_w(interval)[0] else max(highest_w, self.model.start_w)
         return self.last_w - self.model.ramp_down_w * share, highest_w
+
+    def is_in_transition(self, interval: MarketInterval, fixed_w: int) -> bool:
+        """Return whether a start or stop takes several short intervals, given where the unit's offer begins."""
+        least_w = self.range_w(interval)[0] - ROUNDING_W
+        return interval.duration_s < self.period_s and any(0 < w < least_w for w in (fixed_w, self.last_w or 0))
 
     def broken_limits(
         self, interval: MarketInterval, previous: MarketInterval | None, power_w: float, fixed_w: int

@@ -116,6 +116,7 @@ def test_drawn_errors_come_on_top_of_an_outage():
     assert_columns(result.dispatch, gas=[0, *demand_mw.iloc[1:]])
 
 
+@pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("before", [{}, {"power_before_mw": 70}])
 def test_quarter_hours_make_no_scarcity_where_ramps_can_follow_the_hours(before):
     rules = {"coal": {"ramp_up_mw_per_h": 40, "ramp_down_mw_per_h": 40} | before}
@@ -155,11 +156,19 @@ def with_hand_over():
 
 
 def test_a_start_or_stop_takes_as_many_short_intervals_as_the_other_ramps_need():
-    with pytest.warns(UserWarning, match="minimum"):
+    with pytest.warns(UserWarning, match="gradual start or stop of gas"):
         result = simulated(with_hand_over(), real_time_minutes=15)
     assert_columns(result.prices, south=[20] * 16)
     assert result.dispatch["coal"].diff().abs().max() <= 10
     assert result.dispatch["gas"].iloc[[0, 7, -1]].tolist() == [0, 40, 0]
+
+
+@pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+@pytest.mark.parametrize("quick", [True, False])
+def test_a_needless_unit_stops_although_no_ramp_replaces_it_in_one_interval(quick):
+    rules = {"coal": {"ramp_up_mw_per_h": 40}, "gas": {"quick": quick}}
+    result = simulated(two_areas(PLANTS, {"demand:south": [110, 90, 90]}, rules=rules), real_time_minutes=15)
+    assert result.dispatch["gas"].iloc[-1] == result.totals["shed_mwh"] == 0
 
 
 @pytest.mark.parametrize(("first", "hours"), [("2025-03-29 20:00", [4, 23, 5]), ("2025-10-25 20:00", [4, 25, 3])])

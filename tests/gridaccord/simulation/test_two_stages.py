@@ -252,7 +252,9 @@ def assert_within_rules(frames, result, per_h):
     for unit, rules in frames["commitment/units"].iterrows():
         power_mw, limits = result.dispatch[unit].to_numpy(), frames["units"].loc[unit]
         is_on = power_mw > 0
-        assert limits["min_mw"] - 1e-5 <= power_mw[is_on].min(initial=limits["max_mw"]), unit
+        # In shorter intervals, a start or a stop may pass below the minimum for a part of an hour.
+        is_low = is_on & (power_mw < limits["min_mw"] - 1e-5)
+        assert all(len([*spell]) < per_h for was_low, spell in groupby(is_low) if was_low), unit
         assert power_mw.max() <= limits["max_mw"]
         steps_mw, ramp_mw = np.abs(np.diff(power_mw)), rules["ramp_up_mw_per_h"]
         assert (steps_mw[is_on[1:] & is_on[:-1]] <= ramp_mw / per_h + 1e-5).all(), unit
