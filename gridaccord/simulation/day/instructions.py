@@ -44,6 +44,9 @@ def _directives(running: RunningUnit, offered: Unit, sold: UnitPlan, numbers: ra
         has_failed = is_short or is_out or (has_failed and (not real.on[place] or setpoint_w < position_w))
         if actual is None or not real.on[place]:
             directive = Directive(has_failed and sold.on[period])
+        elif (curve := running.bidder.curves[number]).highest_w < actual.min_w and not has_failed:
+            # The market has slowed down a start or a stop.
+            directive = Directive(True, curve.fixed_w, Output(curve.fixed_w, (), curve.fixed_cost_micro_per_h))
         else:
             is_held = not has_failed and max(setpoint_w, actual.min_w) != max(position_w, actual.min_w)
             is_unregistered = power_w > (offered.output(period) or Output(0)).max_w

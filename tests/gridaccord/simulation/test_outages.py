@@ -161,6 +161,7 @@ def test_a_start_or_stop_takes_as_many_short_intervals_as_the_other_ramps_need()
     assert_columns(result.prices, south=[20] * 16)
     assert result.dispatch["coal"].diff().abs().max() <= 10
     assert result.dispatch["gas"].iloc[[0, 7, -1]].tolist() == [0, 40, 0]
+    assert result.profits["gas"].sum() == pytest.approx(0, abs=0.01)
 
 
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
