@@ -19,7 +19,7 @@ from actors.fleet.plan import STORES, Course
 from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import CommitmentError, Unit
-from coordinator.commitment.pricing.refinement import with_focus
+from coordinator.commitment.pricing.refinement import Focus, with_focus
 from coordinator.commitment.stage import Say, quiet
 from coordinator.commitment.unit_rows import is_possible
 from coordinator.day_ahead.books import Instruction
@@ -249,7 +249,7 @@ class MarketDays:
         self._begin_real_time(day, focus_w, is_continued=is_continued)
         return day
 
-    def _begin_real_time(self, day: PlannedDay, focus_w: Mapping[str, Sequence[int]], *, is_continued: bool) -> None:
+    def _begin_real_time(self, day: PlannedDay, focus_w: Focus, *, is_continued: bool) -> None:
         market = self._setting.market
         rules = market.parameters.rules
         first = self._numbers.start
@@ -258,7 +258,7 @@ class MarketDays:
         segments = market.parameters.segments
         real = region_days(market.case, intervals, market.region_of_site, offers, rules, segments, stores=()).values()
         # With the steps of the day before, a unit keeps its position if the forecast was right.
-        in_parts = {name: np.repeat(powers_w, self._parts).tolist() for name, powers_w in focus_w.items()}
+        in_parts = {name: [w for w in powers_w for _ in range(self._parts)] for name, powers_w in focus_w.items()}
         models = {unit.name: unit for inputs in real for unit in with_focus(inputs, in_parts, rules).assets.units}
         for _, unit, plan in day.units:
             model = replace(models[unit.name], start_w=unit.start_w, stop_w=unit.stop_w)

@@ -8,7 +8,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.results.checks.day_ahead.market import PositionChecks
+from gridaccord.results.checks.day_ahead.stores import StoreChecks
 from gridaccord.results.collect import read_run
 from gridaccord.results.tables import read_tables
 from gridaccord.runner.prepare import prepare
@@ -110,6 +110,6 @@ def test_units_and_stores_keep_their_limits_if_a_fault_changes_the_dispatch(tmp_
     for interval, found in south.schedules.items():
         rows = tuple(replace(row, power_w=9 * 10**6) if "lake" in row.resource else row for row in found.schedule.rows)
         south.schedules[interval] = replace(found, schedule=replace(found.schedule, rows=rows))
-    (checks := PositionChecks(record)).run()
+    (checks := StoreChecks(record)).run()
     # The store begins with 20 MWh, and loses 10 MWh in each hour.
-    assert [one.interval for one in checks.stores.failures] == sorted(south.schedules)[2:]
+    assert [one.interval for one in checks.checks[0].failures] == sorted(south.schedules)[2:]
