@@ -21,8 +21,10 @@ HELD_MICRO_PER_MWH = 1000
 """A resource that is held leaves its planned power only if the price differs from the planned one by this much."""
 ROUNDING_W = 24
 """A store is on its plan if it reaches the planned level with this much more or less than the planned power."""
-_LEAST_SLIVER_W = 2
-_MOST_SLIVER_W = 8
+_LEAST_BEYOND_W = 2
+_PLANNED_PER_BEYOND = 10_000
+"""A store may pass a limit of its level by this fraction of its planned power, but by no more than a sliver."""
+_SLIVER_W = 8
 _SLIVER_MICRO_PER_MWH = 2
 """A few watts on both sides of the planned power are this near to the planned price. They set that price, and absorb
 the rounding of the plan, even beyond a limit of the level."""
@@ -89,21 +91,21 @@ def _bids(
     sliver_w = beyond_w = 0
     if abs(aimed_w - planned_w) <= ROUNDING_W:
         if planned_w:
-            sliver_w = _MOST_SLIVER_W
-            most_beyond_w = _MOST_SLIVER_W * MILLION // max(physics.charge_ppm, MILLION)
-            beyond_w = max(min(abs(planned_w) // PER_MILLE, most_beyond_w), _LEAST_SLIVER_W)
+            sliver_w = _SLIVER_W
+            most_beyond_w = _SLIVER_W * MILLION // max(physics.charge_ppm, MILLION)
+            beyond_w = max(min(abs(planned_w) // _PLANNED_PER_BEYOND, most_beyond_w), _LEAST_BEYOND_W)
             planned_w = min(max(aimed_w, -limits.discharge_w), limits.charge_w)
         elif _is_indifferent(physics, target.value_micro_per_mwh, expected):
-            sliver_w = _LEAST_SLIVER_W
+            sliver_w = _SLIVER_W
         aimed_w = planned_w
     full_w = reaching(capacity + 1) - 1
     room_w = max(full_w + beyond_w, 0) if store.fuel_micro_per_mwh is None else limits.charge_w
     needed_w = reaching(target.lowest_level) - beyond_w
-    if 0 < needed_w <= _MOST_SLIVER_W and not aimed_w:
+    if 0 < needed_w <= _SLIVER_W and not aimed_w:
         needed_w = 0
     least_w = min(max(needed_w, -limits.discharge_w), limits.charge_w)
     most_w = max(min(room_w, limits.charge_w), least_w)
-    reserved_w = reaching(target.reserved_level) - _LEAST_SLIVER_W
+    reserved_w = reaching(target.reserved_level) - (beyond_w or _LEAST_BEYOND_W)
     if aimed_w == planned_w:
         reserved_w = min(reserved_w, planned_w)
     scale = daily_energy(store, number)
@@ -111,10 +113,10 @@ def _bids(
     cuts_w.update(reaching(target.level + side * scale // part) for part in _LADDER for side in (-1, 1))
 
     def bid_for(low_w: int, high_w: int) -> int:
-        if planned_w - sliver_w <= low_w and high_w <= planned_w + sliver_w:
-            return expected + (_SLIVER_MICRO_PER_MWH if low_w < planned_w else -_SLIVER_MICRO_PER_MWH)
         if high_w <= reserved_w:
             return rules.price_cap_micro_per_mwh
+        if planned_w - sliver_w <= low_w and high_w <= planned_w + sliver_w:
+            return expected + (_SLIVER_MICRO_PER_MWH if low_w < planned_w else -_SLIVER_MICRO_PER_MWH)
         if high_w <= min(planned_w, aimed_w):
             return max(worth(target.highest_micro_per_mwh, low_w, high_w), expected + HELD_MICRO_PER_MWH)
         if low_w >= max(planned_w, aimed_w):

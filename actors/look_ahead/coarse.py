@@ -109,7 +109,7 @@ def _merged(periods: Sequence[Period]) -> Period:
     total_w = np.bincount(step, width_w)
     mean_price = np.bincount(step, width_w * price.astype(np.float64)) / np.maximum(total_w, 1)
 
-    def mean(total: FloatArray) -> IntArray:
+    def mean(total: FloatArray | IntArray) -> IntArray:
         return np.ceil(total / len(tables)).astype(np.int64)
 
     withdrawal_w = mean(np.sum([at.withdrawal_w for at in tables], axis=0))

@@ -20,7 +20,7 @@ from actors.look_ahead.periods import Period, StoreLimits, StoreSite
 from actors.look_ahead.program import LookAhead
 from actors.look_ahead.targets import Trajectory, targets_of
 from actors.look_ahead.terminal import probed_values, steering_value
-from coordinator.commitment.model import Worth
+from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
 from coordinator.market.offers import MICRO, MarketRules
 
 _COLUMNS = 16_000
@@ -160,9 +160,11 @@ class Outlook:
         if window == rest:
             return rest, len(rest), self._final
         terminal = []
-        for store, first_level, powers_w in zip(self._stores, levels, guide.powers_w, strict=True):
+        step_wh = ceil(self._duration_s / SECONDS_PER_HOUR)
+        for store, first_level, powers_w, value_micro in zip(self._stores, levels, *guide, strict=True):
             level = first_level
             for number, power_w in zip(window, powers_w, strict=True):
                 level = stored_after(store, number, level, power_w, self._duration_s)
-            terminal.append(Worth(level // UNITS_PER_WH))
+            # A fixed last level leaves prices open where the store is marginal. A tiny step makes them its water value.
+            terminal.append(Worth(level // UNITS_PER_WH - step_wh, ((2 * step_wh, value_micro),)))
         return window, len(window), terminal

@@ -34,6 +34,11 @@ _LEAVING_PER_MWH = 1e-5
 """These tiny costs choose among equal plans: no needless cycles, stores full early, and the preferred powers."""
 _SPARE_W = 0.1
 """Levels may fall this far below their limits. Energy that just suffices then lacks the price of lost load."""
+_OVERDRAWN_W = 6
+_CAUTION = 0.005
+"""Rows for losses and voltages are estimates. With them, stores count as taking this share more and giving it less."""
+_RESERVED_MARGIN = 0.1
+"""Reserved levels lie this share of the way to the plan, so that the grid does not have to be full to the watt."""
 _OFFERS_IN_RESERVING = 1e-4
 _SPAN = 1000
 """The unit of power makes the highest demand about this large, so that a house is as exact as a country."""
@@ -93,6 +98,8 @@ class LookAhead:
         terminal: Sequence[Worth],
         rules: MarketRules,
         repetitions: float | None = None,
+        *,
+        is_cautious: bool = True,
     ) -> None:
         """Stored energy counts `repetitions` times in the cost. By default, it counts as often as the periods."""
         self._periods = periods
@@ -100,6 +107,8 @@ class LookAhead:
         self._initial_wh = initial_wh
         self._rules = rules
         self._grid = GridRows(periods, rules)
+        is_estimated = any(kind.follows_dispatch or kind.withdrawal for kind in self._grid.kinds[0])
+        self._caution = _CAUTION if is_cautious and is_estimated else 0.0
         self._hours = np.array([period.hours for period in periods])[:, None]
         weight_h = np.array([period.weight_h for period in periods])[:, None]
         # Costs count in units of the mean weight, which keeps them near the prices for any length of the periods.
@@ -135,7 +144,26 @@ class LookAhead:
         self._columns.cost[self._initial] = price_per_mwh * self._energy_weight
 
     def plan(self) -> Plan:
-        """Return the optimum. Raises SolverError."""
+        """Return the optimum. If energy is scarce only through rounding, stores overdraw. Raises SolverError."""
+        plan = self._optimum()
+        if (scarce := self._count_scarce(plan)) == 0:
+            return plan
+        self._lower_limits(_OVERDRAWN_W * self._hours.min())
+        eased = self._optimum()
+        if self._count_scarce(eased) < scarce:
+            return eased
+        self._lower_limits(-_OVERDRAWN_W * self._hours.min())
+        return plan
+
+    def _count_scarce(self, plan: Plan) -> int:
+        return int(np.count_nonzero(plan.value_per_mwh > self._rules.price_cap_micro_per_mwh / MICRO / 4))
+
+    def _lower_limits(self, energy_wh: float) -> None:
+        self._columns.low[self._level] -= energy_wh
+        self._final_wh -= energy_wh
+        self._is_loaded = False
+
+    def _optimum(self) -> Plan:
         solution = self._solve(is_estimate=False)
         columns = self._columns
         values = solution.columns * self._unit_w
@@ -149,7 +177,7 @@ class LookAhead:
             self._water_values(solution),
             [values[positions] for positions in self._steps],
             values[self._initial] + self._initial_wh,
-            np.bincount(period + 1, money, len(self._periods) + 1)[1:],
+            np.bincount(period + 1, money, len(self._periods) + 1)[1:].astype(np.float64),
         )
 
     def initial_values(self, initial_wh: FloatArray) -> FloatArray:
@@ -178,7 +206,9 @@ class LookAhead:
         columns.high[self._level] = np.maximum(plan.level_wh - self._initial_wh, columns.low[self._level])
         columns.high[self._spill] = np.inf
         self._load()
-        return self._solve(is_estimate=True).columns[self._level] * self._unit_w + self._initial_wh
+        lowest_wh = self._solve(is_estimate=True).columns[self._level] * self._unit_w + self._initial_wh
+        is_reserved = lowest_wh > self._limits.least_wh + 1
+        return np.asarray(lowest_wh + _RESERVED_MARGIN * (plan.level_wh - lowest_wh) * is_reserved)
 
     # The columns.
 
@@ -192,7 +222,7 @@ class LookAhead:
             cost = np.append(steps.price_micro_per_mwh / MICRO * self._weight[number], np.zeros(links))
             parts.append((feed, np.full(len(feed), number), low_w, np.append(steps.width_w, network.link_max_w), cost))
         feed, period, low_w, high_w, cost = map(np.concatenate, zip(*parts, strict=True))
-        positions = self._columns.add(period, low_w, high_w, cost)
+        positions = self._columns.add(period, low_w.astype(np.float64), high_w.astype(np.float64), cost)
         firsts = np.searchsorted(period, np.arange(len(self._periods) + 1))
         self._steps = [positions[firsts[number] :][: at.steps.count] for number, at in enumerate(self._periods)]
         self._offer_feeds: list[tuple[IntArray, IntArray, FloatArray | float]] = []
@@ -201,7 +231,9 @@ class LookAhead:
             shared = positions[firsts[numbers[0]] : firsts[numbers[-1] + 1]]
             entries = model.feeds[:, feed[shared]].tocoo()
             column = shared[entries.col]
-            self._offer_feeds.append((period[column] * self._buses + entries.row, column, entries.data))
+            self._offer_feeds.append(
+                (period[column] * self._buses + entries.row.astype(np.int64), column, entries.data)
+            )
 
     def _add_stores(self, fuel_per_mwh: FloatArray) -> None:
         limits = self._limits
@@ -282,7 +314,7 @@ class LookAhead:
         return factors, _SoftRows(sp.csr_matrix(matrix), low_w, high_w, self._penalty(period), period)
 
     def _penalty(self, period: IntArray) -> FloatArray:
-        return self._rules.line_violation_micro_per_mwh / MICRO * self._weight[period, 0]
+        return np.asarray(self._rules.line_violation_micro_per_mwh / MICRO * self._weight[period, 0])
 
     # Solving.
 
@@ -326,10 +358,10 @@ class LookAhead:
         shares = [withdrawal.shares for withdrawal in losses] or [np.zeros((len(self._fixed_w), 0))]
         self._loss_shares = sp.block_diag([*map(sp.csr_matrix, shares)], format="csr")
         store_rows = np.arange(len(self._periods))[:, None] * self._buses + self._store_bus
-        feeds = [*self._offer_feeds, *((store_rows, *term) for term in self._power_terms)]
+        feeds = [*self._offer_feeds, *((store_rows, at, sign - self._caution) for at, sign in self._power_terms)]
         self._feeds = sp.hstack([self._matrix(len(self._fixed_w), feeds), -self._loss_shares], format="csr")
         stores, low_wh, high_wh = self._store_rows()
-        stores.resize(len(low_wh), self._feeds.shape[1])
+        stores = sp.csr_matrix(sp.hstack([stores, sp.csr_matrix((len(low_wh), len(range_w)))]))
         factors, balances = self._grid_rows(self._grid.balances())
         self._factors = [self._no_factors(len(low_wh)), factors]
         self._later_costs = [np.zeros(len(range_w))]

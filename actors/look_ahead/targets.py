@@ -41,7 +41,7 @@ def targets_of(
     for number, power_w in enumerate(trajectory.power_w, first):
         level, spilled = stored_and_spilled(store, number, level, power_w, duration_s)
         ends.append((level, spilled))
-    targets = []
+    targets: list[Target] = []
     value = highest = least = trajectory.last_value_per_mwh * MICRO
     for place, (level, spilled) in reversed(list(enumerate(ends))):
         number = first + place
@@ -51,6 +51,9 @@ def targets_of(
         value = 0 if spilled > rounding else _nearest_value(store, number, power_w, price, value)
         is_empty = level <= store.limits_in(number).least_wh * UNITS_PER_WH + rounding
         highest = value if is_empty else max(highest, value)
+        if is_empty and not targets:
+            # The plan needs no more than it has, and knows no use for a surplus.
+            least = 0
         least = value if level >= physics.capacity_wh * UNITS_PER_WH - rounding else min(least, value)
         reserved = min(round(trajectory.reserved_wh[place]) * UNITS_PER_WH, level)
         targets.append(

@@ -148,7 +148,16 @@ class _Horizon:
         limits = StoreLimits.of(self.stores, range(first.number, first.number + len(periods)))
         steps = zip(limits.most_wh[-1].tolist(), value_per_mwh.tolist(), strict=True)
         terminal = [Worth(0, ((round(most_wh), round(value * MICRO)),)) for most_wh, value in steps]
-        return LookAhead(periods, self._sites, limits, first.stored_wh, terminal, self._rules, self._market.repetitions)
+        return LookAhead(
+            periods,
+            self._sites,
+            limits,
+            first.stored_wh,
+            terminal,
+            self._rules,
+            self._market.repetitions,
+            is_cautious=False,
+        )
 
     def _is_optimal(self, first: _Boundary, periods: Sequence[Period], value_per_mwh: FloatArray, plan: Plan) -> bool:
         """Return whether a plan stays optimal in these periods if stores may buy any initial energy at its value."""

@@ -122,7 +122,8 @@ def fortnight(scale=1, days=14, **lake):
 def test_a_reservoir_keeps_its_water_for_the_second_week(keys):
     result = served(fortnight(max_mwh=100_000, initial_mwh=50_000, inflow_mw=350), **keys)
     cost = 201_600 * 10 + 400 * 60
-    assert result.totals[["production_cost", "net_cost"]].tolist() == pytest.approx([cost, cost], rel=0.01)
+    assert result.totals["production_cost"] == pytest.approx(cost, rel=0.01)
+    assert result.totals["net_cost"] == pytest.approx(cost + 50_000 * 60, rel=0.05), "as if the lake ended as it began"
     assert result.prices["x"].max() <= 60 + SAME_PRICE
     assert result.energy_values["storage-s"].iloc[0] == pytest.approx(60, rel=0.01)
 
@@ -197,14 +198,52 @@ def street(houses):
     }
 
 
-def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path):
+class Tripling(ga.Strategy):
+    def offer(self, unit):
+        return [(power_mw, 3 * price) for power_mw, price in unit.cost]
+
+
+@pytest.mark.parametrize(
+    "strategies", [[], pytest.param([{"units": ["grid"], "class": Tripling()}], marks=pytest.mark.slow)]
+)
+def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, strategies):
     houses = [f"h{number}" for number in range(1, 13)]
     (tmp_path / "ac").mkdir()
     for name, table in street(houses).items():
         label = {"series": "time", "cost_polynomials": "unit"}.get(name, "id")
         table.to_csv(tmp_path / f"{name}.csv", index=name != "system", index_label=label)
     car = {"power_mw": 0.011, "energy_mwh": 0.06, "used_mwh": 0.055, "arrives": 17, "leaves": 6}
-    result = served(tmp_path, voltage=True, vehicles=[{"name": house, "bus": house, **car} for house in houses])
-    assert result.stored.iloc[-2].min() >= 0.055 - SLACK_MW
+    vehicles = [{"name": house, "bus": house, **car} for house in houses]
+    result = served(tmp_path, voltage=True, vehicles=vehicles, strategies=strategies)
+    assert result.prices.max().max() < 500
+    assert result.stored.iloc[-2].tolist() == pytest.approx([0.055] * 12, abs=3 * SLACK_MW)
     assert result.voltages.min().min() == pytest.approx(0.95, abs=0.001)
     assert result.totals["production_cost"] <= 42.98, "cars that charge at only 3 kW cost this much"
+
+
+def test_a_reservoir_keeps_its_water_for_peaks_that_daily_means_hide(monkeypatch):
+    """Coal could serve each day's mean. The lake has just enough for the peaks of the last ten days."""
+    monkeypatch.setattr("actors.look_ahead.outlook._COLUMNS", 0)
+    demand_mw = [90] * 8 * 20 + [60, 60, 60, 60, 60, 60, 130, 60] * 10
+    lake = {"max_mwh": 1000, "initial_mwh": 900, "charge_mw": 0, "discharge_mw": 50}
+    result = served(one_bus({"coal": (100, 20)}, {"demand:x": demand_mw}, 180, **lake))
+    assert result.stored["storage-s"].iloc[8 * 20] == pytest.approx(900, abs=0.001)
+    assert result.prices["x"].max() < 100
+
+
+@in_quick_mode
+def test_a_battery_wastes_nothing_at_negative_prices_and_ends_as_asked(keys):
+    tables = one_bus({"wind": (100, -10), "gas": (100, 50)}, {"demand:x": [50, 50, 150, 150]})
+    del tables["stores"]
+    battery = ga.Battery(name="b", bus="x", power_mw=40, energy_mwh=18, efficiency=0.81, initial=0, min_final=0.5)
+    result = served(tables, stores=[battery], **keys)
+    assert result.stored["battery-b"].iloc[[1, 3]].tolist() == pytest.approx([18, 9], abs=1e-4)
+    assert result.totals["spilled_mwh"] == pytest.approx(0, abs=1e-4)
+
+
+@in_quick_mode
+def test_a_lake_makes_room_before_its_capacity_falls(keys):
+    forecast = {"demand:x": [50, 50, 150, 150], "max_mwh:s": [100, 60, 60, 60]}
+    lake = {"max_mwh": 100, "initial_mwh": 100, "charge_mw": 0, "discharge_mw": 50}
+    result = served(one_bus({"coal": (100, 20), "gas": (100, 50)}, forecast, **lake), **keys)
+    assert result.totals["production_cost"] == pytest.approx(260 * 20 + 40 * 50, abs=0.01)

@@ -1,0 +1,61 @@
+"""The offer of a store that follows the look-ahead, for any level and any plan."""
+
+from random import Random
+
+import pytest
+
+from actors.fleet.plan import MILLION, Limits, Physics, PlannedStore, Target
+from actors.fleet.storage import UNITS_PER_WH, gained, lowest_levels, stored_after, stored_and_spilled
+from actors.fleet.store_offers import USUAL_RULES, offer_from_target
+from actors.look_ahead.targets import Trajectory, targets_of
+from coordinator.market.offers import check_offer
+
+MWH = MILLION * UNITS_PER_WH
+
+
+def sold_mw(curve, price):
+    return (curve.fixed_w + sum(width_w for width_w, asked in curve.steps if asked < price * MILLION)) / MILLION
+
+
+def lake(inflow_mwh=0):
+    limits = Limits(0, 100 * MILLION, -inflow_mwh * MILLION)
+    return PlannedStore(
+        "storage-lake", (limits,), 1000 * MILLION, 0, physics=(Physics(1000 * MILLION, *[MILLION] * 3),)
+    )
+
+
+def test_reserved_energy_costs_the_cap_and_needed_energy_is_not_for_sale():
+    target = Target(10 * MILLION, 50 * MILLION, 90 * MWH, 60 * MWH, 30 * MWH, *[50 * MILLION] * 3)
+    curve = offer_from_target(lake(), 0, target, 100 * MWH, 3600)
+    assert [sold_mw(curve, price) for price in (40, 50, 500, 10_000)] == pytest.approx([0, 10, 40, 70], abs=1e-5)
+
+
+def test_energy_that_would_spill_is_free():
+    target = Target(0, 20 * MILLION, 500 * MWH, 0, 0, *[50 * MILLION] * 3)
+    assert sold_mw(offer_from_target(lake(30), 0, target, 990 * MWH, 3600), 0.001) == 20
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_any_offered_power_keeps_the_limits(seed):
+    random = Random(seed)
+    power_w = random.choice([3000, 10**7, 10**10])
+    duration_s = random.choice([300, 3600, 10_800])
+    physics = Physics(
+        4 * power_w, *(random.randint(800_000, MILLION) for _ in range(2)), random.choice([999_000, MILLION])
+    )
+    limits = (*[Limits(power_w, power_w)] * 11, Limits(0, 0, used_wh=power_w))
+    store = PlannedStore("vehicle-v", limits, physics.capacity_wh, 2 * power_w, physics=(physics,))
+    level = store.stored_wh * UNITS_PER_WH
+    planned_w = [random.uniform(-at.charge_w, at.discharge_w) / 20 for at in limits]
+    trajectory = Trajectory(planned_w, [random.uniform(-500, 12_000) for _ in limits], [0] * 12, 30)
+    slack = -gained(physics, -10, duration_s)
+    for number, target in enumerate(
+        targets_of(store, 0, level, trajectory, lowest_levels(store, range(12), duration_s), duration_s)
+    ):
+        curve = offer_from_target(store, number, target, level, duration_s)
+        check_offer(curve.offer("v", "b"), USUAL_RULES)
+        ends_w = curve.fixed_w, curve.fixed_w + sum(step.width_w for step in curve.steps)
+        assert -limits[number].charge_w <= ends_w[0] <= ends_w[1] <= limits[number].discharge_w
+        assert stored_and_spilled(store, number, level, ends_w[0], duration_s)[1] <= slack
+        assert stored_after(store, number, level, ends_w[1], duration_s) >= -slack
+        level = stored_after(store, number, level, random.choice(ends_w), duration_s)
