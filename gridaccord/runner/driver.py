@@ -252,7 +252,9 @@ class Driver:
         longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
         longest_s += _BILLS_S_PER_METER * sum(len(part.meter_keys) for part in self._run.parts)
         hint = ", perhaps because readings were refused" if self._lacks_readings else " (see the logs of its nodes)"
-        waiting = {name: region.billed(last, heights[name]) for name, region in self._regions.items()}
+        # A region that only carries power has nothing to bill.
+        billing = [part.region for part in self._run.parts if any(fleet.entries for fleet in part.fleets)]
+        waiting = {name: self._regions[name].billed(last, heights[name]) for name in billing}
         tasks = {name: asyncio.ensure_future(one) for name, one in waiting.items()}
         _, late = await asyncio.wait(tasks.values(), timeout=longest_s)
         for task in late:

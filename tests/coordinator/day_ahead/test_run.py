@@ -145,12 +145,14 @@ def test_the_verification_refuses_a_changed_day(
     assert check in failed(record, on_last_day(change))
 
 
-@pytest.mark.parametrize("resource", ["unit-gas", "storage-dam"])
-def test_the_verification_refuses_a_schedule_a_kilowatt_below_the_band(record: RunRecord, resource: str) -> None:
+@pytest.mark.parametrize(("resource", "lowest_w"), [("unit-gas", 30 * 10**6), ("storage-dam", -5 * 10**6)])
+def test_the_verification_refuses_a_schedule_a_kilowatt_below_the_band(
+    record: RunRecord, resource: str, lowest_w: int
+) -> None:
     def lowered(region: RegionHistory) -> RegionHistory:
         last, found = max(region.schedules.items(), key=lambda item: item[0])
         rows = tuple(
-            replace(row, power_w=row.power_w - 1000 * (row.resource == resource)) for row in found.schedule.rows
+            replace(row, power_w=lowest_w - 1000) if row.resource == resource else row for row in found.schedule.rows
         )
         return replace(
             region, schedules=region.schedules | {last: replace(found, schedule=replace(found.schedule, rows=rows))}

@@ -9,6 +9,7 @@ import gridaccord as ga
 from coordinator.day_ahead.books import PlanRules
 from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.results.collect import read_run
+from tests.gridaccord.runner.support import events, of_kind
 from tests.gridaccord.simulation.stages import random_days, series, two_areas
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
@@ -132,6 +133,7 @@ def test_consumers_pay_a_unit_for_following_the_market(name):
 def test_chains_pay_the_same(name, tmp_path):
     study, _, uplift, _ = study_of(name)
     assert_paid(study.run(output=tmp_path / "run", in_process=True), uplift)
+    assert not of_kind(events(tmp_path / "run"), "bills_open"), "nobody waits for a region without resources"
 
 
 @pytest.mark.slow
