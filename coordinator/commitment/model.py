@@ -125,10 +125,13 @@ class Worth(Record):
     """The value of the energy that a store has left when the look-ahead ends.
 
     Energy up to `least_wh` is worth the price cap. `steps` has the width in Wh and the price of the energy above it.
+    `day_end_price` is the water value as the day itself ends. It only chooses among equally good day-ahead prices.
     """
 
+    ADDED = 1
     least_wh: Int64 = 0
     steps: Annotated[tuple[tuple[Int64, Int64], ...], Size(0, 256)] = ()
+    day_end_price: Int64 = 0
 
 
 @dataclass(frozen=True, slots=True)

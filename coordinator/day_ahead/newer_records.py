@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from functools import cache
+from collections.abc import Callable, Iterable
+from functools import cache, partial
 from typing import get_args, get_type_hints
 
 from coordinator.commitment.model import INTERVALS_MAX, Store
@@ -13,7 +13,7 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 
 EARLIER_INTERVALS_MAX = 288
-_fields = cache(lambda kind: get_type_hints(kind, include_extras=True))
+_fields: Callable[[type], dict[str, object]] = cache(partial(get_type_hints, include_extras=True))
 
 
 def refuse_newer_record(view: View, record: Record, stores: Iterable[Store] = ()) -> None:

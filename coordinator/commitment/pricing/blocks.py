@@ -54,6 +54,7 @@ class Block:
         self.constraints: list[Constraint] = []
         self.choices: list[Choice] = []
         self.tolerance_w = TOLERANCE_W
+        self.last_energy_row: int | None = None
 
     def add_unit(self, unit: Unit, plan: UnitPlan) -> None:
         limits = [own_limits(unit, plan.on, number) for number in range(len(plan.on))]
@@ -98,6 +99,7 @@ class Block:
             lowest = max(last if number == len(ends_wh) - 1 else least, as_w(end_wh) - reach)
             energy = self._variable(lowest, min(most, as_w(end_wh) + reach), 0, as_w(end_wh))
             flows = [(energy, ONE), (before, -store.kept_ppm * MILLION), (charge, -gain), (discharge, drain)]
+            self.last_energy_row = len(self.constraints)
             self.constraints.append(Constraint(flows, min(inflow_w, 0), inflow_w))
             now = self._add_choice(0, [(discharge, ONE), (charge, -ONE)], limit, limit.high_w - limit.low_w)
             for up, _ in now.up:

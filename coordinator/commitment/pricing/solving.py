@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -24,12 +24,16 @@ _PASSES_MAX = 1000
 
 
 class Region(NamedTuple):
-    """What all know of a region. `planned` has the plan's powers as positions, and zeros for the bids."""
+    """What all know of a region. `planned` has the plan's powers as positions, and zeros for the bids.
+
+    `water_values` has what a MWh is worth in some stores as the day ends, by name.
+    """
 
     assets: Assets
     plan: Plan
     book: Book
     planned: tuple[Position, ...]
+    water_values: tuple[tuple[str, int], ...] = ()
 
 
 class _Placed(NamedTuple):
@@ -57,7 +61,7 @@ def solve(
     """Return the shared result and the positions of each region. Of the intervals in `empty`, only the network counts.
 
     The prices are those at which each shared row may be off by `easing_w`. Of several optimal prices, this chooses
-    the one nearest to zero. Raises InfeasibleError, SolverError.
+    the one nearest to the water values, and then to zero. Raises InfeasibleError, SolverError.
     """
     market = _Market(regions, empty, rules, easing_w)
     positions = [market.positions(region, placed) for region, placed in zip(regions, market.placed, strict=True)]
@@ -73,7 +77,10 @@ class _Market:
         self._program, self._regions, self._terms, self._rules = Program(), regions, terms, rules
         self._required = total_requirements(one.book.reserves for one in regions)
         self._easing: list[int] = []
-        self.placed = [[*map(self._add_block, blocks(*region))] for region in regions]
+        self._top_ups: list[int] = []
+        self.placed = [
+            [self._add_block(block, dict(region.water_values)) for block in blocks(*region[:4])] for region in regions
+        ]
         self.shared = [*map(self._add_interval, range(len(terms.intervals)))]
         self._limited: dict[int, set[int]] = {}
         self._values = self._program.relaxed().values
@@ -83,15 +90,22 @@ class _Market:
             self._values = self._program.relaxed().values
         most_mw = np.full(len(self._easing), easing_w / MILLION)
         self._program.bound(np.array(self._easing), -most_mw, most_mw)
+        # A store's choice must outweigh the easing of all intervals, also after its losses.
+        most_mw = np.full(len(self._top_ups), 4 * len(self.shared) * easing_w / MILLION)
+        self._program.bound(np.array(self._top_ups), -most_mw, most_mw)
         self._program.relaxed()
         self._duals = np.rint(self._program.duals() * MILLION).astype(np.int64).tolist()
 
-    def _add_block(self, block: Block) -> _Placed:
+    def _add_block(self, block: Block, water_values: Mapping[str, int]) -> _Placed:
         columns = [self._program.column(*(number / MILLION for number in one[:3])) for one in block.variables]
         placed = _Placed(block, columns, [])
-        for terms, low, high in block.constraints:
+        for row, (terms, low, high) in enumerate(block.constraints):
             sides = -np.inf if low is None else low / MILLION, np.inf if high is None else high / MILLION
-            placed.rows.append(self._program.row(placed.expression(terms), *sides))
+            expression = placed.expression(terms)
+            if row == block.last_energy_row and (value := water_values.get(block.position.name)):
+                self._top_ups.append(self._program.column(0, 0, value / MILLION))
+                expression.append((self._top_ups[-1], -1))
+            placed.rows.append(self._program.row(expression, *sides))
         return placed
 
     def _add_interval(self, number: int) -> _Shared:

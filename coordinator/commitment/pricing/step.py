@@ -6,7 +6,7 @@ The solution names nobody. Each region then finds the positions of its own resou
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -22,7 +22,7 @@ from coordinator.commitment.disclosure import (
     disclosed_order,
     site_aliases,
 )
-from coordinator.commitment.model import CommitmentError, Output, Plan
+from coordinator.commitment.model import MILLION, CommitmentError, Output, Plan, Worth
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.pricing.certificate import check_region, check_terms, site_prices
 from coordinator.commitment.pricing.result import (
@@ -62,18 +62,31 @@ class Solution(Record):
 def solution(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> bytes:
     """Return the message of the first region. Raises InfeasibleError, SolverError."""
 
-    def solved(easing_w: int) -> bytes:
-        terms, positions = solve([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules, easing_w)
+    def solved(regions: Sequence[Region], easing_w: int) -> bytes:
+        terms, positions = solve(regions, _empty_terms(disclosures), rules, easing_w)
         return Solution(terms, tuple(positions)).encode()
 
+    plain = [*map(_region, disclosures, plans)]
+    valued = [
+        region._replace(water_values=tuple(_water_values(region, disclosure.worths, rules)))
+        for region, disclosure in zip(plain, disclosures, strict=True)
+    ]
     # The energy with which each store must end is rounded too.
-    store_count = sum(len(plan.stores) for plan in plans)
-    for easing_w in (min(_EASING_W + store_count, TOLERANCE_W // 2), 1):
+    easing_w = min(_EASING_W + sum(len(plan.stores) for plan in plans), TOLERANCE_W // 2)
+    attempts = [(valued, easing_w)] if any(region.water_values for region in valued) else []
+    for attempt in (*attempts, (plain, easing_w), (plain, 1)):
         # On a limit with tiny factors, a few watts can move a resource past the end of a step.
         with suppress(CommitmentError):
-            checked(message := solved(easing_w), disclosures, plans, rules)
+            checked(message := solved(*attempt), disclosures, plans, rules)
             return message
-    return solved(0)
+    return solved(plain, 0)
+
+
+def _water_values(region: Region, worths: Sequence[Worth], rules: MarketRules) -> Iterator[tuple[str, int]]:
+    """Yield the disclosed water values, except those of scarcity, which must set no price in a day without it."""
+    for store, worth in zip(region.assets.stores, worths, strict=False):
+        if 0 < worth.day_end_price * MILLION < rules.price_cap_micro_per_mwh * store.discharge_ppm // 2:
+            yield store.name, worth.day_end_price
 
 
 def checked(message: bytes, disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> Solution:

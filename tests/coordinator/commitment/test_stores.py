@@ -73,7 +73,7 @@ def test_rounding_and_exact_fits_set_no_price(cut, seed):
     demand_w = [draw.randrange(50 * M, 90 * M) for _ in range(count)]
     spare_w = (11_000 * kinds.count("car"), 11_000 * kinds.count("car") + draw.choice((0, 7001, 9 * M)))
     supply = [Step(load_w + draw.choice(spare_w), draw.randint(20, 60) * M) for load_w in demand_w]
-    worth_of = {store.name: Worth(0, ((store.max_wh, draw.choice((1, 40, 150)) * M),)) for store in stores}
+    worth_of = {store.name: Worth(0, ((store.max_wh, draw.choice((1, 40, 150)) * M),), 45 * M) for store in stores}
     _, planned = sold(cut, stores, demand_w, supply, duration_s, worth_of)
     assert max(map(abs, dict(planned.priced.prices)["north"])) < 1000 * M
 
@@ -87,6 +87,14 @@ def test_rounding_adds_up_neither_over_equal_cars_nor_over_a_long_day(cut, cars,
     stores = [Store(f"car{number}", 0, 90_000, 0, 0, *powers_w, 921_954, M, 999_990) for number in range(cars)]
     _, planned = sold(cut, stores, [M] * count, [Step(9 * M, 20 * M)] * count, duration_s)
     assert dict(planned.priced.prices)["north"] == (20 * M,) * count
+
+
+@pytest.mark.parametrize(("water_value", "price"), [(0, 10), (5, 10), (60, 60), (9999, 10)])
+def test_a_marginal_store_sets_the_price_at_its_water_value(cut, water_value, price):
+    lake = Store("lake", 0, TWH, TWH, 0, (0,) * 3, (90 * M,) * 3, (0,) * 3)
+    worth = Worth(0, ((TWH, 60 * M),), water_value * M)
+    _, planned = sold(cut, [lake], [50 * M] * 3, [Step(30 * M, 10 * M)] * 3, worth_of={"lake": worth})
+    assert dict(planned.priced.prices)["north"] == (price * M,) * 3
 
 
 def test_the_size_of_a_store_does_not_blunt_its_certificate(cut):
