@@ -14,10 +14,11 @@ import numpy as np
 
 from coordinator.commitment.disclosure import FACTOR_ONE, Bounds, Disclosure, Running
 from coordinator.commitment.horizon import whole
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Store
 from coordinator.commitment.program import Program, Solved, Terms, times
 from coordinator.commitment.reserve_rows import add_awards
 from coordinator.commitment.reserves import total_requirements
+from coordinator.commitment.storage import energies_wh
 from coordinator.commitment.unit_rows import StoreColumns, UnitColumns
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -84,6 +85,12 @@ class DayProgram:
         for column in (column for stores in self.stores for store in stores for column in store.lacking):
             program.add_cost(column, _MISSED_LIMIT * self._lost / self._hours)
             self._not_produced.append(column)
+        self._reservoirs = [
+            (store, columns)
+            for disclosure, stores in zip(disclosures, self.stores, strict=True)
+            for store, columns in zip(disclosure.assets.stores, stores, strict=True)
+            if _always_has_energy(store, duration_s)
+        ]
         self.step_columns: list[list[list[int]]] = [[] for _ in disclosures]
         self._factors = [_factors(disclosures, network) for network in range(len(disclosures[0].networks))]
         self._limits = [self._add_interval(number) for number in range(count)]
@@ -151,12 +158,15 @@ class DayProgram:
         )
 
     def _add_reserve(self, number: int, offered: Terms, doubt_mw: float) -> None:
-        """Require the reserve. Beyond it, units and offers keep some room for the market."""
+        """Require the reserve. Beyond it, units, reservoirs and offers keep some room for the market."""
         periods = [one.periods[number] for one in self.disclosures]
         reserve: Terms = [(unit.reserve[number], 1) for units in self.units for unit in units]
         if required_mw := sum(period.reserve_w for period in periods) / MILLION:
             self._add_soft_row(number, reserve, required_mw + self._room_mw, np.inf, _MISSED_RESERVE)
         offered_mw = sum(step[1] for period in periods for step in period.steps) / MILLION
+        for store, columns in self._reservoirs:
+            offered = [*offered, *columns.power[number]]
+            offered_mw += store.discharge_w[number] / MILLION
         no_room = self.program.column(0, np.inf, self._lost)
         least_mw = required_mw + doubt_mw + self._room_mw - offered_mw
         self.program.row([*reserve, *times(-1, offered), (no_room, 1)], least_mw)
@@ -193,6 +203,11 @@ def _rounding_mw(disclosures: Sequence[Disclosure]) -> float:
     demand_w = sum(max(abs(row_w) for period in region.periods for row_w in period.fixed_w) for region in disclosures)
     rounded_w = sum(len(region.sites) for region in disclosures)
     return min(max(max(demand_w * _ROOM_SHARE, rounded_w) / MILLION, _LEAST_ROOM_MW), _MOST_ROOM_MW)
+
+
+def _always_has_energy(store: Store, duration_s: int) -> bool:
+    """Return whether a store can offer all its unused power. Those of earlier versions were fixed to their plan."""
+    return store.has_fine_energy and min(energies_wh(store, store.discharge_w, duration_s)) > store.final_wh
 
 
 def is_in_doubt(disclosures: Sequence[Disclosure]) -> bool:
