@@ -167,15 +167,13 @@ class Inventory:
     def of(store: PlannedStore, forecast_micro: Sequence[int], targets: Sequence[Target]) -> Inventory:
         """A price taker values all energy by its forecast. To any other store, energy left over is worth nothing.
 
-        But selling its first energy is no saving. That energy costs its first water value, and at most the mean price
-        of the intervals without scarcity.
+        But selling its first energy is no saving. That energy costs the mean price of the intervals without scarcity.
         """
         if store.is_price_taker:
             return Inventory(store.stored_wh, store.capacity_wh, stored_price(forecast_micro, store))
         scarce = MarketRules().price_cap_micro_per_mwh // 2
         prices = [target.price_micro_per_mwh for target in targets if target.price_micro_per_mwh < scarce]
-        water_value = max(targets[0].value_micro_per_mwh, 0) if targets else 0
-        return Inventory(store.stored_wh, store.stored_wh, min(water_value, stored_price(prices, store)))
+        return Inventory(store.stored_wh, store.stored_wh, stored_price(prices, store))
 
     def gained(self, level_wh: float) -> float:
         """Return the value that the store has gained since the start, in money."""

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from actors.fleet.errors import FleetError
+from actors.fleet.production import stored_price
 from gridaccord.scenario.cases import market_intervals
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import read_scenario
@@ -16,7 +17,6 @@ from gridaccord.scenario.stores import ChpPlant
 from gridaccord.study.study import Settings, Study
 from gridaccord.sweep import combinations
 from gridaccord.sweep.market_day import run_day
-from tests.gridaccord.scenario.test_stores import cost_of_week
 from tests.gridaccord.support import ROOT
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
@@ -115,10 +115,9 @@ def test_each_store_earns_at_the_prices_of_its_carrier() -> None:
     market = market_of(WINTER, CASE)
     prices = market.expected_prices()
     assert (prices["tank-linepack"][0], prices["battery-quay"][0]) == pytest.approx((36e6, 1e6))
-    for site in market.parameters.stores:
-        plan, own = market.plans[market.region_of_site[site.bus]], prices[site.store.name]
-        careless = replace(site.store, expected_micro_per_mwh=0)
-        assert cost_of_week(plan, site.store, own) < min(0, cost_of_week(plan, careless, own)), site.store.name
+    for store in (site.store for site in market.parameters.stores):
+        revenue = sum(target.power_w * target.price_micro_per_mwh for target in store.targets)
+        assert revenue > store.stored_wh * stored_price(prices[store.name], store), store.name
     assert market.parameters.stores[-1].store.capacity_wh == 12_000 * 4000
 
 

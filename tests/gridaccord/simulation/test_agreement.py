@@ -51,7 +51,7 @@ def test_offers_and_forecasts_are_those_of_a_run(name):
     study = STUDIES[name]()
     plans = market_of(study.scenario, study.case, on_chains=False).plans.values()
     tables = Setting(study.scenario, study.case, is_steered=True).tables
-    assert tables.forecasts == {store: one for plan in plans for store, one in plan.forecast_micro_per_mwh.items()}
+    assert tables.outlook.targets() == {store.name: list(store.targets) for plan in plans for store in plan.stores}
     for number in range(len(tables.market.intervals)):
         own = [curves[number] for curves in tables.curves.values()]
         found = tables.book(number, own, [len(curve.steps) for curve in own]).curves()

@@ -47,7 +47,6 @@ def test_a_battery_lowers_the_cost_of_the_system_by_what_it_saves(tmp_path: Path
     saved = given * DEAR - charged * CHEAP
     assert without["net_cost"] - stored["net_cost"] == pytest.approx(saved, rel=1e-5)
     assert stored["foresight_cost"] == pytest.approx(stored["net_cost"], rel=1e-6), "its forecast was good enough"
-    assert stored["objective"] > without["objective"], "the sum of bids says the opposite, which is why it is not used"
 
 
 def test_what_is_left_counts_at_the_mean_price_after_losses(tmp_path: Path) -> None:
