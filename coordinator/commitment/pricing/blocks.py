@@ -85,8 +85,7 @@ class Block:
         gain, drain = store.charge_ppm * MILLION, ONE * MILLION // store.discharge_ppm
         least, most, first = as_w(store.min_wh), as_w(store.max_wh), as_w(store.initial_wh)
         before, ends_wh = self._variable(first, first, 0, first), energies_wh(store, self.position.power_w, duration_s)
-        # What rounding has put in beyond the store's size need not be there at the end.
-        overfill_wh = max(ends_wh) + 1 - store.max_wh if store.has_fine_energy and max(ends_wh) > store.max_wh else 0
+        fullest = first * ONE
         # The certificate's tolerance grows with each range, so a huge store counts only what a day can move.
         moved_w = sum(store.charge_w) + sum(store.discharge_w) * drain // ONE + sum(map(abs, store.inflow_w))
         reach = 2 * (moved_w + self.tolerance_w) if store.has_fine_energy else _ENDLESS_W
@@ -95,8 +94,12 @@ class Block:
             limit = Band(-store.charge_w[number], store.discharge_w[number])
             charge = self._variable(0, -limit.low_w if is_free else max(-power_w, 0), 0, max(-power_w, 0))
             discharge = self._variable(0, limit.high_w if is_free or power_w > 0 else 0, 0, max(power_w, 0))
-            last = min(as_w(max(end_wh - overfill_wh, store.final_wh)), most)
+            last = min(as_w(max(end_wh, store.final_wh)), most)
             lowest = max(last if number == len(ends_wh) - 1 else least, as_w(end_wh) - reach)
+            if store.has_fine_energy:
+                # Rounding must not ask for more energy than the store can have by then.
+                fullest = min(fullest * store.kept_ppm // MILLION - limit.low_w * gain + inflow_w * ONE, most * ONE)
+                lowest = min(lowest, fullest // ONE)
             energy = self._variable(lowest, min(most, as_w(end_wh) + reach), 0, as_w(end_wh))
             flows = [(energy, ONE), (before, -store.kept_ppm * MILLION), (charge, -gain), (discharge, drain)]
             self.last_energy_row = len(self.constraints)

@@ -20,6 +20,7 @@ from coordinator.commitment.rounding import store_plan, unit_plan
 from coordinator.market.offers import MarketRules
 
 _NOTHING_MW = 1e-7
+_TIE_PER_MWH = 1e-5
 _PASSES_MAX = 1000
 
 
@@ -77,6 +78,7 @@ class _Market:
         self._program, self._regions, self._terms, self._rules = Program(), regions, terms, rules
         self._required = total_requirements(one.book.reserves for one in regions)
         self._easing: list[int] = []
+        self._releases: list[int] = []
         self._top_ups: list[int] = []
         self.placed = [
             [self._add_block(block, dict(region.water_values)) for block in blocks(*region[:4])] for region in regions
@@ -93,20 +95,38 @@ class _Market:
         # A store's choice must outweigh the easing of all intervals, also after its losses.
         most_mw = np.full(len(self._top_ups), 4 * len(self.shared) * easing_w / MILLION)
         self._program.bound(np.array(self._top_ups), -most_mw, most_mw)
+        free_mw = np.full(len(self._releases), np.inf)
+        self._program.bound(np.array(self._releases), -free_mw, free_mw)
         self._program.relaxed()
         self._duals = np.rint(self._program.duals() * MILLION).astype(np.int64).tolist()
 
     def _add_block(self, block: Block, water_values: Mapping[str, int]) -> _Placed:
-        columns = [self._program.column(*(number / MILLION for number in one[:3])) for one in block.variables]
+        # Each column counts from its lower bound, which is 0 for powers. A huge energy then costs no precision.
+        columns = [
+            self._program.column(0, (high - low) / MILLION, cost / MILLION) for low, high, cost, _ in block.variables
+        ]
         placed = _Placed(block, columns, [])
         for row, (terms, low, high) in enumerate(block.constraints):
-            sides = -np.inf if low is None else low / MILLION, np.inf if high is None else high / MILLION
+            base = sum(block.variables[variable].low * coefficient for variable, coefficient in terms)
+            low_mw = -np.inf if low is None else (low * ONE - base) / (ONE * MILLION)
+            high_mw = np.inf if high is None else (high * ONE - base) / (ONE * MILLION)
             expression = placed.expression(terms)
             if row == block.last_energy_row and (value := water_values.get(block.position.name)):
                 self._top_ups.append(self._program.column(0, 0, value / MILLION))
                 expression.append((self._top_ups[-1], -1))
-            placed.rows.append(self._program.row(expression, *sides))
+            placed.rows.append(self._program.row(expression, low_mw, high_mw))
+        if block.last_energy_row is not None:
+            self._prefer_plan(placed)
         return placed
+
+    def _prefer_plan(self, placed: _Placed) -> None:
+        """Break a store's ties towards its plan. Other powers may overload a line that no rehearsal has found."""
+        program = self._program
+        for choice, planned_w in zip(placed.block.choices, placed.block.position.power_w, strict=True):
+            self._releases.append(program.column(0, 0))
+            away = [(program.column(0, np.inf, _TIE_PER_MWH), sign) for sign in (1.0, -1.0)]
+            planned_mw = planned_w / MILLION
+            program.row([*placed.expression(choice.power), *away, (self._releases[-1], 1)], planned_mw, planned_mw)
 
     def _add_interval(self, number: int) -> _Shared:
         program, place = self._program, self._terms.intervals[number].network

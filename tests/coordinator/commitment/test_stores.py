@@ -62,7 +62,9 @@ def random_store(draw, name, kind, count, duration_s):
     return Store(name, 0, most_wh, initial_wh, 0, (power_w,) * count, (power_w,) * count, inflow_w, *efficiencies)
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(20, 60))])
+@pytest.mark.parametrize(
+    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (*range(20, 60), 116, 129))]
+)
 def test_rounding_and_exact_fits_set_no_price(cut, seed):
     """Stores value their energy above the price of gas, so they often take all that is left."""
     draw = Random(seed)
