@@ -21,6 +21,8 @@ from coordinator.market.offers import MarketRules
 
 _NOTHING_MW = 1e-7
 _TIE_PER_MWH = 1e-5
+_TOP_UP_SHARE = 1e-4
+"""While prices are chosen, a store may trade at most this share of its planned energy at its water value."""
 _PASSES_MAX = 1000
 
 
@@ -79,7 +81,7 @@ class _Market:
         self._required = total_requirements(one.book.reserves for one in regions)
         self._easing: list[int] = []
         self._releases: list[int] = []
-        self._top_ups: list[int] = []
+        self._top_ups: dict[int, float] = {}
         self.placed = [
             [self._add_block(block, dict(region.water_values)) for block in blocks(*region[:4])] for region in regions
         ]
@@ -93,8 +95,8 @@ class _Market:
         most_mw = np.full(len(self._easing), easing_w / MILLION)
         self._program.bound(np.array(self._easing), -most_mw, most_mw)
         # A store's choice must outweigh the easing of all intervals, also after its losses.
-        most_mw = np.full(len(self._top_ups), 4 * len(self.shared) * easing_w / MILLION)
-        self._program.bound(np.array(self._top_ups), -most_mw, most_mw)
+        most_mw = np.minimum([*self._top_ups.values()], 4 * len(self.shared) * easing_w / MILLION)
+        self._program.bound(np.array([*self._top_ups]), -most_mw, most_mw)
         free_mw = np.full(len(self._releases), np.inf)
         self._program.bound(np.array(self._releases), -free_mw, free_mw)
         self._program.relaxed()
@@ -112,8 +114,9 @@ class _Market:
             high_mw = np.inf if high is None else (high * ONE - base) / (ONE * MILLION)
             expression = placed.expression(terms)
             if row == block.last_energy_row and (value := water_values.get(block.position.name)):
-                self._top_ups.append(self._program.column(0, 0, value / MILLION))
-                expression.append((self._top_ups[-1], -1))
+                top_up = self._program.column(0, 0, value / MILLION)
+                self._top_ups[top_up] = _TOP_UP_SHARE * sum(map(abs, block.position.power_w)) / MILLION
+                expression.append((top_up, -1))
             placed.rows.append(self._program.row(expression, low_mw, high_mw))
         if block.last_energy_row is not None:
             self._prefer_plan(placed)
