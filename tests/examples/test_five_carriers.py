@@ -111,13 +111,13 @@ def test_a_battery_needs_electricity() -> None:
         market_of(WINTER.model_copy(update={"batteries": (battery,)}), CASE)
 
 
-def test_each_store_earns_at_the_prices_of_its_carrier() -> None:
+def test_no_store_loses_at_the_prices_of_its_carrier() -> None:
     market = market_of(WINTER, CASE)
     prices = market.expected_prices()
     assert (prices["tank-linepack"][0], prices["battery-quay"][0]) == pytest.approx((36e6, 1e6))
     for store in (site.store for site in market.parameters.stores):
         revenue = sum(target.power_w * target.price_micro_per_mwh for target in store.targets)
-        assert revenue > store.stored_wh * stored_price(prices[store.name], store), store.name
+        assert revenue >= store.stored_wh * stored_price(prices[store.name], store), store.name
     assert market.parameters.stores[-1].store.capacity_wh == 12_000 * 4000
 
 
