@@ -277,7 +277,9 @@ class _Operator:
         # This may take long, so it is done before the other regions wait.
         if day.assets.stores:
             self._say(f"region {self._region}: valuing the energy in its stores")
-        worths = [*map(outlook.recorded_values, range(first, self._ahead.stop + 1))]
+        # Regions that cannot read fine energy cannot read a day's water value either.
+        day_stop = first if self._has_fine_energy else None
+        worths = [outlook.recorded_values(stop, day_stop) for stop in range(first, self._ahead.stop + 1)]
 
         def with_ahead(count: int) -> RegionDay:
             if not count:

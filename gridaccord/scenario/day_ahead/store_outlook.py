@@ -64,10 +64,13 @@ class StoreOutlook:
         """Return the value of each store's energy to a plan that ends before the interval `stop`."""
         return dict(zip(self._columns, self._outlook_at(stop - 1).terminal_values(stop), strict=True))
 
-    def recorded_values(self, stop: int) -> dict[str, Worth]:
-        """Return the `terminal_values` for the day-ahead stage."""
-        pairs = zip(self.followers, self.terminal_values(stop).values(), strict=True)
-        return {site.store.name: recorded_worth(site.store, worth) for site, worth in pairs}
+    def recorded_values(self, stop: int, day_stop: int | None = None) -> dict[str, Worth]:
+        """Return the `terminal_values` for the day-ahead stage, with the water values before `day_stop`."""
+        values = {}
+        for site, (name, worth) in zip(self.followers, self.terminal_values(stop).items(), strict=True):
+            price = self.target(name, day_stop - 1).value_micro_per_mwh if day_stop else 0
+            values[name] = recorded_worth(site.store, worth, price)
+        return values
 
     def water_value(self, name: str, stop: int) -> int:
         """Return the marginal value of a store's energy before the interval `stop`, in micro-units per MWh."""

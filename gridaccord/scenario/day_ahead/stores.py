@@ -39,6 +39,7 @@ def record_of(store: PlannedStore, numbers: range, duration_s: int) -> Store:
         min(physics.charge_ppm, MILLION),
         physics.discharge_ppm,
         physics.kept_ppm,
+        has_fine_energy=True,
     )
 
 
@@ -49,10 +50,12 @@ def beginning_at(record: Store, store: PlannedStore, numbers: range, level: int,
     return replace(record, initial_wh=min(initial_wh, record.max_wh))
 
 
-def recorded_worth(store: PlannedStore, worth: Worth) -> Worth:
+def recorded_worth(store: PlannedStore, worth: Worth, day_end_price: int = 0) -> Worth:
     """Return a terminal value in the energy of a store's record."""
     steps = ((_recorded(store, width_wh), round(price * _gain(store))) for width_wh, price in worth.steps)
-    return Worth(_recorded(store, worth.least_wh), tuple(step for step in steps if step[0]))
+    return Worth(
+        _recorded(store, worth.least_wh), tuple(step for step in steps if step[0]), round(day_end_price * _gain(store))
+    )
 
 
 def in_periods(store: PlannedStore, count: int, parts: int) -> PlannedStore:
