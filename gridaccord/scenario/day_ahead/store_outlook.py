@@ -25,6 +25,10 @@ from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.varying import Values, of_network, varied_grid
 
+_FEW = 100
+_LARGE_WH = MILLION
+"""A plan must fit into a transaction. So it has small stores, such as those of homes, only among the largest few."""
+
 
 @dataclass(frozen=True)
 class StoreOutlook:
@@ -92,7 +96,9 @@ class StoreOutlook:
     @cached_property
     def _recordable(self) -> set[str]:
         market_days = days(self.intervals)
-        return {site.store.name for site in self.sites if is_recordable(site.store, market_days)}
+        stores = (site.store for site in self.followers if is_recordable(site.store, market_days))
+        ranked = sorted(stores, key=lambda store: -store.capacity_wh)
+        return {store.name for rank, store in enumerate(ranked) if rank < _FEW or store.capacity_wh >= _LARGE_WH}
 
     def _bid(self, site: StoreSite, number: int) -> Offer:
         """Return the expected power of a store as an offer. Only its solar power can be curtailed."""

@@ -7,6 +7,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.runner.run_folder import RunFolder
+from gridaccord.simulation.setting import Setting
 from tests.gridaccord.simulation.stages import series
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.ways_in.days.properties import SAME_PRICE, SLACK_MW
@@ -247,3 +248,14 @@ def test_a_lake_makes_room_before_its_capacity_falls(keys):
     lake = {"max_mwh": 100, "initial_mwh": 100, "charge_mw": 0, "discharge_mw": 50}
     result = served(one_bus({"coal": (100, 20), "gas": (100, 50)}, forecast, **lake), **keys)
     assert result.totals["production_cost"] == pytest.approx(260 * 20 + 40 * 50, abs=0.01)
+
+
+@pytest.mark.slow
+def test_more_home_batteries_than_a_plan_can_hold_still_shave_the_peak():
+    tables = one_bus({"coal": (100, 20), "gas": (100, 50)}, {"demand:x": [50, 150]})
+    del tables["stores"]
+    homes = {"name": "h", "count": 1100, "buses": ["x"], "battery_kwh": 10, "battery_kw": 5}
+    study = ga.Study(tables, commitment=True, households=[homes])
+    (day,) = Setting(study.scenario, study.case).plans.days()
+    assert [len(inputs.assets.stores) for inputs in day.inputs.values()] == [100]
+    assert study.simulate().dispatch.filter(like="battery").iloc[1].sum() == pytest.approx(5.5, rel=0.01)
