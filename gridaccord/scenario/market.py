@@ -259,7 +259,7 @@ class ScenarioMarket:
         given = self.region_days(first, count, known)
         later = self._look_ahead(range(first, first + count))
         ahead = self.region_days(later.start, len(later), known) if later else {}
-        worth_of = self.outlook().recorded_values(later.stop, later.start)
+        worth_of = self.outlook().recorded_values(later.stop, later.start if self.is_priced else None)
         return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}
 
     def _cut_with(self, values: Values) -> RegionCut:
