@@ -22,7 +22,7 @@ from random import Random
 from actors.fleet import storage
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position, Target
-from actors.fleet.production import Inventory, per_mwh, profit
+from actors.fleet.production import per_mwh, profit
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH, USUAL_RULES, needed_power_w, offer_from_target
 from actors.fleet.strategies import Result, Steps, Unit, UserStrategy
 from coordinator.commitment.bands import Band, within
@@ -127,10 +127,9 @@ class Store(Bidder):
             return self._target_in(number).value_micro_per_mwh
         return next((value for _, high, value in self._values[number].spans if high >= self.level), 0)
 
-    def gained_value(self, count: int, prices_micro_per_mwh: Sequence[int]) -> float:
-        """Return the value of the energy gained in `count` intervals. Only a price taker needs expected prices."""
-        targets = () if self._store.is_price_taker else [*map(self._target_in, range(count))]
-        return Inventory.of(self._store, prices_micro_per_mwh, targets).gained(self.stored_wh)
+    def targets(self, count: int) -> list[Target]:
+        """Return the targets of the first intervals. A price taker has none."""
+        return [] if self._store.is_price_taker else [*map(self._target_in, range(count))]
 
     def offer(self, number: int) -> Curve:
         """Return the store's offer, which depends on how full it is."""

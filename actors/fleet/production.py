@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from actors.fleet.plan import CHP, CONVERTER, LOAD, MILLION, STORES, UNIT, FleetPlan, PlannedStore, Target
+from actors.fleet.plan import CHP, CONVERTER, LOAD, MILLION, STORES, UNIT, FleetPlan, PlannedStore
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.offers import MICRO, MarketRules, Step
+from coordinator.market.offers import MICRO, Step
 from topology.units import W_PER_MW
 
 _WITHOUT_FUEL = tuple(prefix for prefix in STORES if prefix != CHP)
@@ -153,28 +153,3 @@ def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> in
     if any(limits.discharge_w for limits in store.limits):
         return mean * store.physics_in(0).discharge_ppm // MILLION
     return mean * MILLION // store.physics_in(0).charge_ppm
-
-
-@dataclass(frozen=True, slots=True)
-class Inventory:
-    """How results value the change of a store's energy: at one price, and only up to the level `most_wh`."""
-
-    first_wh: float
-    most_wh: float
-    micro_per_mwh: int
-
-    @staticmethod
-    def of(store: PlannedStore, forecast_micro: Sequence[int], targets: Sequence[Target]) -> Inventory:
-        """A price taker values all energy by its forecast. To any other store, energy left over is worth nothing.
-
-        But selling its first energy is no saving. That energy costs the mean price of the intervals without scarcity.
-        """
-        if store.is_price_taker:
-            return Inventory(store.stored_wh, store.capacity_wh, stored_price(forecast_micro, store))
-        scarce = MarketRules().price_cap_micro_per_mwh // 2
-        prices = [target.price_micro_per_mwh for target in targets if target.price_micro_per_mwh < scarce]
-        return Inventory(store.stored_wh, store.stored_wh, stored_price(prices, store))
-
-    def gained(self, level_wh: float) -> float:
-        """Return the value that the store has gained since the start, in money."""
-        return (min(level_wh, self.most_wh) - self.first_wh) * self.micro_per_mwh / (W_PER_MW * MICRO)

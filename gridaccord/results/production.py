@@ -16,8 +16,9 @@ from typing import NamedTuple
 import pyarrow.parquet as pq
 
 from actors.fleet.plan import PER_MILLE, STORES, PlannedStore
-from actors.fleet.production import Inventory, honest_offers, operation
+from actors.fleet.production import honest_offers, operation
 from actors.fleet.storage import UNITS_PER_WH, stored_and_spilled
+from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
@@ -216,7 +217,11 @@ def production_rows(
     else:
         prices = {name: choices.forecast.get(site, ()) for name, site in site_of.items()}
     stores = {store.name: store for store in RunFolder(run).stores()}
-    inventories = {name: Inventory.of(store, prices.get(name, ()), store.targets) for name, store in stores.items()}
+    inventories = {
+        name: Inventory.of(store, prices.get(name, ()), store.targets, known[0].duration_s)
+        for name, store in stores.items()
+        if known
+    }
     gained = defaultdict[Interval, float](float)
     for step in store_steps(stores.values(), regions, intervals if known else ()):
         value_at = inventories[step.store.name].gained

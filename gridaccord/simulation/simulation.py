@@ -15,6 +15,7 @@ import numpy as np
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy
 from actors.fleet.strategies import LiveStrategy
+from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.connection_limits import ConnectionLimit
 from coordinator.interval.statements.topics import Interval
@@ -394,9 +395,14 @@ class Simulation:
     def stored_values(self) -> dict[str, float]:
         """The value of the energy that each store has gained since the start."""
         prices = self.setting.tables.expected_prices
-        repetitions = self.setting.market.repetitions
-        stores = self._bidders.stores.items()
-        return {name: repetitions * store.gained_value(self.number, prices[name]) for name, store in stores}
+        market = self.setting.market
+        repetitions = market.repetitions
+        values = {}
+        for site, (name, bidder) in zip(market.parameters.stores, self._bidders.stores.items(), strict=True):
+            targets = bidder.targets(self.number)
+            inventory = Inventory.of(site.store, prices[name], targets, market.intervals[0].duration_s)
+            values[name] = repetitions * inventory.gained(bidder.stored_wh)
+        return values
 
     @property
     def totals(self) -> dict[str, float]:

@@ -53,11 +53,11 @@ def solver_of(folder, demand_mw, **stores):
     ids=["no store", "stores for a day", "a store for a week"],
 )
 def test_stages_give_the_optimum_of_one_program(tmp_path, monkeypatch, stores, drift_mw, longest):
-    rng, lengths, joined = random.Random(1), [], module._Horizon._joined
+    rng, lengths, program = random.Random(1), [], module._Horizon._program
     swing_mw = 10 if drift_mw else 120
     demand_mw = [20 + drift_mw * hour + swing_mw * (hour % 24 > 14) + rng.uniform(0, 15) for hour in range(130)]
     solve = solver_of(tmp_path / "case", demand_mw, **stores)
-    monkeypatch.setattr(module._Horizon, "_joined", lambda *given: lengths.append(len(given[2])) or joined(*given))
+    monkeypatch.setattr(module._Horizon, "_program", lambda *given: lengths.append(len(given[2])) or program(*given))
     staged = solve()
     assert max(lengths) in longest
     monkeypatch.setattr(module, "_STAGE_HOURS", 1000)

@@ -49,11 +49,11 @@ def test_a_battery_lowers_the_cost_of_the_system_by_what_it_saves(tmp_path: Path
     assert stored["foresight_cost"] == pytest.approx(stored["net_cost"], rel=1e-6), "its forecast was good enough"
 
 
-def test_what_is_left_counts_at_the_mean_price_after_losses(tmp_path: Path) -> None:
-    full = HILL.model_copy(update={"initial": 1.0, "power_mw": 1.0})
-    found = figures(tmp_path, full)
-    mean, one_way = (2 * CHEAP + 2 * DEAR) / 4, 0.9
-    assert found["stored_value"] == pytest.approx((found["stored_mwh"] - 20.0) * mean * one_way, rel=1e-6)
+def test_used_up_first_energy_costs_the_cheapest_way_to_have_it_again(tmp_path: Path) -> None:
+    slow = HILL.model_copy(update={"initial": 0.5, "power_mw": 1.0})
+    found = figures(tmp_path, slow)
+    refilled = figures(tmp_path, slow.model_copy(update={"min_final": 0.5}))
+    assert found["net_cost"] == pytest.approx(refilled["production_cost"], abs=0.001)
     assert found["stored_value"] < 0
     assert found["net_cost"] == pytest.approx(found["production_cost"] - found["stored_value"])
 
