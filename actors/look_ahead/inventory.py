@@ -28,10 +28,13 @@ class Inventory:
         """A price taker values all energy by its forecast. To any other store, energy left over is worth nothing.
 
         But using up its first energy is no saving. That energy counts with the cheapest ways to have it again at the
-        end, and at most with the mean price of the intervals without scarcity.
+        end, and at most with the mean price of the intervals without scarcity. A reservoir that cannot charge has
+        its water for free, like its inflow.
         """
         if store.is_price_taker:
             return Inventory(store.stored_wh, store.capacity_wh, stored_price(forecast_micro, store))
+        if not any(limits.charge_w for limits in store.limits):
+            return Inventory(store.stored_wh, store.stored_wh, 0)
         prices = (target.price_micro_per_mwh for target in targets)
         mean_micro = stored_price([price for price in prices if price < _SCARCE_MICRO_PER_MWH], store)
         used_up = store.stored_wh * UNITS_PER_WH - targets[-1].level if targets else 0

@@ -100,8 +100,12 @@ class LookAhead:
         repetitions: float | None = None,
         *,
         is_cautious: bool = True,
+        doubt: float = 0.0,
     ) -> None:
-        """Stored energy counts `repetitions` times in the cost. By default, it counts as often as the periods."""
+        """Stored energy counts `repetitions` times in the cost. By default, it counts as often as the periods.
+
+        If the forecast is in `doubt`, shedding at its end costs this share less than now.
+        """
         self._periods = periods
         self._limits = limits
         self._initial_wh = initial_wh
@@ -109,6 +113,7 @@ class LookAhead:
         self._grid = GridRows(periods, rules)
         is_estimated = any(kind.follows_dispatch or kind.withdrawal for kind in self._grid.kinds[0])
         self._caution = _CAUTION if is_cautious and is_estimated else 0.0
+        self._doubt = doubt
         self._hours = np.array([period.hours for period in periods])[:, None]
         weight_h = np.array([period.weight_h for period in periods])[:, None]
         # Costs count in units of the mean weight, which keeps them near the prices for any length of the periods.
@@ -219,7 +224,8 @@ class LookAhead:
             links = len(network.link_ids)
             feed = np.append(steps.bus, len(network.site_ids) + np.arange(links))
             low_w = np.append(np.zeros(steps.count), network.link_min_w)
-            cost = np.append(steps.price_micro_per_mwh / MICRO * self._weight[number], np.zeros(links))
+            discount = (steps.kind == StepKind.SHED) * self._doubt * number / len(self._periods)
+            cost = np.append(steps.price_micro_per_mwh * (1 - discount) / MICRO * self._weight[number], np.zeros(links))
             parts.append((feed, np.full(len(feed), number), low_w, np.append(steps.width_w, network.link_max_w), cost))
         feed, period, low_w, high_w, cost = map(np.concatenate, zip(*parts, strict=True))
         positions = self._columns.add(period, low_w.astype(np.float64), high_w.astype(np.float64), cost)
@@ -261,8 +267,10 @@ class LookAhead:
         store, width_wh, price = np.array(steps, dtype=np.float64).reshape(-1, 3).T
         weight = self._energy_weight / MICRO
         self._terminal_store = store.astype(np.int64)
+        # No demand is shed to keep energy for the time after the periods.
+        cap = self._rules.price_cap_micro_per_mwh * (1 - self._doubt) * self._limits.discharge_efficiency[-1]
+        price = np.minimum(price, cap[self._terminal_store] - 1)
         self._terminal_steps = self._columns.add(np.full(len(store), -1), 0, width_wh, -price * weight)
-        cap = self._rules.price_cap_micro_per_mwh
         self._shortfall = self._columns.add(np.full(len(terminal), -1), 0, np.inf, cap * weight)
         self._final_wh = np.array([worth.least_wh for worth in terminal]) - self._spare_wh
 

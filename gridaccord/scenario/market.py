@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -35,7 +36,7 @@ from gridaccord.scenario.day_ahead.look_ahead import hours_after, look_ahead_hou
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
-from gridaccord.scenario.day_ahead.store_outlook import StoreOutlook
+from gridaccord.scenario.day_ahead.store_outlook import Powers, StoreOutlook
 from gridaccord.scenario.day_ahead.stores import in_periods
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import (
@@ -58,7 +59,7 @@ from gridaccord.scenario.scenario import (
     FaultKind,
     Scenario,
 )
-from gridaccord.scenario.stores import CaseStore, Store, planned_at
+from gridaccord.scenario.stores import CaseStore, Store, doubts_about, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
 from gridaccord_base.combinations import Option, check_combination
 from topology.ac.feeders import check_has_feeders, feeder_warnings, market_network, with_reactive_of
@@ -124,6 +125,8 @@ class ScenarioMarket:
     """Whether the market has a day-ahead stage."""
     unplanned: StoreOutlook | None = field(default=None, compare=False, repr=False)
     """If offers follow plans: what stores expected before these were made."""
+    revised_w: Powers = field(default_factory=dict)
+    """In a market with a newer forecast: the powers of the stores that plans cannot move."""
     _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -222,7 +225,7 @@ class ScenarioMarket:
             self.case,
             known.intervals[first : numbers.stop],
             self.region_of_site,
-            [known.offers(number) + (outlook.bids(number) if outlook else []) for number in numbers],
+            [known.offers(number) + (outlook.bids(number, known.revised_w) if outlook else []) for number in numbers],
             self.parameters.rules,
             self.parameters.segments,
             day_ahead=self.is_priced,
@@ -238,16 +241,20 @@ class ScenarioMarket:
         numbers: range,
         begin: Callable[[RegionDay], RegionDay],
         update: Callable[[MarketInterval], MarketInterval],
+        levels: Mapping[str, int],
         say: Say = quiet,
     ) -> PlannedDay:
         """Plan one of the `days`, or its rest. Raises as `planned_days`.
 
         `begin` gives each region its first state, and `update` adds to a forecast what has become known since.
+        `levels` has the real energy in each store.
         """
         horizon = slice(numbers.start, self._look_ahead(numbers).stop)
         intervals = list(self.intervals)
         intervals[horizon] = map(update, intervals[horizon])
-        inputs = self._looking_ahead(numbers.start, len(numbers), replace(self, intervals=tuple(intervals)))
+        known = replace(self, intervals=tuple(intervals))
+        revised_w = self.outlook().revised_powers(range(horizon.start, horizon.stop), known.outlook(), levels)
+        inputs = self._looking_ahead(numbers.start, len(numbers), replace(known, revised_w=revised_w))
         inputs = {region: begin(day) for region, day in inputs.items()}
         return planned_day(intervals[horizon], inputs, self._cut_with, self.parameters.rules, say)
 
@@ -453,9 +460,14 @@ def _market(
         forecast=choices.forecast if choices else None,
         on_chains=on_chains,
     )
+    for name, count in Counter(site.store.name for site in parameters.stores).items():
+        if count > 1:
+            raise ConfigurationError(f"{count} stores have the name {name}; rename all but one")
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
     notes = tuple(_notes(scenario, case, network, parameters, len(regions)))
+    for key, store in scenario.stores.items():
+        notes += tuple(f"{key}: {doubt}" for doubt in doubts_about(store, len(intervals), intervals[0].duration_s))
     market = ScenarioMarket(
         case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices), is_saved
     )

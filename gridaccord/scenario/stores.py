@@ -10,7 +10,7 @@ Users can write their own subclass of `Store`, and list it under `own_stores`.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from typing import Annotated, Any, ClassVar
@@ -41,6 +41,8 @@ _AT_ANY_PRICE = 5_000 * MILLION
 _HOURS_OF_DAY = 24
 _SECONDS_PER_HOUR = 3600
 _KWH_PER_MWH = 1000
+_CONDENSING = 1.11
+"""The most energy that a plant gets from gas, relative to the lower heating value."""
 
 
 class Store(Strict):
@@ -379,6 +381,21 @@ def planned_at(network: DcNetwork, store: Store, intervals: Sequence[Interval]) 
     *limits, last = map(planned.limits_in, range(len(intervals)))
     final_wh = max(last.least_wh, round(store.min_final * planned.capacity_wh))
     return replace(planned, limits=(*limits, replace(last, least_wh=final_wh)))
+
+
+def doubts_about(store: Store, count: int, duration_s: int) -> Iterator[str]:
+    """Yield a warning for each value of a device that is probably not meant as it will be used."""
+    for key, values in store:
+        if isinstance(values, tuple) and len(values) == _HOURS_OF_DAY < count and duration_s != _SECONDS_PER_HOUR:
+            repeat_h = len(values) * duration_s / _SECONDS_PER_HOUR
+            remedy = f"for a daily pattern, give one for each interval of {duration_s / 60:g} minutes"
+            yield f"the 24 values of `{key}` repeat every {repeat_h:g} hours; {remedy}"
+    if isinstance(store, Battery) and store.connection_mw is not None:
+        lost_mw = (_value(store.solar_mw, number) - store.connection_mw - store.power_mw for number in range(count))
+        if lost_mwh := sum(max(power_mw, 0) for power_mw in lost_mw) * duration_s / _SECONDS_PER_HOUR:
+            yield f"{lost_mwh:,.6g} MWh of `solar_mw` are lost, because they exceed `connection_mw` plus `power_mw`"
+    if isinstance(store, ChpPlant) and store.electric_efficiency + store.heat_efficiency > _CONDENSING:
+        yield "its two efficiencies add up to more than its fuel can give; check them"
 
 
 def _physics(capacity_mwh: float, *shares: float) -> Physics:

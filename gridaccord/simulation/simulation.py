@@ -244,7 +244,8 @@ class Simulation:
         network = self._open()
         # Under zonal pricing, units offer within the zonal plan. Redispatch then follows the plan for the real grid.
         is_zonal = setting.tables.market is not setting.market
-        plan = setting.market.parameters.planned_in(timed) if is_zonal else {}
+        # Stores keep to both plans, because redispatch must compare offers of the same kind.
+        plan = setting.market.parameters.planned.get(timed.start_s, {}) if is_zonal else {}
         book, honest = self._books(network.venue.network, plan, mark_up_per_mwh)
         zonal_book = self._books(self._zonal_network(), self._zonal_stores(), mark_up_per_mwh)[0] if is_zonal else None
         cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)

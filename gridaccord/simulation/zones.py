@@ -188,7 +188,7 @@ class ZonalMarket:
         lowered_w = fixed_w.copy()
         lowered_w[: len(self._zone)] *= 1 - _LESS_DEMAND_W / np.maximum(demand_w, _LESS_DEMAND_W)
         prices = self._solve(self._pricing, site, width_w, price, lowered_w).duals[self._zone]
-        kept_w = accepted_columns_w(book, final_w)
+        kept_w = np.minimum(accepted_columns_w(book, final_w), width_w)
         preferred = np.concatenate([price - _PREFERENCE_PER_MWH, price + _PREFERENCE_PER_MWH])
         parts = self._solve(self._dispatching, np.tile(site, 2), np.r_[kept_w, width_w - kept_w], preferred, fixed_w)
         return prices, np.rint(columns.power_w(parts.accepted_w.reshape(2, -1).sum(axis=0)))

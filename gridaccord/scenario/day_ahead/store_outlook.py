@@ -6,14 +6,15 @@ from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import pairwise
+from itertools import pairwise, product
 
 import numpy as np
 
 from actors.fleet.plan import MILLION, Target
-from actors.fleet.storage import expected_powers_w
+from actors.fleet.storage import UNITS_PER_WH, expected_powers_w
 from actors.look_ahead.outlook import Guide, Outlook
-from actors.look_ahead.periods import Period, StoreSite, followers
+from actors.look_ahead.periods import Period, StoreLimits, StoreSite, followers
+from actors.look_ahead.program import LookAhead
 from coordinator.commitment.model import Store, Worth
 from coordinator.market.offers import MarketRules, Offer, OfferBook, Step, tabulate
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
@@ -25,6 +26,8 @@ from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.varying import Values, of_network, varied_grid
 
+Powers = Mapping[tuple[int, str], int]
+"""The power in W by the number of the interval and the name of the store."""
 _FEW = 100
 _LARGE_WH = MILLION
 """A plan must fit into a transaction. So it has small stores, such as those of homes, only among the largest few."""
@@ -83,14 +86,27 @@ class StoreOutlook:
     def records(self, numbers: range) -> list[tuple[Store, str]]:
         """Return the stores that the day-ahead stage plans in these intervals, each with its bus."""
         duration_s = self.intervals[0].duration_s
-        sites = (site for site in self.sites if site.store.name in self._recordable)
+        sites = (site for site in self.followers if site.store.name in self._recordable)
         return [(record_of(site.store, numbers, duration_s), site.bus) for site in sites]
 
-    def bids(self, number: int) -> list[Offer]:
+    def revised_powers(self, numbers: range, known: StoreOutlook, levels: Mapping[str, int]) -> Powers:
+        """Return new powers for the `bids` in some intervals, from the real levels and the forecast of `known`."""
+        if self._columns.keys() <= self._recordable:
+            return {}
+        periods = [self.period(number, known.intervals[number], known.book_of(number)) for number in numbers]
+        limits = StoreLimits.of([site.store for site in self.followers], numbers)
+        initial_wh = np.array([max(levels[name], 0) / UNITS_PER_WH for name in self._columns])
+        terminal = list(self.terminal_values(numbers.stop).values())
+        power_w = LookAhead(periods, self.followers, limits, initial_wh, terminal, self.rules).plan().power_w
+        return dict(zip(product(numbers, self._columns), map(round, power_w.ravel().tolist()), strict=True))
+
+    def bids(self, number: int, revised_w: Powers) -> list[Offer]:
         """Return what the stage expects of the other stores. It cannot know what a strategy will do."""
         others = (site for site in self.sites if site.store.name not in self._recordable)
         return [
-            self._bid(at, number) for at in others if at.store.physics or at.store.expected_micro_per_mwh is not None
+            self._bid(at, number, revised_w)
+            for at in others
+            if at.store.physics or at.store.expected_micro_per_mwh is not None
         ]
 
     @cached_property
@@ -100,11 +116,13 @@ class StoreOutlook:
         ranked = sorted(stores, key=lambda store: -store.capacity_wh)
         return {store.name for rank, store in enumerate(ranked) if rank < _FEW or store.capacity_wh >= _LARGE_WH}
 
-    def _bid(self, site: StoreSite, number: int) -> Offer:
+    def _bid(self, site: StoreSite, number: int, revised_w: Powers) -> Offer:
         """Return the expected power of a store as an offer. Only its solar power can be curtailed."""
         store = site.store
         if store.is_price_taker:
             power_w = self._price_takers_w[store.name][number]
+        elif revised_w:
+            power_w = revised_w[number, store.name]
         else:
             power_w = self.target(store.name, number).power_w
         solar_w = min(store.limits_in(number).solar_w, max(power_w, 0))

@@ -178,7 +178,8 @@ class MarketDays:
             unit.open(error_w if needs_corridor or may_tie else None)
         is_urgent = self._latest is not self._known_to_stores
         self._known_to_stores = self._latest
-        self.stores.open(self._opened, self._expected, has_deviated=self.has_deviated, is_urgent=is_urgent)
+        is_short = bool(self._latest.outages) and self.day.misses
+        self.stores.open(self._opened, self._expected, has_deviated=self.has_deviated or is_short, is_urgent=is_urgent)
         if not units or not (self.has_deviated or needs_corridor or self._is_inexact):
             return None
         trial = continue_transitions(units, clear, clear())
@@ -239,7 +240,9 @@ class MarketDays:
 
         heading = f"day {len(self.planned) + 1} of {len(self._days)}: "
         known = partial(with_outages, outages=outages)
-        day = market.ahead.planned_day(periods, begin, known, lambda line: self._say(heading + line))
+        day = market.ahead.planned_day(
+            periods, begin, known, self.stores.levels, lambda line: self._say(heading + line)
+        )
         focus_w = {name: w for planned in day.stage.planned.values() for name, w in (planned.focus_w or {}).items()}
         true = {region: with_focus(inputs, focus_w, rules) for region, inputs in true.items()}
         self._planned_costs = planned_costs(day, true)
@@ -312,7 +315,7 @@ class MarketDays:
             return replace(day, assets=assets, reserve_w=reserve_w, reserves=None)
 
         self._say(f"day {len(self.planned)} of {len(self._days)}: committing units again at {now.time}")
-        return market.ahead.planned_day(periods, begin, known)
+        return market.ahead.planned_day(periods, begin, known, self.stores.levels)
 
     def _expected(self) -> list[Expected]:
         """Return the open interval, and the later periods up to the end of the plan's look-ahead."""

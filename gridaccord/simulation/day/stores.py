@@ -28,6 +28,8 @@ from gridaccord.scenario.day_ahead.stores import beginning_at
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.day.schedules import Expected
 
+_DOUBT = 0.5
+"""An outage may end at any time. So demand is not shed today to save a little more of it tomorrow."""
 _COLUMNS_PER_INTERVAL = 4000
 """A larger program is not solved in every interval, unless an outage calls for it. Offers bridge the time between."""
 
@@ -52,6 +54,10 @@ class RunningStores:
         twin.targets = {name: list(targets) for name, targets in self.targets.items()}
         twin.bidders = deepcopy(self.bidders, memo)
         return twin
+
+    @property
+    def levels(self) -> dict[str, int]:
+        return {name: bidder.level for name, bidder in self.bidders.items()}
 
     def target(self, name: str, number: int) -> Target:
         return self.targets[name][number]
@@ -101,7 +107,8 @@ class RunningStores:
         initial_wh = np.array([level / UNITS_PER_WH for level in levels])
         terminal = list(self._outlook.terminal_values(stop).values())
         sites = self._outlook.followers
-        program = LookAhead(periods, sites, limits, initial_wh, terminal, self._outlook.rules)
+        doubt = _DOUBT if self._market.forced_outages.get(number) else 0.0
+        program = LookAhead(periods, sites, limits, initial_wh, terminal, self._outlook.rules, doubt=doubt)
         position_w = self._position_w[first - self._numbers.start // parts :]
         program.prefer(position_w)
         plan = program.plan()

@@ -124,7 +124,8 @@ def test_a_reservoir_keeps_its_water_for_the_second_week(keys):
     result = served(fortnight(max_mwh=100_000, initial_mwh=50_000, inflow_mw=350), **keys)
     cost = 201_600 * 10 + 400 * 60
     assert result.totals["production_cost"] == pytest.approx(cost, rel=0.01)
-    assert result.totals["net_cost"] == pytest.approx(cost + 50_000 * 60, rel=0.05), "as if the lake ended as it began"
+    assert result.totals["net_cost"] == pytest.approx(cost, rel=0.01)
+    assert result.prices["x"].iloc[:-1].min() >= 60 - SAME_PRICE, "the lake is marginal, at its water value"
     assert result.prices["x"].max() <= 60 + SAME_PRICE
     assert result.energy_values["storage-s"].iloc[0] == pytest.approx(60, rel=0.01)
 
@@ -259,3 +260,43 @@ def test_more_home_batteries_than_a_plan_can_hold_still_shave_the_peak():
     (day,) = Setting(study.scenario, study.case).plans.days()
     assert [len(inputs.assets.stores) for inputs in day.inputs.values()] == [100]
     assert study.simulate().dispatch.filter(like="battery").iloc[1].sum() == pytest.approx(5.5, rel=0.01)
+
+
+def test_a_planned_battery_may_be_redispatched_after_a_zonal_market():
+    """The zone sees no reason to store. Behind the full line, the battery replaces 10 MWh of gas."""
+    tables = one_bus({"coal": (200, 20), "gas": (100, 50)}, {"demand:x": [40, 70]})
+    del tables["stores"]
+    tables["buses"] = pd.DataFrame(index=["x", "y"])
+    tables["units"]["bus"] = ["y", "x"]
+    line = {"from_bus": "y", "to_bus": "x", "resistance_pu": 0, "reactance_pu": 0.1, "rating_a_mw": 60}
+    tables["branches"] = pd.DataFrame(line, ["yx"])
+    battery = ga.Battery(name="b", bus="x", power_mw=10, energy_mwh=10, efficiency=1, initial=0)
+    result = served(tables, stores=[battery], commitment=True, pricing="zonal")
+    assert result.redispatch["battery-b"].tolist() == pytest.approx([-10, 10], abs=0.01)
+    assert result.totals[["production_cost", "store_profits"]].tolist() == pytest.approx([110 * 20, 0], abs=0.5)
+
+
+@pytest.mark.slow
+def test_a_solar_battery_is_planned_with_the_known_outage():
+    """Without the outage, it would sell in the hours of dear coal. With it, only the last hour lacks power."""
+    forecast = {"demand:x": [50, 50, 50, 110], "marginal_cost:coal": [20, 20, 40, 20]}
+    tables = one_bus({"coal": (100, 20), "gas": (100, 30)}, forecast, 12 * 60)
+    del tables["stores"]
+    forecast_gas = {"marginal_cost:gas": [50, 50, 50, 30]}
+    tables["series"] = series(forecast | forecast_gas, 12 * 60, MIDNIGHT)
+    tables["actual"] = series({"unit_in_service:gas": [1, 0, 0, 0]}, 12 * 60, MIDNIGHT)
+    battery = ga.Battery(name="b", bus="x", power_mw=20, energy_mwh=200, initial=1, solar_mw=[1, 0, 0, 0])
+    assert served(tables, stores=[battery], day_ahead=True).day_ahead_prices["x"].max() < 100
+
+
+def test_doubtful_devices_are_named():
+    tables = one_bus({"coal": (100, 20)}, {"demand:x": [50] * 25}, 15)
+    del tables["stores"]
+    battery = ga.Battery(name="b", bus="x", power_mw=1, energy_mwh=1, connection_mw=1, solar_mw=[6] * 24)
+    with pytest.warns(UserWarning, match="batteries") as caught:
+        ga.Study(tables, stores=[battery]).simulate()
+    text = " ".join(str(warning.message) for warning in caught)
+    assert "batteries[0]: the 24 values of `solar_mw` repeat every 6 hours" in text
+    assert "25 MWh of `solar_mw` are lost" in text
+    with pytest.raises(ga.GridAccordError, match="2 stores have the name battery-b"):
+        ga.Study(tables, stores=[battery, battery]).simulate()
