@@ -194,7 +194,7 @@ class Physics(NamedTuple):
 
 
 class Target(NamedTuple):
-    """What the look-ahead has planned for a store in one interval. Levels are in thousandths of a watt-second.
+    """The plan of a store for one interval. Levels are in thousandths of a watt-second.
 
     The store expects to inject `power_w` at `price_micro_per_mwh`, and to end at `level`. The market cannot serve later
     demand if it ends below `reserved_level`, and the store cannot keep its own later limits below `lowest_level`.

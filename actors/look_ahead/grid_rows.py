@@ -36,7 +36,7 @@ class Rows(NamedTuple):
 
 
 class NetworkModel:
-    """What all periods with the same network share. `feeds` turns the power of sites and links into injections."""
+    """The factors of a network, which its periods share. `feeds` turns the power of sites and links into injections."""
 
     def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
         self.network = network

@@ -14,7 +14,7 @@ from topology.arrays import FloatArray
 
 
 class Trajectory(NamedTuple):
-    """What a plan gives one store in each interval, and the value of its energy in the last."""
+    """The plan of one store in each interval, and the value of its energy in the last."""
 
     power_w: Sequence[float]
     price_per_mwh: Sequence[float]

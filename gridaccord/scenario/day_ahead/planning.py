@@ -24,6 +24,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import days
+from gridaccord.scenario.day_ahead.stores import with_reachable_limits
 from topology.regions import RegionCut
 from topology.validation import counted
 from topology.varying import Values, of_network
@@ -263,6 +264,7 @@ def planned_day(
     say: Say = quiet,
 ) -> PlannedDay:
     """Plan the day with which these intervals begin. Raises the errors of `planned_days`."""
+    inputs = {region: replace(day, assets=with_reachable_limits(day.assets)) for region, day in inputs.items()}
     day = next(iter(inputs.values()))
     networks = [tuple(of_network(one.changes).items()) for one in intervals[: day.horizon]]
     # A rehearsal only looks for limits, so the usual price caps serve every case.

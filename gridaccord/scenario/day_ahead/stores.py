@@ -8,9 +8,10 @@ from dataclasses import replace
 import numpy as np
 
 from actors.fleet.plan import Limits, Physics, PlannedStore
-from actors.fleet.storage import UNITS_PER_WH, lowest_levels
+from actors.fleet.storage import UNITS_PER_WH
 from actors.look_ahead.periods import StoreLimits
-from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, CommitmentError, Store, Worth
+from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, Assets, CommitmentError, Store, Worth
+from coordinator.commitment.storage import energy_after, units_per_wh
 
 _COLUMNS = ("max_mwh", "charge_efficiency", "discharge_efficiency", "loss_per_h")
 
@@ -43,11 +44,30 @@ def record_of(store: PlannedStore, numbers: range, duration_s: int) -> Store:
     )
 
 
-def beginning_at(record: Store, store: PlannedStore, numbers: range, level: int, duration_s: int) -> Store:
-    """Return a record that begins at a real level, or at the lowest from which a plan can still keep its limits."""
-    lowest = lowest_levels(store, range(numbers.start - 1, numbers.stop), duration_s)[0]
-    initial_wh = _recorded(store, max(level, lowest) // UNITS_PER_WH)
-    return replace(record, initial_wh=min(initial_wh, record.max_wh))
+def beginning_at(record: Store, store: PlannedStore, level: int) -> Store:
+    """Return a record that begins at a real level."""
+    return replace(record, initial_wh=min(_recorded(store, max(level, 0) // UNITS_PER_WH), record.max_wh))
+
+
+def with_reachable_limits(assets: Assets) -> Assets:
+    """Return assets whose stores can keep their limits: a plan leaves out the use that full power cannot cover.
+
+    Rounding causes this if a store must charge at full power from midnight on. So does a shortage on the day before.
+    """
+    return replace(assets, stores=tuple(_reachable(record, assets.duration_s) for record in assets.stores))
+
+
+def _reachable(record: Store, duration_s: int) -> Store:
+    per_wh = units_per_wh(record)
+    energy = record.initial_wh * per_wh
+    inflow_w = list(record.inflow_w)
+    for number, charge_w in enumerate(record.charge_w):
+        least = (record.final_wh if number == len(inflow_w) - 1 else record.min_wh) * per_wh
+        energy = min(energy_after(record, number, energy, -charge_w, duration_s, per_wh), record.max_wh * per_wh)
+        if energy < least:
+            inflow_w[number] += (least - energy) * SECONDS_PER_HOUR // (duration_s * per_wh) + 1
+            energy = least
+    return replace(record, inflow_w=tuple(inflow_w))
 
 
 def recorded_worth(store: PlannedStore, worth: Worth, day_end_price: int = 0) -> Worth:

@@ -62,13 +62,11 @@ class RunningStores:
     def target(self, name: str, number: int) -> Target:
         return self.targets[name][number]
 
-    def in_real_state(self, assets: Assets, first_period: int) -> Assets:
+    def in_real_state(self, assets: Assets) -> Assets:
         """Return the assets of a plan, with stores that begin at their real levels."""
         store_of = {store.name: store for store in self._forecast}
-        periods = range(first_period, first_period + assets.count)
         records = (
-            beginning_at(record, store_of[record.name], periods, self.bidders[record.name].level, assets.duration_s)
-            for record in assets.stores
+            beginning_at(record, store_of[record.name], self.bidders[record.name].level) for record in assets.stores
         )
         return replace(assets, stores=tuple(records))
 

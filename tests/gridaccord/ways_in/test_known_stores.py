@@ -300,3 +300,16 @@ def test_doubtful_devices_are_named():
     assert "25 MWh of `solar_mw` are lost" in text
     with pytest.raises(ga.GridAccordError, match="2 stores have the name battery-b"):
         ga.Study(tables, stores=[battery, battery]).simulate()
+
+
+@pytest.mark.slow
+@in_each_mode
+@pytest.mark.parametrize("power_mw", [0.0037, 3.7])
+def test_stores_may_need_their_full_power_from_midnight_on(keys, power_mw):
+    tables = one_bus({"coal": (100, 20)}, {"demand:x": [50] * 72, "marginal_cost:coal": ([10] * 7 + [50] * 17) * 3})
+    del tables["stores"]
+    device = {"name": "d", "bus": "x", "power_mw": power_mw}
+    car = device | {"energy_mwh": 15 * power_mw, "used_mwh": 10.3 * power_mw}
+    pump = device | {"heat_capacity_mwh_per_k": 9 * power_mw, "heat_loss_mw_per_k": power_mw / 7, "cop": 3.3}
+    result = served(tables, vehicles=[car], heat_pumps=[pump | {"outside_c": [-5] * 4 + [5] * 20}], **keys)
+    assert result.prices["x"].max() <= 50 + SAME_PRICE
