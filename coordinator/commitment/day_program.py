@@ -36,6 +36,8 @@ _CLOSE = 0.1
 """A limit is close if less than this share of its range is left."""
 _MISSED_RESERVE, _MISSED_BALANCE, _MISSED_LIMIT = 5, 10, 20
 """Costs, as multiples of the value of lost load."""
+_LATER_SHARE = 0.7
+"""What the look-ahead misses costs only this share, so that stores serve the day first, despite their losses."""
 
 
 @dataclass(frozen=True)
@@ -193,7 +195,8 @@ class DayProgram:
         return column
 
     def _add_soft_row(self, number: int, terms: Terms, low: float, high: float, weight: int) -> None:
-        under, over = (self.program.column(0, np.inf, weight * self._lost) for _ in range(2))
+        cost = weight * self._lost * (1 if number < self._binding else _LATER_SHARE)
+        under, over = (self.program.column(0, np.inf, cost) for _ in range(2))
         self.program.row([*terms, (under, 1), (over, -1)], low, high)
         self._not_produced += (under, over)
         self._missed += (under, over) if number < self._binding else ()

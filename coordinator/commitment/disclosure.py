@@ -160,6 +160,8 @@ class RegionDay:
 
     `curved` has the offers of the resources with quadratic costs, or None where a unit cannot run. Once their steps
     have been refined, `listed_as` has the earlier assets, so that the disclosure keeps its order.
+
+    Unless the region `may_shed`, its fixed demand and injection always get their whole positions.
     """
 
     region: str
@@ -172,6 +174,7 @@ class RegionDay:
     reserves: Reserves | None = None
     curved: Mapping[str, Sequence[Offer | None]] = field(default_factory=dict)
     listed_as: Assets | None = None
+    may_shed: bool = True
 
     @property
     def listed(self) -> Assets:

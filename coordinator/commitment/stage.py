@@ -17,6 +17,7 @@ from coordinator.commitment.day_program import LIMIT_DOUBT
 from coordinator.commitment.disclosure import Decision, Disclosure, RegionDay, Turn, disclose, own_plan
 from coordinator.commitment.horizon import joined, lasting_unit, whole
 from coordinator.commitment.model import CommitmentError, Plan
+from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
 from coordinator.commitment.pricing.refinement import Focus, Refinement, refine, with_focus
 from coordinator.commitment.pricing.result import Priced, with_positions
 from coordinator.commitment.pricing.step import bids_of, price_day
@@ -72,7 +73,7 @@ def region_stage(
 
     A stage that `is_plain` has no proposals and no bound, so that regions with an earlier release can take part.
     One that `refines` yields a `Refinement` before it finds prices, and then receives a `Focus`.
-    Unless it `prices_losses`, losses stay a fixed demand, as in earlier releases.
+    Unless it `prices_losses`, losses stay a fixed demand and no round for shedding follows, as in earlier releases.
 
     Raises MessageError, CommitmentError, InfeasibleError, SolverError.
     """
@@ -116,6 +117,13 @@ def region_stage(
     if has_loss_rows:
         disclosures = read_disclosures((yield disclose(day, *grid)), day.region, rules)
     priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules)
+    if prices_losses and (missed := tuple(missed_intervals(priced.terms))):
+        registered = priced.book.bids
+        numbers = missed if day.may_shed else ()
+        day = with_last_resort(day, numbers, rules)
+        disclosures = read_disclosures((yield disclose(day, *grid)), day.region, rules)
+        priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules)
+        priced = replace(priced, book=replace(priced.book, bids=registered, last_resort_in=numbers))
     turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
     return planned._replace(plan=with_positions(planned.plan, priced.positions), turn=turn, priced=priced)
 

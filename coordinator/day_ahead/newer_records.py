@@ -8,6 +8,7 @@ from typing import get_args, get_type_hints
 
 from coordinator.commitment.model import INTERVALS_MAX, Store
 from coordinator.consensus.errors import DecodeError
+from coordinator.day_ahead.books import DayPlan
 from coordinator.ledger.formats.codec import Record, Size
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
@@ -22,6 +23,10 @@ def refuse_newer_record(view: View, record: Record, stores: Iterable[Store] = ()
         raise DecodeError(
             f"this store needs protocol version {Rule.FINE_STORED_ENERGY.since}; raise the chain's version"
         )
+    may_shed = isinstance(record, DayPlan) and record.priced and record.priced.book.last_resort_in
+    if may_shed and not Rule.DAY_AHEAD_SHEDDING.applies(view):
+        problem = f"a plan that sheds demand needs protocol version {Rule.DAY_AHEAD_SHEDDING.since}"
+        raise DecodeError(f"{problem}; raise the chain's version")
     if not Rule.LONG_DAYS.applies(view) and _is_too_long(record, None):
         problem = f"a day of over {EARLIER_INTERVALS_MAX} intervals needs protocol version {Rule.LONG_DAYS.since}"
         raise DecodeError(f"{problem}; raise the chain's version")

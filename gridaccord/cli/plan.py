@@ -226,6 +226,7 @@ class _Operator:
             raise ConfigurationError(f"{new} is at a bus that the grid of genesis lacks; add --without {new}")
         day = replace(expected, assets=assets, site_of=site_of, offers=_others(offers, site_of))
         day = with_registered(day, registered, selling, partial(counted_for, case, ""))
+        day = replace(day, may_shed=all(map(Rule.DAY_AHEAD_SHEDDING.applies, views)))
         # An interruption is no Exception. The region then stays on the hub, so that it can catch up.
         try:
             outcome = await self._talk(case, known, day, rounds, alone)

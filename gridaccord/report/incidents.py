@@ -29,7 +29,7 @@ from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.incidents.causes import ALONE, LINE_OUTAGE
 from gridaccord.simulation.incidents.facts import Barrier, ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import Notice
-from gridaccord.simulation.incidents.monitor import DAY_AHEAD_MARKET, Monitor
+from gridaccord.simulation.incidents.monitor import Monitor
 from topology.units import W_PER_MW, watts
 
 _FILE = Path(FOLDER, f"{WARNINGS.name}.parquet")
@@ -101,7 +101,7 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
         monitor.check(cleared, has_shed=bool(shed_w(offers, cleared.power_w).any()))
         if sold_at := _day_ahead_prices(plans, interval):
             prices = np.array([sold_at.get(bus, np.nan) for bus in cleared.network.bus_ids])
-            monitor.check_earlier_prices(cleared, prices, DAY_AHEAD_MARKET)
+            monitor.check_day_ahead_prices(cleared, prices, market)
     return list(monitor.log.notices())
 
 

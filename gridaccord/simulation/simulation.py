@@ -31,7 +31,7 @@ from gridaccord.simulation.connections import Connections
 from gridaccord.simulation.day.market_days import MarketDays
 from gridaccord.simulation.day.switching import Trial
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
-from gridaccord.simulation.incidents.monitor import DAY_AHEAD_MARKET, ZONAL_MARKET, Monitor
+from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
@@ -311,7 +311,7 @@ class Simulation:
         cleared = ClearedInterval(number, timed, network, self.setting.site, outcome.book, outcome.honest, *results)
         self.monitor.check(cleared, has_shed=outcome.shed_mwh > 0)
         if outcome.sold:
-            self.monitor.check_earlier_prices(cleared, outcome.sold.prices, DAY_AHEAD_MARKET)
+            self.monitor.check_day_ahead_prices(cleared, outcome.sold.prices, self.setting.market)
         if outcome.zonal:
             self.monitor.check_earlier_prices(cleared, outcome.prices, ZONAL_MARKET)
 

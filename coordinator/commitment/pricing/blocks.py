@@ -14,6 +14,7 @@ from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Assets, Outp
 from coordinator.commitment.pricing.result import Bid, Book, Position
 from coordinator.commitment.reserves import NO_SIDES, Side
 from coordinator.commitment.storage import energies_wh
+from coordinator.market.offers import MarketRules
 
 ONE = MILLION * MILLION
 """The coefficient 1."""
@@ -71,9 +72,11 @@ class Block:
                 if unit.ramp_down_w < limits[number - 1].high_w - limit.low_w:
                     self._at_most([*_negated(rise), *now.down], unit.ramp_down_w + fixed_rise_w)
 
-    def add_bid(self, bid: Bid) -> None:
+    def add_bid(self, bid: Bid, rules: MarketRules) -> None:
+        """Add a bid. While it may be shed or curtailed, it holds no reserve."""
         for output in map(bid.output, range(len(self.position.power_w))):
-            self._add_output(output, Band(output.min_w, output.max_w), output.max_w - output.min_w)
+            limit = Band(0, 0) if has_last_resort(output, rules) else Band(output.min_w, output.max_w)
+            self._add_output(output, limit, output.max_w - output.min_w)
 
     def add_store(self, store: Store, duration_s: int) -> None:
         """Add a store that ends with at least the energy of its position. Its awards must last for an interval."""
@@ -143,11 +146,18 @@ class Block:
         self.constraints.append(Constraint(terms, None, high))
 
 
+def has_last_resort(output: Output, rules: MarketRules) -> bool:
+    """Return whether a step sheds or curtails fixed power. No owner may ask for its price."""
+    return any(abs(price) == rules.value_of_lost_load_micro_per_mwh for _, price in output.steps)
+
+
 def _negated(terms: Sum) -> Sum:
     return [(variable, -coefficient) for variable, coefficient in terms]
 
 
-def blocks(assets: Assets, plan: Plan, book: Book, positions: Sequence[Position]) -> Iterator[Block]:
+def blocks(
+    assets: Assets, plan: Plan, book: Book, positions: Sequence[Position], rules: MarketRules
+) -> Iterator[Block]:
     """Yield the block of each unit, store and bid of a region."""
     sides = book.reserves.sides()
     models: tuple[Unit | Store | Bid, ...] = (*assets.units, *assets.stores, *book.bids)
@@ -158,5 +168,5 @@ def blocks(assets: Assets, plan: Plan, book: Book, positions: Sequence[Position]
         elif isinstance(model, Store):
             block.add_store(model, assets.duration_s)
         else:
-            block.add_bid(model)
+            block.add_bid(model, rules)
         yield block

@@ -13,6 +13,7 @@ from coordinator.commitment.check import check_plan
 from coordinator.commitment.disclosure import FACTOR_ONE
 from coordinator.commitment.model import Assets, CommitmentError, Plan
 from coordinator.commitment.pricing.blocks import ONE, TOLERANCE_W, Block, Sum, blocks
+from coordinator.commitment.pricing.last_resort import as_cleared
 from coordinator.commitment.pricing.result import Bid, Book, Flows, Part, Priced, Terms, with_positions
 from coordinator.commitment.reserves import NO_SIDES, check_reserves, shortage_price
 from coordinator.market.errors import OfferError
@@ -69,8 +70,9 @@ def check_region(assets: Assets, plan: Plan, priced: Priced, rules: MarketRules)
 
     The assets must have passed `check_assets`, the bids `check_bid`, and the terms `check_terms`.
     """
-    book, positions, prices = priced.book, priced.positions, dict(priced.prices)
     _check_shapes(assets, priced)
+    priced = as_cleared(priced, rules)
+    book, positions, prices = priced.book, priced.positions, dict(priced.prices)
     names = [model.name for models in (assets.units, assets.stores, book.bids) for model in models]
     named = [*filter(None, names)]
     if names != [one.name for one in positions] or len({*named}) < len(named):
@@ -86,7 +88,7 @@ def check_region(assets: Assets, plan: Plan, priced: Priced, rules: MarketRules)
             raise CommitmentError(f"the prices at {site} do not follow from the shadow prices")
     _check_fixed(priced, prices)
     disclosed = {*book.sites}
-    for place, block in enumerate(blocks(assets, plan, book, positions)):
+    for place, block in enumerate(blocks(assets, plan, book, positions, rules)):
         position = block.position
         if position.site not in disclosed and (block.variables or place < len(positions) - len(book.bids)):
             raise CommitmentError(f"{position.name} has a choice, but its site has no factors")

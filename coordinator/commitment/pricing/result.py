@@ -37,8 +37,11 @@ class Book(Record):
     * factors  for each network and row, the factors of the `sites`, and then of the links
     * fixed_w  for each interval and row, what the least power of all bids, the losses and phase shifters add
     * other_w  the part of `fixed_w` that belongs to no bid
+
+    In the intervals `last_resort_in`, the market could also shed or curtail the fixed power of the bids.
     """
 
+    ADDED = 1
     region: str
     bids: tuple[Bid, ...]
     reserves: Reserves
@@ -46,6 +49,7 @@ class Book(Record):
     factors: tuple[tuple[Numbers, ...], ...]
     fixed_w: tuple[Numbers, ...]
     other_w: tuple[Numbers, ...]
+    last_resort_in: tuple[Uint32, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

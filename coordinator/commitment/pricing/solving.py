@@ -10,7 +10,7 @@ import numpy as np
 
 from coordinator.commitment.disclosure import FACTOR_ONE
 from coordinator.commitment.model import MILLION, Assets, Plan, Store, Unit
-from coordinator.commitment.pricing.blocks import ONE, TOLERANCE_W, Block, Sum, blocks
+from coordinator.commitment.pricing.blocks import ONE, TOLERANCE_W, Block, Sum, blocks, has_last_resort
 from coordinator.commitment.pricing.certificate import missed_price, part_of
 from coordinator.commitment.pricing.result import Book, Cleared, Position, Priced, Terms
 from coordinator.commitment.program import Program
@@ -21,6 +21,8 @@ from coordinator.market.offers import MarketRules
 
 _NOTHING_MW = 1e-7
 _TIE_PER_MWH = 1e-5
+_SHED_FIRST_PER_MWH = 5e-5
+"""A missed balance costs this much more than shedding. That is within the tolerance of the certificate."""
 _TOP_UP_SHARE = 1e-4
 """While prices are chosen, a store may trade at most this share of its planned energy at its water value."""
 _PASSES_MAX = 1000
@@ -82,8 +84,11 @@ class _Market:
         self._easing: list[int] = []
         self._releases: list[int] = []
         self._top_ups: dict[int, float] = {}
+        outputs = (output for region in regions for bid in region.book.bids for output in bid.outputs)
+        self._may_shed = any(has_last_resort(output, rules) for output in outputs)
         self.placed = [
-            [self._add_block(block, dict(region.water_values)) for block in blocks(*region[:4])] for region in regions
+            [self._add_block(block, dict(region.water_values)) for block in blocks(*region[:4], rules)]
+            for region in regions
         ]
         self.shared = [*map(self._add_interval, range(len(terms.intervals)))]
         self._limited: dict[int, set[int]] = {}
@@ -151,7 +156,7 @@ class _Market:
         found = _Shared([], links, [])
         for row, (terms, bounds) in enumerate(zip(rows, network.rows, strict=True)):
             fixed_w = sum(region.book.fixed_w[number][row] for region in self._regions)
-            cost = missed_price(row >= network.balances, self._rules) / MILLION
+            cost = missed_price(row >= network.balances, self._rules) / MILLION + self._may_shed * _SHED_FIRST_PER_MWH
             missed = [(program.column(0, np.inf, cost), sign) for sign in (1.0, -1.0)]
             sides = (bounds.min_w - fixed_w) / MILLION, (bounds.max_w - fixed_w) / MILLION
             found.rows.append(self._add_eased([*terms, *missed], *sides))

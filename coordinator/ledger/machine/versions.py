@@ -59,6 +59,7 @@ class Rule(Enum):
     UPLIFT_FOR_FOLLOWING = 4, "Uplift covers only losses from following the plan, the operator and the prices."
     PLANNED_STORES_BID = 4, "A planned store may offer any power within its limits."
     DAY_AHEAD_LOSSES = 4, "Day-ahead prices include marginal losses."
+    DAY_AHEAD_SHEDDING = 4, "Demand that is shed a day ahead gets no position, nor does curtailed fixed injection."
     FINE_STORED_ENERGY = 4, "A plan can carry fractions of a Wh in a store from one interval to the next."
     LONG_DAYS = 4, "A plan may have 300 intervals, so that five-minute intervals fill a day of 25 hours."
 

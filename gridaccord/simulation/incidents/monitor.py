@@ -11,6 +11,7 @@ from coordinator.commitment.model import Assets
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.incidents.causes import ALONE, SAME_PER_MWH, SCARCITY, SURPLUS, Diagnosis
 from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import Causes, IncidentLog, Kind
@@ -93,12 +94,30 @@ class Monitor:
 
     def check_earlier_prices(self, cleared: ClearedInterval, prices: FloatArray, cause: str) -> None:
         """Note the extreme prices by bus of a market before the dispatch, where the LMPs do not show them too."""
-        prices = np.where(np.isnan(prices), 0.0, prices)
-        if self._is_extreme(prices):
-            for kind, sign in ((Kind.PRICE_CAP, SCARCITY), (Kind.PRICE_FLOOR, SURPLUS)):
-                buses = _traded(cleared, self._is_beyond(sign, prices) & ~self._is_beyond(sign, cleared.lmp))
-                sizes = {cleared.network.bus_ids[bus]: abs(prices[bus]) for bus in buses}
-                self.log.add(kind, cleared.interval, sizes, {cause: []})
+        if self._is_extreme(np.nan_to_num(prices)):
+            is_shown = self._is_beyond(SCARCITY, np.minimum(prices, cleared.lmp))
+            is_shown |= self._is_beyond(SURPLUS, np.maximum(prices, cleared.lmp))
+            self._note_prices(cleared, np.where(is_shown, np.nan, prices), {cause: []})
+
+    def check_day_ahead_prices(
+        self, cleared: ClearedInterval, prices: FloatArray, market: ScenarioMarket | None
+    ) -> None:
+        """Note the extreme day-ahead prices by bus, with the forced outages that the plan assumed to last."""
+        if not self._is_extreme(np.nan_to_num(prices)):
+            return
+        causes: dict[str, list[str]] = {DAY_AHEAD_MARKET: []}
+        if market and (ahead := market.ahead):
+            begun = (day.start for day in ahead.days if ahead.intervals[day.start].start_s <= cleared.interval.start_s)
+            for series, name in market.outages_before(max(begun, default=0)):
+                shown = f"line {name}" if series in ("branch_in_service", "link_in_service") else name
+                causes.setdefault("its plan assumed that the outage of {} lasts all day", []).append(shown)
+        self._note_prices(cleared, prices, causes)
+
+    def _note_prices(self, cleared: ClearedInterval, prices: FloatArray, causes: Causes) -> None:
+        for kind, sign in ((Kind.PRICE_CAP, SCARCITY), (Kind.PRICE_FLOOR, SURPLUS)):
+            buses = _traded(cleared, self._is_beyond(sign, prices))
+            sizes = {cleared.network.bus_ids[bus]: abs(prices[bus]) for bus in buses}
+            self.log.add(kind, cleared.interval, sizes, causes)
 
     def _is_extreme(self, prices: FloatArray) -> bool:
         # On short arrays, `argmax` takes a fraction of the time of `max`.

@@ -18,7 +18,7 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import IncidentLog, Kind
-from gridaccord.simulation.incidents.monitor import Monitor
+from gridaccord.simulation.incidents.monitor import DAY_AHEAD_MARKET, Monitor
 from gridaccord.simulation.incidents.shortfall import Shortfall
 from gridaccord.sweep.sweeping import run_combination, shown_warnings
 from tests.gridaccord.simulation.stages import two_areas
@@ -183,9 +183,9 @@ BLACKOUT = [
 LAKE = {"stored_mwh": [20, 10, 5], "spilled_mwh": [10, 0, 0], "missing_mwh": [0, 0, 3]}
 
 
-def assert_blackout(texts, totals):
+def assert_blackout(texts, totals, day_ahead=False):
     assert [text for text in texts if "MWh of demand" in text or "stores lack" in text] == BLACKOUT
-    assert causes(texts, "prices reach the cap") == ["outage of coal"]
+    assert sorted(causes(texts, "prices reach the cap")) == ["outage of coal", *[DAY_AHEAD_MARKET] * day_ahead]
     assert [totals["missing_mwh"], totals["spilled_mwh"]] == pytest.approx([3, 10], abs=1e-4)
 
 
@@ -220,7 +220,7 @@ def test_an_environment_warns_once_of_each_kind(blackout):
 def test_a_run_warns_and_claims_only_what_it_checked(blackout, tmp_path, keys):
     run = ga.Study(blackout, devices={"meters": 10}, **keys).run(output=tmp_path / "run", in_process=True)
     assert not [*run.verification.failures]
-    assert_blackout(run.warnings, run.totals)
+    assert_blackout(run.warnings, run.totals, "day_ahead" in keys)
     assert run.tables["stores"].to_pandas()[[*LAKE]].round(4).to_dict("list") == LAKE
     printed = gridaccord("report", run.folder).out
     assert "as a last resort; but stores lack energy" in printed
