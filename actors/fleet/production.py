@@ -113,7 +113,7 @@ def _steps_cost(curve: Curve, low_w: int, high_w: int) -> float:
 
 def _shed_w(curve: Curve, power_w: int) -> int:
     """Return the demand in W that is shed. Demand that customers give up voluntarily does not count."""
-    return max(0, power_w - curve.fixed_w - sum(step.width_w for step in curve.steps))
+    return max(0, min(power_w, 0) - curve.fixed_w - sum(step.width_w for step in curve.steps))
 
 
 def _curtailed_w(curve: Curve, power_w: int) -> int:
