@@ -28,6 +28,8 @@ from coordinator.market.sites import injection_at_buses
 from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW
 
+OUTAGE_DOUBT = 0.5
+"""An outage may end at any time. So demand is not shed today to save a little more of it tomorrow."""
 _WEAR_PER_MWH = 2e-6
 _HOLDING_PER_MWH = 1e-6
 _LEAVING_PER_MWH = 1e-5

@@ -14,7 +14,7 @@ from actors.fleet.plan import MILLION, Target
 from actors.fleet.storage import UNITS_PER_WH, expected_powers_w
 from actors.look_ahead.outlook import Guide, Outlook
 from actors.look_ahead.periods import Period, StoreLimits, StoreSite, followers
-from actors.look_ahead.program import LookAhead
+from actors.look_ahead.program import OUTAGE_DOUBT, LookAhead
 from coordinator.commitment.model import Store, Worth
 from coordinator.market.offers import MarketRules, Offer, OfferBook, Step, tabulate
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
@@ -97,7 +97,10 @@ class StoreOutlook:
         limits = StoreLimits.of([site.store for site in self.followers], numbers)
         initial_wh = np.array([max(levels[name], 0) / UNITS_PER_WH for name in self._columns])
         terminal = list(self.terminal_values(numbers.stop).values())
-        power_w = LookAhead(periods, self.followers, limits, initial_wh, terminal, self.rules).plan().power_w
+        doubt = OUTAGE_DOUBT if known.intervals[numbers[-1]] != self.intervals[numbers[-1]] else 0.0
+        power_w = (
+            LookAhead(periods, self.followers, limits, initial_wh, terminal, self.rules, doubt=doubt).plan().power_w
+        )
         return dict(zip(product(numbers, self._columns), map(round, power_w.ravel().tolist()), strict=True))
 
     def bids(self, number: int, revised_w: Powers) -> list[Offer]:

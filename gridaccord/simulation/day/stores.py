@@ -19,7 +19,7 @@ from actors.fleet.storage import UNITS_PER_WH, lowest_levels
 from actors.fleet.store_offers import ROUNDING_W
 from actors.look_ahead.coarse import columns_of
 from actors.look_ahead.periods import Period, StoreLimits
-from actors.look_ahead.program import LookAhead
+from actors.look_ahead.program import OUTAGE_DOUBT, LookAhead
 from actors.look_ahead.targets import Trajectory, targets_of
 from coordinator.commitment.model import Assets
 from coordinator.market.offers import MICRO, build_book
@@ -28,8 +28,6 @@ from gridaccord.scenario.day_ahead.stores import beginning_at
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.day.schedules import Expected
 
-_DOUBT = 0.5
-"""An outage may end at any time. So demand is not shed today to save a little more of it tomorrow."""
 _COLUMNS_PER_INTERVAL = 4000
 """A larger program is not solved in every interval, unless an outage calls for it. Offers bridge the time between."""
 
@@ -105,7 +103,7 @@ class RunningStores:
         initial_wh = np.array([level / UNITS_PER_WH for level in levels])
         terminal = list(self._outlook.terminal_values(stop).values())
         sites = self._outlook.followers
-        doubt = _DOUBT if self._market.forced_outages.get(number) else 0.0
+        doubt = OUTAGE_DOUBT if self._market.forced_outages.get(number) else 0.0
         program = LookAhead(periods, sites, limits, initial_wh, terminal, self._outlook.rules, doubt=doubt)
         position_w = self._position_w[first - self._numbers.start // parts :]
         program.prefer(position_w)
