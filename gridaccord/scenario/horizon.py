@@ -38,6 +38,9 @@ def of_one_length(intervals: Sequence[MarketInterval], source: str) -> Iterator[
     length_s = gcd(*(one.duration_s for one in intervals))
     for one in intervals:
         parts = one.duration_s // length_s
+        if parts == 1:
+            yield one
+            continue
         if parts > _MOST_PARTS:
             problem = f"its intervals would have to be divided into parts of {length_s} s to get the same length"
             raise ConfigurationError(f"{source}: {problem}; round the times")

@@ -142,7 +142,7 @@ class Columns:
             np.minimum(book.fixed_w, 0),
             np.concatenate([book.owner, resources, resources]),
             np.concatenate([book.width_w, np.maximum(book.fixed_w, 0), book.sheddable_w]),
-            np.concatenate([book.price_micro_per_mwh, np.repeat([-lost, lost], len(resources))]) / MICRO,
+            np.concatenate([book.price_micro_per_mwh, np.array([-lost, lost]).repeat(len(resources))]) / MICRO,
         )
 
     def power_w(self, accepted_w: FloatArray) -> FloatArray:

@@ -185,7 +185,9 @@ def _whole_w(power_w: FloatArray, kind: IntArray, alike: IntArray) -> FloatArray
     for own in np.split(order, np.flatnonzero(np.diff(kind[order])) + 1):
         so_far_w = np.cumsum(power_w[own])
         # The small offset keeps halves, which are frequent, away from the point where machines round differently.
-        whole_w[own] = np.diff(np.floor(so_far_w[:-1] + 0.501), prepend=0, append=so_far_w[-1])
+        so_far_w[:-1] = np.floor(so_far_w[:-1] + 0.501)
+        whole_w[own] = so_far_w
+        whole_w[own[1:]] -= so_far_w[:-1]
     return whole_w
 
 

@@ -16,7 +16,7 @@ CLEAR_OF_BOUND_W = 8.0
 """A variable this far from its bounds stays inside them when the price rule displaces the problem."""
 _PINNED_PER_MWH = 1e-5
 """A price counts as unique if offers on both sides of it are this near."""
-_ROOM_W = 0.25
+_ROOM_W = 0.9
 _NONE = np.zeros(0)
 
 
@@ -91,8 +91,13 @@ class StepProgram:
         site = self._site[self._is_used]
         taken, links, _ = np.split(solution.columns, [len(cost), len(cost) + len(self._link_bounds[0])])
         is_near = np.abs(cost - (solution.duals @ self.rows.at_site)[site]) < _PINNED_PER_MWH
-        room = _ROOM_W / POWER_UNIT_W
-        pinned = np.intersect1d(site[is_near & (taken > room)], site[is_near & (upper - taken > room)])
+        sites = self.rows.at_site.shape[1]
+        room_w = (
+            np.minimum(*(np.bincount(site, side * is_near, sites) for side in (taken, upper - taken))) * POWER_UNIT_W
+        )
+        # A single step near its bound pins nothing, because the price rule may displace it to that bound.
+        has_kink = np.bincount(site, is_near & (upper > 0), sites) > 1
+        pinned = room_w > np.where(has_kink, _ROOM_W, CLEAR_OF_BOUND_W)
         known = np.hstack([self.rows.at_site[:, pinned], self.rows.at_link[:, _is_inside(links, *self._link_bounds)]])
         binding = known[~_is_inside(solution.rows, low, high)]
         return bool(binding.size and np.linalg.matrix_rank(binding, tol=1e-3) == len(binding))
