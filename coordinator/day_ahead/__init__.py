@@ -1,9 +1,9 @@
 """The day-ahead stage on chains. Solvers run at the regions' operators; the chains carry, check and pay.
 
+books     a region's entries, transactions and events
 newer_records  refuses records that are too new for a chain's version
 results   the hub accepts the shared result of the day-ahead market
 board     the hub's module: rounds in which regions exchange their messages
-books     a region's entries, transactions and events
 planning  accepts the models of units, and the region's plan
 fitting   fits the offers of each interval to the plan
 settling  pays positions and reserves

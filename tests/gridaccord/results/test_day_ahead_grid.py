@@ -17,6 +17,7 @@ from tests.coordinator.commitment.markets import BRANCHES, M, priced_day, series
 from tests.coordinator.commitment.test_prices import RULES, results
 
 ANY_FLOWS = "the flows of day-ahead positions in intervals "
+WITH_LOSSES = "day-ahead prices and flows in intervals with marginal losses; no ledger has the rehearsal"
 UNITS = {"coal": ("a", 0, 300, 20), "gas": ("d", 0, 200, 50), "oil": ("c", 0, 200, 90), "diesel": ("isle", 0, 50, 120)}
 LINES = {"ab": 0.1, "ac": 0.13, "bc": 0.07, "bd": 0.2, "ce": 0.11, "de": 0.05, "cd": 0.3}
 
@@ -112,7 +113,6 @@ def limits(**changes):
     [
         (meshed(ac=70), {}, shifted("c"), "c", "but the grid gives"),
         (meshed(ac=70), {}, shifted("b"), "b", "but the grid gives"),
-        (meshed(ac=70), {"losses": True}, shifted("b"), "b", "but the grid gives"),
         (meshed(ac=110), {"security": "n-1"}, shifted("b"), "b", "but the grid gives"),
         (meshed() | INTERFACE, {}, shifted("b"), "b", "but the grid gives"),
         (meshed(ac=70) | HEAT, {}, shifted("pump"), "pump", "but the grid gives"),
@@ -144,9 +144,15 @@ def test_a_forgery_with_a_valid_certificate_is_refused(tmp_path, monkeypatch, fi
     assert problem in compared(network, results(day))[0][element]
 
 
+def test_a_forged_factor_can_hide_in_marginal_losses_so_the_prices_count_as_not_checked(tmp_path, monkeypatch):
+    forged(monkeypatch, shifted("b"))
+    network, day = planned(tmp_path, meshed(ac=70), losses=True)
+    assert compared(network, results(day))[1] == WITH_LOSSES
+
+
 def test_what_cannot_be_checked_is_named_and_no_failure(tmp_path):
     network, day = planned(tmp_path / "losses", meshed(ac=70), losses=True)
-    assert compared(network, results(day)) == ({}, ANY_FLOWS + "with losses or with a missed balance")
+    assert compared(network, results(day)) == ({}, WITH_LOSSES)
     network, day = planned(tmp_path / "plain", meshed(ac=70))
     assert compared(network, results(day)[1:]) == ({}, ANY_FLOWS + "that not all regions have planned together")
     weaker = network.with_flow_limits(network.flow_min_w, np.where(np.array(network.branch_ids) == "ce", M, 70 * M))
