@@ -7,6 +7,8 @@ uses itself, and a battery may charge only with what the other loads leave.
 from __future__ import annotations
 
 import asyncio
+import time
+from collections import deque
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -20,6 +22,8 @@ from gridaccord.gateway.settings import ConnectionSettings
 
 _DEAD_BAND = 50
 """A device that follows a meter gets more power only in steps of this fraction of its range, to spare its memory."""
+_LAG_S = 7.0
+"""The oldest moment that a measured power may show: five seconds ago, and a margin for reading and setting."""
 
 
 class Flow(NamedTuple):
@@ -27,6 +31,36 @@ class Flow(NamedTuple):
 
     net_w: int
     device_w: Mapping[str, int]
+
+
+class FlowEstimator:
+    """Estimates the present flow of a connection from measurements of unknown age.
+
+    A late meter shows the uncontrolled power plus an earlier power of the devices. Their recent powers therefore bound
+    the uncontrolled power. The estimate moves only as far as these bounds force it to. So a change of the load counts
+    at once, but the echo of a new set point never does, and the control cannot swing.
+    """
+
+    def __init__(self) -> None:
+        self._recent: deque[tuple[float, int]] = deque()
+        """Times in s, each with the total power in W that the devices had or were about to have."""
+        self._setpoints_w: Mapping[str, int] = {}
+        self._uncontrolled_w = 0
+
+    def present(self, measured: Flow, setpoints_w: Mapping[str, int], now_s: float) -> Flow:
+        """Take a measurement and the devices' last set points. Return the flow as a meter without lag would show it."""
+        while self._recent and not 0 <= now_s - self._recent[0][0] <= _LAG_S:
+            self._recent.popleft()
+        devices_w = sum(measured.device_w.values())
+        # A device may report its power late too, so it may have reached a new set point already.
+        changes_w = sum(power_w - self._setpoints_w.get(name, power_w) for name, power_w in setpoints_w.items())
+        if self._recent and changes_w:
+            self._recent.append((now_s, self._recent[-1][1] + changes_w))
+        self._setpoints_w = setpoints_w
+        self._recent.append((now_s, devices_w))
+        bounds_w = [measured.net_w - power_w for _, power_w in self._recent]
+        self._uncontrolled_w = min(max(self._uncontrolled_w, min(bounds_w)), max(bounds_w))
+        return measured._replace(net_w=self._uncontrolled_w + devices_w)
 
 
 def within(limit: ConnectionLimit, wanted_w: Mapping[str, int], flow: Flow | None = None) -> dict[str, int]:
@@ -78,6 +112,7 @@ class Site:
         self._meter = settings.meter.sunspec.connect(folder) if settings.meter else None
         self._sign = -1 if settings.meter and settings.meter.positive == "import" else 1
         self._problems: dict[str, str] = {}
+        self._estimator = FlowEstimator()
 
     @property
     def full_w(self) -> dict[str, int]:
@@ -98,7 +133,10 @@ class Site:
         sources = {f"{self.floors.name} meter": self._meter, **{name: one.adapter for name, one in devices.items()}}
         net_w, *device_w = await asyncio.gather(*(self._power_w(name, one, log) for name, one in sources.items()))
         own_w = {name: power_w or 0 for name, power_w in zip(devices, device_w, strict=True)}
-        return None if net_w is None else Flow(self._sign * net_w, own_w)
+        if net_w is None:
+            return None
+        setpoints_w = {name: device.wanted_w for name, device in devices.items()}
+        return self._estimator.present(Flow(self._sign * net_w, own_w), setpoints_w, time.time())
 
     async def _power_w(self, name: str, source: Adapter, log: Log) -> int | None:
         try:

@@ -2,6 +2,8 @@
 
 import asyncio
 import io
+import json
+import random
 import subprocess
 import time
 from contextlib import nullcontext
@@ -20,7 +22,7 @@ from coordinator.interval.statements.topics import Step, Topic
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.dispatch import Dispatching
 from gridaccord.gateway.gateway import controlled_devices
-from gridaccord.gateway.limiting import Flow, within
+from gridaccord.gateway.limiting import Flow, FlowEstimator, within
 from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.gateway.store import Store
 from gridaccord.openadr import limits as openadr
@@ -179,7 +181,7 @@ def test_an_inverter_also_covers_what_the_house_uses(tmp_path, monkeypatch, cont
                 meter.load()
             else:
                 meter.load({"ID": 203, "W": (roof_w - load_w) * (1 if positive == "export" else -1), "W_SF": 0})
-            house.at(HOUR)
+            house.at(HOUR + 10 * len(set_w))
             is_set = inverter.points(controls["ID"], "WMaxLimPct")[0] != 100  # Loading has reset the limit.
             set_w.append(round(100 * inverter.points(controls["ID"], "WMaxLimPct")[0]) if is_set else set_w[-1])
             return set_w[-1]
@@ -187,6 +189,59 @@ def test_an_inverter_also_covers_what_the_house_uses(tmp_path, monkeypatch, cont
         assert [settled_w(0, 2000), settled_w(5000, 500), settled_w(3500, None)] == [5000, 3500, 3000]
         assert "power not read" in house.text.getvalue()
         assert [settled_w(3000, 1000), settled_w(4000, 1100), settled_w(4000, 900)] == [4000, 4000, 3900]
+
+
+def test_the_export_settles_with_a_late_sunspec_meter(tmp_path, monkeypatch):
+    with device() as inverter, device() as meter:
+        roof = {"sunspec": {"address": inverter.address}, "lowest_w": 0, "highest_w": 10_000, "safe_w": 0}
+        site = {"devices": {"roof": roof}, "meter": {"sunspec": {"address": meter.address}, "positive": "export"}}
+        house = House(tmp_path, monkeypatch, connections={"load-1": site})
+        house.receive(1, 4000)
+        roof_w = [2000] * 6
+        for second in range(12):
+            inverter.load({"ID": 103, "W": roof_w[-1], "W_SF": 0}, TEN_KW, LIMIT)
+            meter.load({"ID": 203, "W": roof_w[-6] - 500, "W_SF": 0})
+            house.at(HOUR + second)
+            roof_w.append(json.loads(house.text.getvalue().splitlines()[-1])["power_w"])
+    assert roof_w[6:] == [4500] * 12
+
+
+def exports_w(loads_w, suns_w, meter_age_s, inverter_age_s=0, ramp_w_per_s=10_000):
+    """Return the export in each second, under a limit of 4 kW. `meter_age_s` is a function of the second."""
+    estimator = FlowEstimator()
+    setpoint_w = 2000
+    roof_w = [setpoint_w] * 6
+    net_w = [setpoint_w - loads_w[0]] * 6
+    for second, (load_w, sun_w) in enumerate(zip(loads_w, suns_w, strict=True)):
+        measured = Flow(net_w[-1 - meter_age_s(second)], {"roof": roof_w[-1 - inverter_age_s]})
+        flow = estimator.present(measured, {"roof": setpoint_w}, second)
+        setpoint_w = within(ConnectionLimit(HOUSE, 4000, 4000), {"roof": 10_000}, flow)["roof"]
+        roof_w.append(min(sun_w, roof_w[-1] + ramp_w_per_s, max(setpoint_w, roof_w[-1] - ramp_w_per_s)))
+        net_w.append(roof_w[-1] - load_w)
+    return net_w[6:]
+
+
+METER_AGES = [lambda _: 0, lambda _: 1, lambda _: 2, lambda _: 5, lambda second: second % 6]
+
+
+@pytest.mark.parametrize("meter_age_s", METER_AGES)
+def test_the_export_settles_within_a_minute_after_any_loads_and_clouds(meter_age_s):
+    for seed in range(100):
+        draw = random.Random(seed)
+        loads_w = [draw.randrange(6000) for _ in range(20)] + [draw.randrange(6000)] * 90
+        suns_w = [draw.randrange(10_000) for _ in range(20)] + [draw.choice([loads_w[-1] + 4200, 10_000])] * 90
+        export_w = exports_w(loads_w, suns_w, meter_age_s, draw.randrange(3), draw.choice([1000, 10_000]))
+        assert export_w[80:] == [4000] * 30, seed
+
+
+@pytest.mark.parametrize("meter_age_s", METER_AGES)
+def test_clouds_cause_neither_excess_nor_needless_curtailment(meter_age_s):
+    suns_w = random.Random(0).choices(range(10_000), k=100)
+    assert exports_w([500] * 100, suns_w, meter_age_s) == [min(sun_w - 500, 4000) for sun_w in suns_w]
+
+
+def test_the_inverter_is_cut_as_soon_as_the_meter_shows_that_a_load_is_off():
+    assert exports_w([3000] * 10 + [0] * 20, [10_000] * 30, lambda _: 2) == [4000] * 10 + [7000] * 3 + [4000] * 17
 
 
 def test_a_subscriber_gets_the_limits_by_mqtt(tmp_path, monkeypatch):
