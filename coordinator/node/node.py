@@ -25,6 +25,7 @@ from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.alerts import Alert, AlertReporter, Kind, alerts, certificate_alerts, meter_alerts
 from coordinator.node.api.batch_intake import BatchIntake
+from coordinator.node.api.gateway_alerts import gateway_alerts
 from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
@@ -336,6 +337,7 @@ class Node:
         return [
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,
+            *gateway_alerts(self._home.path, now),
             *(alert for chain, one in self._intakes.items() for alert in meter_alerts(self._hosts[chain], one.held)),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
         ]

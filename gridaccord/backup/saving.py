@@ -11,6 +11,7 @@ from coordinator.ledger.errors import StoreError
 from coordinator.ledger.storage.database import copy_database
 from coordinator.ledger.storage.files import create_private
 from coordinator.ledger.storage.store import Store
+from coordinator.node.api.gateway_alerts import ALERTS_FILE
 from coordinator.node.setup.home import Home
 from gridaccord.backup.folder import (
     FORMAT,
@@ -30,7 +31,7 @@ from gridaccord.backup.folder import (
 )
 from gridaccord.runner.locking import now_iso
 
-_LEFT_OUT = (f"{JOURNAL}*", f"{GUARD}*", *INDICES, "batches.sqlite", "*.sqlite[-.]*", "lost+found")
+_LEFT_OUT = (f"{JOURNAL}*", f"{GUARD}*", *INDICES, "batches.sqlite", "*.sqlite[-.]*", f"*{ALERTS_FILE}*", "lost+found")
 
 
 def save(home: Path, backup: Path, on_database: Callable[[str], None] = lambda name: None) -> Manifest:

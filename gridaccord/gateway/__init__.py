@@ -2,6 +2,7 @@
 
 adapters/  connections to meters and devices: CSV files, MQTT and SunSpec
 settings   the configuration file
+alerts     passes problems and their remedies to the node
 ledger     reads resources, devices and final readings from the node's ledger
 store      saves readings, offers and instructions, so that nothing is lost if the gateway is killed
 meter_keys  the keys of meters that cannot sign

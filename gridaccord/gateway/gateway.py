@@ -9,6 +9,7 @@ import asyncio
 import signal
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 from coordinator.interval.statements.connection_limits import LimitRules
@@ -20,6 +21,7 @@ from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed, ConfigurationError, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
+from gridaccord.gateway.alerts import Alerts
 from gridaccord.gateway.controlled import Controlled
 from gridaccord.gateway.dispatch import Dispatching, limits_of, order_of
 from gridaccord.gateway.ledger import RegionLedger
@@ -47,13 +49,22 @@ class Gateway:
     """The gateway of one organization in one region. `folder` contains the configuration file."""
 
     def __init__(
-        self, settings: GatewaySettings, folder: Path, state: Path, log: Log, *, has_new_keys: bool = False
+        self,
+        settings: GatewaySettings,
+        folder: Path,
+        state: Path,
+        log: Log,
+        *,
+        has_new_keys: bool = False,
+        pause_s: float = _PAUSE_S,
     ) -> None:
         """If `has_new_keys` is set, create a new key for every meter whose readings the gateway signs.
 
-        Raises ConfigurationError, StoreError.
+        Each part rests for `pause_s` between its rounds. Raises ConfigurationError, StoreError.
         """
         self._log = log
+        self._alerts = Alerts(log)
+        self._pause_s = pause_s
         self._state = state
         self._has_new_keys = has_new_keys
         home = folder / settings.home
@@ -83,17 +94,23 @@ class Gateway:
         return Meter(device, connection.connect(folder), key, connection.rollover_wh)
 
     async def run(self) -> None:
-        """Run until SIGTERM or SIGINT. Then put all devices into their safe states."""
-        loop, stopping = asyncio.get_running_loop(), asyncio.Event()
+        """Run as the only work of a process, until SIGTERM or SIGINT."""
+        loop = asyncio.get_running_loop()
+        stopping = asyncio.Event()
         loop.set_default_executor(ThreadPoolExecutor(2 * READERS))  # Leaves spare threads to control devices.
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stopping.set)
+        await self.run_until(stopping)
+
+    async def run_until(self, stopping: asyncio.Event) -> None:
+        """Run until an event is set. Then put all devices into their safe states."""
         parts: tuple[_Part, ...] = (
             self._dispatching.control,
             self._metering.read,
             self._deliver,
             self._offering.seal,
             self._follow,
+            self._publish_alerts,
         )
         running = [asyncio.create_task(self._repeat(part)) for part in parts]
         self._log.info("started", meters=len(self._meters))
@@ -108,6 +125,8 @@ class Gateway:
             await self._dispatching.stop(self._log)
             await self._calls.close()
             self._store.close()
+            with suppress(OSError):  # The node then finds the gateway silent.
+                self._alerts.publish_stop(self._state)
         self._log.info("stopped")
 
     async def _repeat(self, part: _Part) -> None:
@@ -121,7 +140,10 @@ class Gateway:
                 if str(error) != problem:
                     self._log.warning("trying again", part=part.__name__.strip("_"), reason=str(error))
                 problem = str(error)
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(self._pause_s)
+
+    async def _publish_alerts(self, log: Log) -> None:
+        self._alerts.publish(self._state, self._pause_s)
 
     async def _follow(self, log: Log) -> None:
         """Follow the chain: reveal sealed offers at gate closure, and accept the instructions of each schedule."""

@@ -1,6 +1,7 @@
 """The public API of a node over gRPC.
 
 alerts          conditions that an operator must act on
+gateway_alerts  the file through which a gateway passes its alerts to its node
 batch_intake    receives meter readings from gateways
 recent_results  the results of the latest blocks, for followers
 queries         answers queries about a chain

@@ -51,6 +51,13 @@ class Kind(enum.StrEnum):
     NO_SCHEDULE = "no_schedule"
     EXCLUDED = "excluded"
     READINGS = "readings"
+    GATEWAY = "gateway"
+    FORECAST = "forecast"
+    LEVEL = "level"
+    UNIT = "unit"
+    STRATEGY = "strategy"
+    OFFERS = "offers"
+    PLANNING = "planning"
 
 
 @dataclass(frozen=True, slots=True)

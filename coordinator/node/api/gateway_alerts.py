@@ -1,0 +1,44 @@
+"""The file through which a gateway passes its alerts to its node. It also tells the node that the gateway runs."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict
+from datetime import UTC, datetime
+from pathlib import Path
+
+from coordinator.ledger.storage.files import replace_file
+from coordinator.node.api.alerts import Alert, Kind
+from gridaccord_base.stamps import Format
+
+ALERTS_FILE = "alerts.json"
+_FORMAT = Format("gateway-alerts")
+
+
+def write_gateway_alerts(folder: Path, alerts: Iterable[Alert], time_s: float, valid_s: float | None) -> None:
+    """Write a gateway's alerts. It must write again within `valid_s`. None means that it stops. Raises OSError."""
+    content = {"time_s": time_s, "valid_s": valid_s, "alerts": [*map(asdict, alerts)]}
+    replace_file(folder / ALERTS_FILE, json.dumps(_FORMAT.stamped(content)).encode())
+
+
+def gateway_alerts(home: Path, now: datetime) -> Iterator[Alert]:
+    """Yield the alerts of all gateways that have run in a node's folder."""
+    for path in sorted(home.glob(f"gateway/*/{ALERTS_FILE}")):
+        try:
+            yield from _read(path, now)
+        except (OSError, ValueError, KeyError, TypeError, OverflowError):
+            remedy = "run the gateway and the node with the same release and user"
+            yield Alert(Kind.GATEWAY, f"the node cannot read {path}: {remedy}", path.parent.name)
+
+
+def _read(path: Path, now: datetime) -> Iterator[Alert]:
+    content = _FORMAT.read_json(path)
+    chain = path.parent.name
+    is_stopped = content["valid_s"] is None
+    if is_stopped or now.timestamp() > content["time_s"] + content["valid_s"]:
+        since = datetime.fromtimestamp(int(content["time_s"]), UTC).isoformat()
+        problem = f"the gateway of chain {chain} has been {'stopped' if is_stopped else 'silent'} since {since}"
+        yield Alert(Kind.GATEWAY, f"{problem}: start `gridaccord gateway`, or delete {path} to retire it", chain)
+    for alert in content["alerts"]:
+        yield Alert(Kind(alert["kind"]), str(alert["text"]), f"{chain}/{alert['subject']}".rstrip("/"))
