@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from coordinator.economy.supply.profiles import STEPS_PER_DAY
-from coordinator.economy.supply.records import MONTH, Invoice, Item, Line, Month
+from coordinator.economy.supply.records import ENERGIES, MONTH, Invoice, Item, Line, Month
 from coordinator.ledger.storage.database import SHEET_METERS
 from coordinator.node.setup.home import Home
 from gridaccord.gateway.ledger import RegionLedger
@@ -110,11 +110,7 @@ def _fields(invoice: Invoice, files: Mapping[int, Path]) -> dict[str, Any]:
         "estimated": invoice.is_estimated,
         "cancels": invoice.cancels or None,
         "replaces": invoice.replaces or None,
-        **{
-            f"{item.name.lower()}_kwh": sum(line.quantity for line in invoice.lines if line.item is item) / 1000
-            for item in Item
-            if item is not Item.DAYS
-        },
+        **{f"{item.name.lower()}_kwh": invoice.energy_wh(item) / 1000 for item in ENERGIES},
         "lines": list(map(_line_fields, invoice.lines)),
         "file": str(files[invoice.number]) if invoice.number in files else None,
     }

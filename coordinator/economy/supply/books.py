@@ -29,6 +29,7 @@ from coordinator.economy.supply.records import (
     PriceList,
     Run,
     Supply,
+    months_of,
 )
 from coordinator.ledger.machine.view import Records, View
 
@@ -113,6 +114,16 @@ class SupplyBooks:
         """Return the number of each customer's invoice for a month. Cancelled invoices do not count."""
         start = key_of(VALID, supplier, month)
         return {key[len(start) : -1].decode(): int.from_bytes(value) for key, value in self.records.items(start)}
+
+    def periods(self, supplier: str) -> list[str]:
+        """Return the names of the months, quarters and years for which a supplier has valid invoices."""
+        start = key_of(VALID, supplier)
+        names: list[str] = []
+        after = None
+        while entry := next(self.records.items(start, after), None):
+            names.append(entry[0][len(start) :].partition(b"\0")[0].decode())
+            after = key_of(VALID, supplier, names[-1]) + b"\xff"
+        return sorted(names, key=months_of)
 
     def valid_invoice(self, supplier: str, month: str, customer: str) -> Invoice | None:
         """Return a customer's invoice for a month, unless it is cancelled."""

@@ -11,7 +11,7 @@ import re
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from itertools import pairwise
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy.terms import LAST_S, PPM, Offset
@@ -24,11 +24,38 @@ EVERY_DAY = 2 ** len(WEEKDAYS) - 1
 FOREVER_S = LAST_S
 ID_BYTES, METER_BYTES, TEXT_BYTES, PRICE_MAX = 40, 38, 400, 10**12
 MONTH = re.compile(r"\d{4}-(0[1-9]|1[0-2])", re.ASCII)
+PERIOD = re.compile(r"\d{4}(-(0[1-9]|1[0-2]|Q[1-4]))?", re.ASCII)
+"""The name of a month, a quarter or a year: 2030-01, 2030-Q1 or 2030."""
+DAY_RATE = "day"
+NIGHT_RATE = "night"
+SHARED = "shared"
+PARTS = (DAY_RATE, NIGHT_RATE, *"123456789", SHARED)
+"""The registers that count a part of a meter's total: its rates, and what its operator assigns to a community."""
+_PART_DEVICE = re.compile(rf"(.+)\.(?:in|ex):(?:{'|'.join(PARTS)})")
 
 Id = Annotated[str, Size(1, ID_BYTES)]
 MeterName = Annotated[str, Size(1, METER_BYTES)]
 """The name of a connection. Its registers are the devices `<name>.withdrawn` and `<name>.injected`."""
 Text = Annotated[str, Size(0, TEXT_BYTES)]
+
+
+def months_of(period: str) -> list[str]:
+    """Return the names of the months in a `PERIOD`."""
+    year, _, part = period.partition("-")
+    if part.isdigit():
+        return [period]
+    return [f"{year}-{month:02}" for month in range(1, 13) if part in ("", f"Q{(month + 2) // 3}")]
+
+
+def part_device(meter: str, part: str, *, is_export: bool) -> str:
+    """Return the device of one of the `PARTS`, such as `M1.in:night`. Nothing adds such a device to a meter's total."""
+    return f"{meter}.{'ex' if is_export else 'in'}:{part}"
+
+
+def meter_of_part(device: str) -> str | None:
+    """Return the meter of a `part_device`, or None for any other device."""
+    match = _PART_DEVICE.fullmatch(device)
+    return match[1] if match else None
 
 
 def _check_ids(*ids: str) -> None:
@@ -202,18 +229,33 @@ class Connection(Record):
 
 
 class Item(IntEnum):
-    """What a line of an invoice is for. Its quantity is in Wh, except for DAYS."""
+    """The basis of a price, and of a line of an invoice. Energy is counted in Wh, and priced per kWh."""
 
     FROM_GRID = 1
     FROM_COMMUNITY = 2
     DAYS = 3
     TO_COMMUNITY = 4
     TO_GRID = 5
+    MONTHS = 6
+    """Counted in millionths of a month."""
+    PEAK = 7
+    """A month's highest import in a step. It is counted in W, and priced per kW and month."""
+    USED = 8
+    """All imported energy, from the grid and from the community."""
+    ROUNDING = 9
+    """Rounds the total. It has only an amount."""
 
     @property
     def is_charge(self) -> bool:
-        """True if the customer buys this item, and pays VAT on it."""
-        return self <= Item.DAYS
+        """True if the customer buys this item."""
+        return self not in (Item.TO_COMMUNITY, Item.TO_GRID, Item.ROUNDING)
+
+    @property
+    def is_energy(self) -> bool:
+        return self in ENERGIES or self is Item.USED
+
+
+ENERGIES = (Item.FROM_GRID, Item.FROM_COMMUNITY, Item.TO_COMMUNITY, Item.TO_GRID)
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,6 +265,7 @@ class Line(Record):
     `terms` is the name of the tariff or community, and `when` is `Rate.when`. `estimated_wh` is a part of `quantity`.
     """
 
+    ADDED: ClassVar[int] = 6
     item: Item
     meter: str
     terms: str
@@ -231,6 +274,37 @@ class Line(Record):
     estimated_wh: Int64
     price: Int64
     amount: Int64
+    name: str = ""
+    """The name of the component, if it has one."""
+    vat_ppm: Uint32 | None = None
+    """None stands for the usual rate; see `Invoice.vat_of`."""
+    from_s: Height = 0
+    until_s: Height = 0
+    """Both times are 0 unless the line covers only a part of the invoice's period."""
+    is_mean: bool = False
+    """True if `price` is the mean of changing prices, weighted by energy."""
+    month_ppm: Uint32 = 0
+    """The part of the month for which a PEAK is charged."""
+
+
+@dataclass(frozen=True, slots=True)
+class Tax(Record):
+    """The VAT on the charges, or on the credits, that have one rate. `net` is the sum of their lines."""
+
+    vat_ppm: Uint32
+    net: Int64
+    vat: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class Register(Record):
+    """The readings of a register at both ends of a contract's period, or the nearest ones around it."""
+
+    device: str
+    first_s: Int64
+    first_wh: Int64
+    last_s: Int64
+    last_wh: Int64
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,6 +329,7 @@ class Invoice(Record):
     amounts it repeats with the opposite sign. The new invoice `replaces` the old one. Both fields are 0 otherwise.
     """
 
+    ADDED: ClassVar[int] = 3
     number: Uint32
     supplier: str
     customer: str
@@ -273,6 +348,30 @@ class Invoice(Record):
     total: Int64
     lines: tuple[Line, ...]
     days: tuple[Day, ...]
+    taxes: tuple[Tax, ...] = ()
+    """Empty if all lines have their usual rate; see `vat_by_rate`."""
+    registers: tuple[Register, ...] = ()
+    paid: Int64 = 0
+    """The instalments and other payments that counted towards this invoice when it was issued."""
+
+    @property
+    def due(self) -> int:
+        return self.total - self.paid
+
+    @property
+    def vat_by_rate(self) -> tuple[Tax, ...]:
+        charges = sum(line.amount for line in self.lines if line.item.is_charge)
+        return self.taxes or (Tax(self.vat_ppm, charges, self.vat),)
+
+    def vat_of(self, line: Line) -> int:
+        """Return a line's rate of VAT. Usually, charges have the invoice's rate, and credits have none."""
+        return self.vat_ppm * line.item.is_charge if line.vat_ppm is None else line.vat_ppm
+
+    def energy_wh(self, item: Item) -> int:
+        """Return one of the `ENERGIES`. It is no sum of lines, because any number of them may price the same energy."""
+        field = f"{item.name.lower()}_wh"
+        total_wh: int = sum(getattr(day, field) for day in self.days)
+        return -total_wh if self.cancels else total_wh
 
     @property
     def is_estimated(self) -> bool:
@@ -309,7 +408,7 @@ class CustomerAccount(Record):
 
 @dataclass(frozen=True, slots=True)
 class Month(Record):
-    """A local month, such as 2026-10. It has its own offsets from UTC, so that no node needs a database of zones."""
+    """A local month, or another `PERIOD`. It has its offsets from UTC, so that no node needs a database of zones."""
 
     name: str
     from_s: Height
@@ -318,8 +417,9 @@ class Month(Record):
 
     def check(self) -> None:
         times_s = self.from_s, self.until_s, *(one.offset_s for one in self.offsets)
-        has_length = 27 * DAY_S <= self.until_s - self.from_s <= 32 * DAY_S and self.until_s < LAST_S
-        if not MONTH.fullmatch(self.name) or not has_length or any(one % STEP_S for one in times_s):
+        months = len(months_of(self.name)) if PERIOD.fullmatch(self.name) else 0
+        has_length = 27 * DAY_S * months <= self.until_s - self.from_s <= 32 * DAY_S * months and self.until_s < LAST_S
+        if not months or not has_length or any(one % STEP_S for one in times_s):
             raise DecodeError("a month needs a name such as 2030-01, and must begin and end at a quarter of an hour")
         check_ascending([one.from_s for one in self.offsets], "the times of offsets")
         if self.offsets[0].from_s != self.from_s or any(abs(one.offset_s) > DAY_S for one in self.offsets):

@@ -62,6 +62,7 @@ class Rule(Enum):
     DAY_AHEAD_SHEDDING = 4, "Demand that is shed a day ahead gets no position, nor does curtailed fixed injection."
     FINE_STORED_ENERGY = 4, "A plan can carry fractions of a Wh in a store from one interval to the next."
     LONG_DAYS = 4, "A plan may have 300 intervals, so that five-minute intervals fill a day of 25 hours."
+    TARIFF_COMPONENTS = 4, "Tariffs have components. Invoices may cover a year, and state registers and instalments."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

@@ -9,15 +9,16 @@ from datetime import date, datetime
 from decimal import Decimal
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.records import Invoice, Item
+from coordinator.economy.supply.records import ENERGIES, Invoice, Item
 from gridaccord.invoices.customers import Address
 from topology.tables.text import as_text
 
-_QUANTITIES = {item: "days" if item is Item.DAYS else f"{item.name.lower()}_kwh" for item in Item}
+_ITEMS = sorted((*ENERGIES, Item.DAYS))
+_QUANTITIES = {item: "days" if item is Item.DAYS else f"{item.name.lower()}_kwh" for item in _ITEMS}
 _COLUMNS = (
     *("number", "type", "date", "customer", "name", "month", "first_day", "last_day", "currency"),
     *("charges", "vat_percent", "vat", "credits", "total", "cancels", "replaces", "estimated_kwh"),
-    *(name for item in Item for name in (_QUANTITIES[item], f"{item.name.lower()}_amount")),
+    *(name for item in _ITEMS for name in (_QUANTITIES[item], f"{item.name.lower()}_amount")),
 )
 
 
@@ -46,7 +47,7 @@ def _row(invoice: Invoice, name: str) -> Iterable[object]:
     yield from (_money(charges), f"{Decimal(invoice.vat_ppm) / 10**4:f}", _money(invoice.vat), _money(credits))
     yield from (_money(invoice.total), invoice.cancels or "", invoice.replaces or "")
     yield Decimal(sum(line.estimated_wh for line in invoice.lines)).scaleb(-3)
-    for item in Item:
+    for item in _ITEMS:
         lines = [line for line in invoice.lines if line.item is item]
         yield Decimal(sum(line.quantity for line in lines)).scaleb(0 if item is Item.DAYS else -3)
         yield _money(sum(line.amount for line in lines))
