@@ -1,5 +1,6 @@
 """`gridaccord invoice`: brings a folder of customers, tariffs and meter files to a chain, which issues the invoices.
 
+pages      the settings for printed pages, e-mails and the bank
 tariffs    reads tariffs.yaml, and the files with hourly shares
 customers  reads customers.csv and payments.csv
 validator  runs the only validator of a folder's ledger inside this process

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import date, datetime
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.records import FOREVER_S, METER_BYTES, STEP_S, Payment, Supply
@@ -25,7 +25,8 @@ from topology.tables.times import TimeReader
 
 CUSTOMERS, PAYMENTS = "customers.csv", "payments.csv"
 _CUSTOMER_COLUMNS = ("customer", "meter", "tariff", "from")
-_OPTIONAL_COLUMNS = ("name", "address", "community", "until", "share_percent", "operator")
+CONTACT_COLUMNS = ("place", "language", "email", "iban", "mandate", "mandate_date")
+_OPTIONAL_COLUMNS = ("name", "address", "community", "until", "share_percent", "operator", *CONTACT_COLUMNS)
 _PAYMENT_COLUMNS = ("customer", "date", "amount", "reference")
 _SYNONYMS = {"to": "until", "end": "until", "share": "share_percent", "share_%": "share_percent"}
 _REFERENCE_BYTES, _AMOUNT_MAX = 140, 10**9
@@ -37,6 +38,13 @@ class Address(NamedTuple):
 
     name: str
     address: str
+    language: str = ""
+    email: str = ""
+    iban: str = ""
+    mandate: str = ""
+    mandate_date: date | None = None
+    places: tuple[tuple[str, str], ...] = ()
+    """Meters, each with its place of supply."""
 
 
 @dataclass
@@ -156,14 +164,17 @@ def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> t
 def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) -> tuple[Table, list[str]]:
     """Read a table, and warn of unused columns. Raises GridError if one may be a misspelt column."""
     table = read_table(path, header_with([*required, *optional]), Notation())
-    absent = [name for name in (*required, *optional) if table.find(name) is None]
+    absent = [name for name in (*required, *optional) if table.find(name) is None and name not in CONTACT_COLUMNS]
     unused = [key for key in table.keys if key not in (*required, *optional) and not is_notes(key)]
     for key in unused:
         if meant := nearest(_SYNONYMS.get(key, key), absent, 0.75):
             raise table.error(None, f"column {key!r} is not known", f"name it {meant!r}, or `note` if it is for people")
     for name in required:
         table.position(name)
-    return table, [*table.warnings, *(f"{path.name}: column {key!r} is not used" for key in unused)]
+    return table, [
+        *table.warnings,
+        *(f"{path.name}: column {key!r} is not used{suggestion(key, optional)}" for key in unused),
+    ]
 
 
 def _column(table: Table, name: str, read: Callable[[str], _T]) -> list[_T]:
@@ -177,15 +188,27 @@ def _column(table: Table, name: str, read: Callable[[str], _T]) -> list[_T]:
 
 
 def _addresses(table: Table) -> dict[str, Address]:
-    found: dict[str, Address] = {}
-    given = map(Address, *(_column(table, name, lambda text: text.replace("\xa0", " ")) for name in Address._fields))
-    for row, (customer, one) in enumerate(zip(_column(table, "customer", _id), given, strict=True)):
-        known = found.get(customer, one)
-        if any(old and new and old != new for old, new in zip(known, one, strict=True)):
-            problem = f"customer {customer} has another name or address in an earlier row"
+    """Return what each customer's latest rows state. Details for e-mails and the bank are checked at their use."""
+    names = ("name", "address", *CONTACT_COLUMNS)
+    columns = {name: _column(table, name, lambda text: text.replace("\xa0", " ")) for name in names}
+    customers = _column(table, "customer", _id)
+    meters = _column(table, "meter", str)
+    starts_s = _column(table, "from", _times(table, "UTC", "from", "until"))
+    read_time = TimeReader(_cells(table, "from", "until", "mandate_date").texts, table.notation)
+    signed = _column(table, "mandate_date", lambda text: read_time(text).date() if text else None)
+    addresses: dict[str, Address] = {}
+    for row in sorted(range(len(table)), key=starts_s.__getitem__):
+        stated: dict[str, Any] = {name: cells[row] for name, cells in columns.items() if cells[row]}
+        known = addresses.get(customers[row], Address("", ""))
+        if known.name and stated.get("name", known.name) != known.name:
+            problem = f"customer {customers[row]} has another name in an earlier row"
             raise table.error(row, problem, "give a new customer a new id")
-        found[customer] = Address(known.name or one.name, known.address or one.address)
-    return found
+        if signed[row] or stated.get("mandate", known.mandate) != known.mandate:
+            stated["mandate_date"] = signed[row]
+        if place := stated.pop("place", stated.get("address")):
+            stated["places"] = (*known.places, (meters[row], place))
+        addresses[customers[row]] = known._replace(**stated)
+    return addresses
 
 
 def _id(text: str) -> str:

@@ -31,6 +31,7 @@ from coordinator.economy.supply.records import (
 )
 from coordinator.economy.terms import PPM, Offset, offset_at, offsets_of
 from coordinator.node.setup.home import File, Strict, read_settings
+from gridaccord.invoices.pages import PageSettings, checked_bic, checked_creditor_id, checked_email, checked_iban
 from topology.errors import suggestion
 from topology.tables.clock import read_instants
 from topology.tables.table import Table, header_with, is_notes, read_table
@@ -156,21 +157,26 @@ class SupplierSettings(Strict):
     address: str = ""
     vat_id: str = ""
     iban: str = ""
+    bic: Annotated[str, AfterValidator(checked_bic)] | None = None
+    creditor_id: Annotated[str, AfterValidator(checked_creditor_id)] | None = None
+    email: Annotated[str, AfterValidator(checked_email)] | None = None
 
     @model_validator(mode="after")
     def _check_text(self) -> Self:
         if len(self.text.encode(errors="replace")) > TEXT_BYTES or not self.text.replace("\n", "").isprintable():
             raise ValueError(f"is too long or has control characters; use at most {TEXT_BYTES} bytes of text in all")
-        plain = self.iban.replace(" ", "").upper()
-        is_iban = re.fullmatch(r"[A-Z]{2}\d\d[A-Z\d]{11,30}", plain, re.ASCII)
-        if plain and not (is_iban and int("".join(str(int(one, 36)) for one in plain[4:] + plain[:4])) % 97 == 1):
-            raise ValueError(f"iban: {self.iban[:60]!r} fails its check digits; correct it")
+        try:
+            if self.iban.strip():
+                checked_iban(self.iban)
+        except ValueError as error:
+            raise ValueError(f"iban: {self.iban[:60]!r} {error}") from None
         return self
 
     @property
     def text(self) -> str:
         numbers = self.vat_id and f"VAT ID {self.vat_id}", self.iban and f"IBAN {self.iban}"
-        return "\n".join(line.strip() for line in (self.name, self.address, *numbers) if line)
+        text = "\n".join(line.strip() for line in (self.name, self.address, *numbers) if line)
+        return re.sub("[\xa0\u2009\u202f]", " ", text)
 
 
 class TariffFile(Strict):
@@ -183,6 +189,7 @@ class TariffFile(Strict):
     communities: dict[Id, CommunitySettings] = Field(default_factory=dict)
     round_to: Annotated[Price, Field(gt=0, le=1000)] = Decimal("0.01")
     supplier: SupplierSettings = SupplierSettings()
+    pages: PageSettings = PageSettings()
     pay_within_days: Annotated[int, Field(ge=0, le=365)] = 14
     web_address: Annotated[str, AfterValidator(_web_address)] = "http://127.0.0.1:7400"
 
