@@ -291,34 +291,62 @@ const Proof = (() => {
     return `${wh < 0n ? "-" : ""}${grouped(digits.slice(0, -places))}.${digits.slice(-places)} kWh`;
   }
 
+  // Return the function that writes the texts of a page. `words` translates English phrases; it cannot add, drop or reorder a number.
+  function wording(words = new Map()) {
+    const SLOT = /\{([a-z_]+)\}/g;
+    const marks = { ".": words.get("decimal mark") ?? ".", ",": words.get("thousands mark") ?? "," };
+    need(/^[.,]$/.test(marks["."]) && /^[,.'\u2019 \xa0\u202f]?$/.test(marks[","]) && marks["."] !== marks[","], "page: unknown marks in its numbers");
+    for (const [phrase, text] of words) {
+      const isDate = phrase.includes("{year}");
+      const slots = (source) => String(isDate ? source.match(SLOT)?.sort() : source.match(SLOT));
+      const hasNumber = /\p{Nd}/u.test(text) || (!isDate && /[-.,\u2010-\u2015\u2212]\{/.test(text));
+      need(slots(phrase) === slots(text.replaceAll("{mm}", "{month}")) && !hasNumber, `page: its words for '${phrase}' must keep each {...}, and add no number`);
+    }
+    const say = (phrase, values) => (words.get(phrase) ?? phrase).replace(SLOT, (_, name) => values[name]);
+    const ofMonth = (year, month) => ({ year, month: say(MONTHS[month - 1]), mm: String(month).padStart(2, "0") });
+    say.number = (english) => english.replace(/[.,]/g, (mark) => marks[mark]);
+    say.money = (amount, asset) => say.number(money(amount, "")) + asset;
+    say.kwh = (wh, places) => say.number(kwh(wh, places));
+    say.month = (year, month) => say("{month} {year}", ofMonth(year, month));
+    say.date = (seconds, timeZone) => {
+      const [day, month, year] = new Intl.DateTimeFormat("en-GB", { timeZone }).format(Number(seconds) * 1000).split("/").map(Number);
+      return say("{day} {month} {year}", { day, ...ofMonth(year, month) });
+    };
+    say.names = (text) => text.replace(/[A-Za-z]+/g, (word) => say(word));
+    return say;
+  }
+
   // Return the texts that the page of an invoice takes from the chain, by their names. It need not show the empty ones.
-  function figures(one) {
-    const cash = (amount) => money(amount, one.currency), calendar = new Intl.DateTimeFormat("en-GB", { timeZone: one.zone, dateStyle: "long" });
-    const [first, last, issued] = [one.start, one.until - 1n, one.issued].map((seconds) => calendar.format(Number(seconds) * 1000));
+  function figures(one, say = wording()) {
+    const cash = (amount) => say.money(amount, one.currency);
+    const [first, last, issued] = [one.start, one.until - 1n, one.issued].map((seconds) => say.date(seconds, one.zone));
+    const relation = one.cancels ? say("This credit note cancels invoice {number}.", { number: one.cancels }) : "";
     const found = {
-      title: `${one.cancels ? "Credit note" : "Invoice"} ${one.number}`, customer: one.customer, sender: one.sender,
+      title: `${say(one.cancels ? "Credit note" : "Invoice")} ${one.number}`, customer: one.customer,
+      sender: one.sender.replaceAll("\nVAT ID ", () => `\n${say("VAT ID")} `),
       iban: (one.total > 0n && !one.cancels && /\nIBAN ([^\n]+)$/.exec(one.sender)?.[1]) || "",
-      relation: one.replaces ? `This invoice replaces invoice ${one.replaces}.` : one.cancels ? `This credit note cancels invoice ${one.cancels}.` : "",
-      month: `${MONTHS[one.month.slice(5) - 1]} ${one.month.slice(0, 4)}`, period: `${first} to ${last}`, issued, meters: [...new Set(one.lines.map((line) => line[1]))].join(", "),
-      charges: cash(added(one.lines.filter(([item]) => item <= 3n), 7)), vat_rate: `${decimal(one.vatPpm * 100n)} %`, vat: cash(one.vat), total: cash(one.total),
-      verdict: one.total < 0n ? "Credit to you" : one.cancels ? "Credit withdrawn" : "To pay", due: cash(abs(one.total)),
+      relation: one.replaces ? say("This invoice replaces invoice {number}.", { number: one.replaces }) : relation,
+      month: say.month(one.month.slice(0, 4), one.month.slice(5)), period: say("{first} to {last}", { first, last }), issued,
+      meters: [...new Set(one.lines.map((line) => line[1]))].join(", "),
+      charges: cash(added(one.lines.filter(([item]) => item <= 3n), 7)), vat_rate: `${say.number(decimal(one.vatPpm * 100n))} %`, vat: cash(one.vat), total: cash(one.total),
+      verdict: say(one.total < 0n ? "Credit to you" : one.cancels ? "Credit withdrawn" : "To pay"), due: cash(abs(one.total)),
     };
     one.lines.forEach(([item, meter, terms, when, quantity, estimated, price, amount], place) => {
       const hasTimes = one.lines.some((other) => other[0] === item && other[1] === meter && other[2] === terms && other[3]);
-      const about = [`${item === 2n || item === 4n ? "Community" : "Tariff"} ${terms}`, when || (hasTimes && "other times"), meter !== found.meters && `meter ${meter}`];
+      const about = [`${say(item === 2n || item === 4n ? "Community" : "Tariff")} ${terms}`, say.names(when) || (hasTimes && say("other times")), meter !== found.meters && `${say("meter")} ${meter}`];
       const line = {
-        item: ITEMS[item], terms: about.filter(Boolean).join(", "), quantity: item === 3n ? `${quantity} day${abs(quantity) === 1n ? "" : "s"}` : kwh(quantity),
-        estimated: estimated ? `${kwh(estimated)} estimated` : "", price: `${cash(price)}/${item === 3n ? "day" : "kWh"}`, amount: cash(amount),
+        item: say(ITEMS[item]), terms: about.filter(Boolean).join(", "), quantity: item === 3n ? `${quantity} ${say(abs(quantity) === 1n ? "day" : "days")}` : say.kwh(quantity),
+        estimated: estimated ? `${say.kwh(estimated)} ${say("estimated")}` : "", price: `${cash(price)}/${item === 3n ? say("day") : "kWh"}`, amount: cash(amount),
       };
       for (const name in line) found[`${place}.${name}`] = line[name];
     });
     if (one.cancels) return found;
     const sums = ENERGIES.map((item) => added(one.lines.filter((line) => line[0] === item), 4)), [bought, shared] = sums;
-    sums.forEach((wh, at) => { if (wh) found[`energy.${ENERGIES[at]}`] = kwh(wh, 1); });
+    sums.forEach((wh, at) => { if (wh) found[`energy.${ENERGIES[at]}`] = say.kwh(wh, 1); });
     if (shared > 0n && bought >= 0n) found.share = `${((200n * shared) / (bought + shared) + 1n) / 2n} %`;
     one.days.forEach((day, place) => {
-      const parts = ENERGIES.flatMap((item, at) => (day[at] ? `${kwh(day[at])} ${ITEMS[item].toLowerCase()}` : []));
-      found[`day.${place + 1}`] = `Day ${place + 1}: ${parts.join(", ") || "no energy"}${day[4] ? " (estimated)" : ""}`;
+      const parts = ENERGIES.flatMap((item, at) => (day[at] ? `${say.kwh(day[at])} ${say(ITEMS[item].toLowerCase())}` : []));
+      found[`day.${place + 1}`] = `${say("Day")} ${place + 1}: ${parts.join(", ") || say("no energy")}${day[4] ? ` (${say("estimated")})` : ""}`;
     });
     return found;
   }
@@ -463,11 +491,14 @@ const Proof = (() => {
   async function verifyPage(page, trusted) {
     const shown = await verify(join(page.getElementById("proof").textContent), trusted);
     need(shown.kind === "invoice", "page: its proof is not that of an invoice");
-    const wanted = new Map(Object.entries(figures(record(shown.entries[0].value, INVOICE)))), parts = [...page.querySelectorAll("[data-figure]")];
+    const say = wording(new Map(JSON.parse(page.getElementById("words")?.textContent ?? "[]")));
+    const wanted = new Map(Object.entries(figures(record(shown.entries[0].value, INVOICE), say))), parts = [...page.querySelectorAll("[data-figure]")];
     const words = (text) => text?.split(/[ \t\r\n]+/).filter(Boolean).join(" ");
     for (const { dataset: { figure }, textContent, childElementCount } of parts) {
       need(!childElementCount && words(textContent) === words(wanted.get(figure)), `page: its figure '${figure}' should be '${wanted.get(figure)}'`);
     }
+    // The total and the sender show these too, so a paid invoice may lack them.
+    for (const name of ["verdict", "due", "iban"]) wanted.delete(name);
     for (const [name, text] of wanted) need(!text || parts.some((part) => part.dataset.figure === name), `page: it lacks the figure '${name}'`);
     return shown;
   }

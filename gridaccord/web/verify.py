@@ -13,7 +13,7 @@ import re
 import struct
 import sys
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from hashlib import sha256
 from pathlib import Path
 from types import SimpleNamespace
@@ -48,6 +48,10 @@ REGION = b"interval_region/"
 ITEMS = {1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid"}
 MONTHS = "January February March April May June July August September October November December".split()  # noqa: SIM905
 WORD = r"[^ \t\r\n]+"
+SLOT = re.compile(r"\{([a-z_]+)\}")
+SIGN = re.compile(r"[-.,\u2010-\u2015\u2212]\{")
+GROUP_MARKS = (",", ".", "'", "\u2019", " ", "\xa0", "\u202f", "")
+REPEATED = {"verdict", "due", "iban"}  # The total and the sender show them too, so a paid invoice may lack them.
 MALFORMED = (ValueError, LookupError, TypeError, ArithmeticError, RuntimeError, OSError, StopIteration, struct.error)
 
 
@@ -265,34 +269,83 @@ def kwh(wh: int, places: int = 3) -> str:
     return f"{'-' * (wh < 0)}{whole:,}.{part:0{places}} kWh"
 
 
-def invoice_figures(one: Any) -> dict[str, str]:
+class Wording:
+    """Writes the texts of a page. `words` translates English phrases; it cannot add, drop or reorder a number."""
+
+    def __init__(self, words: dict[str, str]) -> None:
+        self.words = words
+        point = words.get("decimal mark", ".")
+        group = words.get("thousands mark", ",")
+        need(point in (".", ",") and group in GROUP_MARKS and point != group, "page: unknown marks in its numbers")
+        self.marks = str.maketrans({".": point, ",": group})
+        for phrase, text in words.items():
+            order: Any = sorted if "{year}" in phrase else list
+            is_fair = order(SLOT.findall(phrase)) == order(SLOT.findall(text.replace("{mm}", "{month}")))
+            has_number = re.search(r"\d", text) or ("{year}" not in phrase and SIGN.search(text))
+            need(
+                is_fair and not has_number, f"page: its words for {phrase!r} must keep each {{...}}, and add no number"
+            )
+
+    def __call__(self, phrase: str, **values: object) -> str:
+        return SLOT.sub(lambda slot: str(values[slot[1]]), self.words.get(phrase, phrase))
+
+    def number(self, english: str) -> str:
+        return english.translate(self.marks)
+
+    def money(self, amount: int, asset: str) -> str:
+        return self.number(money(amount, "")) + asset
+
+    def kwh(self, wh: int, places: int = 3) -> str:
+        return self.number(kwh(wh, places))
+
+    def month(self, year: int, month: int) -> str:
+        return self("{month} {year}", month=self(MONTHS[month - 1]), mm=f"{month:02}", year=year)
+
+    def date(self, day: date) -> str:
+        month = self(MONTHS[day.month - 1])
+        return self("{day} {month} {year}", day=day.day, month=month, mm=f"{day.month:02}", year=day.year)
+
+    def names(self, text: str) -> str:
+        """Translate the short names of days and months in the times of a rate."""
+        return re.sub("[A-Za-z]+", lambda word: self(word[0]), text)
+
+
+ENGLISH = Wording({})
+
+
+def invoice_figures(one: Any, say: Wording = ENGLISH) -> dict[str, str]:
     """Return the texts of an invoice by their names, except its dates."""
-    relation = f"This credit note cancels invoice {one.cancels}." if one.cancels else ""
+    relation = say("This credit note cancels invoice {number}.", number=one.cancels) if one.cancels else ""
     found = {
-        "title": f"{'Credit note' if one.cancels else 'Invoice'} {one.number}",
-        "relation": f"This invoice replaces invoice {one.replaces}." if one.replaces else relation,
+        "title": f"{say('Credit note' if one.cancels else 'Invoice')} {one.number}",
+        "relation": say("This invoice replaces invoice {number}.", number=one.replaces) if one.replaces else relation,
         "customer": one.customer,
-        "sender": one.sender,
+        "sender": one.sender.replace("\nVAT ID ", f"\n{say('VAT ID')} "),
         "iban": "".join(re.findall(r"\nIBAN ([^\n]+)\Z", one.sender)) * (one.total > 0 and not one.cancels),
-        "month": f"{MONTHS[int(one.month[5:]) - 1]} {one.month[:4]}",
+        "month": say.month(int(one.month[:4]), int(one.month[5:])),
         "meters": ", ".join(dict.fromkeys(line[1] for line in one.lines)),
-        "charges": money(sum(line[7] for line in one.lines if line[0] <= 3), one.currency),
-        "vat_rate": f"{decimal(one.vat_ppm * 100)} %",
-        "vat": money(one.vat, one.currency),
-        "total": money(one.total, one.currency),
-        "verdict": "Credit to you" if one.total < 0 else "Credit withdrawn" if one.cancels else "To pay",
-        "due": money(abs(one.total), one.currency),
+        "charges": say.money(sum(line[7] for line in one.lines if line[0] <= 3), one.currency),
+        "vat_rate": f"{say.number(decimal(one.vat_ppm * 100))} %",
+        "vat": say.money(one.vat, one.currency),
+        "total": say.money(one.total, one.currency),
+        "verdict": say("Credit to you" if one.total < 0 else "Credit withdrawn" if one.cancels else "To pay"),
+        "due": say.money(abs(one.total), one.currency),
     }
     for place, (item, meter, terms, when, quantity, estimated, price, amount) in enumerate(one.lines):
         has_times = any(other[:3] == [item, meter, terms] and other[3] for other in one.lines)
-        about = (f"{'Community' if item in (2, 4) else 'Tariff'} {terms}", when or "other times" * has_times)
+        about = (
+            f"{say('Community' if item in (2, 4) else 'Tariff')} {terms}",
+            say.names(when) or say("other times") * has_times,
+            f"{say('meter')} {meter}" * (meter != found["meters"]),
+        )
+        days = f"{quantity} {say('day' if abs(quantity) == 1 else 'days')}"
         found |= {
-            f"{place}.item": ITEMS[item],
-            f"{place}.terms": ", ".join(filter(None, (*about, f"meter {meter}" * (meter != found["meters"])))),
-            f"{place}.quantity": f"{quantity} day{'s' * (abs(quantity) != 1)}" if item == 3 else kwh(quantity),
-            f"{place}.estimated": f"{kwh(estimated)} estimated" if estimated else "",
-            f"{place}.price": f"{money(price, one.currency)}/{'day' if item == 3 else 'kWh'}",
-            f"{place}.amount": money(amount, one.currency),
+            f"{place}.item": say(ITEMS[item]),
+            f"{place}.terms": ", ".join(filter(None, about)),
+            f"{place}.quantity": days if item == 3 else say.kwh(quantity),
+            f"{place}.estimated": f"{say.kwh(estimated)} {say('estimated')}" if estimated else "",
+            f"{place}.price": f"{say.money(price, one.currency)}/{say('day') if item == 3 else 'kWh'}",
+            f"{place}.amount": say.money(amount, one.currency),
         }
     return found
 
@@ -311,24 +364,29 @@ def invoice_fact(one: Any) -> str:
     return f"{head.rstrip(' ')} {''.join(lines)}VAT of {shown['vat_rate']}: {shown['vat']}; total {shown['total']}"
 
 
-def page_figures(one: Any) -> dict[str, str]:
+def page_figures(one: Any, say: Wording = ENGLISH) -> dict[str, str]:
     """Return all texts that the page of an invoice takes from the chain. It need not show the empty ones."""
     try:
         days = [datetime.fromtimestamp(at_s, ZoneInfo(one.zone)) for at_s in (one.start, one.until - 1, one.issued)]
     except ZoneInfoNotFoundError:
         raise Invalid("page: this Python does not know the invoice's time zone; install the package tzdata") from None
-    first, last, issued = (f"{day.day} {MONTHS[day.month - 1]} {day.year}" for day in days)
-    found = invoice_figures(one) | {"period": f"{first} to {last}", "issued": issued}
+    first, last, issued = map(say.date, days)
+    found = invoice_figures(one, say) | {"period": say("{first} to {last}", first=first, last=last), "issued": issued}
     if not one.cancels:
         sums_wh = {item: sum(line[4] for line in one.lines if line[0] == item) for item in ITEMS}
         for item in (1, 2, 4, 5):
             if sums_wh[item]:
-                found[f"energy.{item}"] = kwh(sums_wh[item], 1)
+                found[f"energy.{item}"] = say.kwh(sums_wh[item], 1)
         if sums_wh[2] > 0 and sums_wh[1] >= 0:
             found["share"] = f"{(200 * sums_wh[2] // (sums_wh[1] + sums_wh[2]) + 1) // 2} %"
         for day, (*energies, is_estimated) in enumerate(one.days, 1):
-            parts = [f"{kwh(wh)} {ITEMS[item].lower()}" for item, wh in zip((1, 2, 4, 5), energies, strict=True) if wh]
-            found[f"day.{day}"] = f"Day {day}: {', '.join(parts) or 'no energy'}{' (estimated)' * is_estimated}"
+            parts = [
+                f"{say.kwh(wh)} {say(ITEMS[item].lower())}"
+                for item, wh in zip((1, 2, 4, 5), energies, strict=True)
+                if wh
+            ]
+            mark = f" ({say('estimated')})" * is_estimated
+            found[f"day.{day}"] = f"{say('Day')} {day}: {', '.join(parts) or say('no energy')}{mark}"
     return found
 
 
@@ -491,14 +549,16 @@ def proof_in(page: bytes) -> bytes:
         (proof,) = re.findall(r'<script type="application/json" id="proof">([^<]*)</script>', text)
         (entry,) = json.loads(proof)["entries"]
         need(json.loads(proof)["kind"] == "invoice", "page: its proof is not that of an invoice")
-        figures = page_figures(record(bytes.fromhex(entry["value"]), INVOICE))
+        (words,) = re.findall(r'<script type="application/json" id="words">([^<]*)</script>', text) or ["[]"]
+        say = Wording(dict(shaped(json.loads(words), [(str, str)])))
+        figures = page_figures(record(bytes.fromhex(entry["value"]), INVOICE), say)
     except MALFORMED:
         raise Invalid("page: it is damaged, or it is not an invoice") from None
     shown = re.findall(r' data-figure="([^"]*)"[^<>]*>([^<]*)(</)?', text)
     for name, content, is_closed in shown:
         is_same = re.findall(WORD, html.unescape(content)) == re.findall(WORD, figures.get(name, ""))
         need(is_same and is_closed and name in figures, f"page: its figure {name!r} should be {figures.get(name)!r}")
-    missing = {name for name in figures if figures[name]} - {name for name, _, _ in shown}
+    missing = {name for name in figures if figures[name]} - {name for name, _, _ in shown} - REPEATED
     need(not missing, f"page: it lacks the figure {min(missing, default='')!r}")
     return str(proof).encode()
 
