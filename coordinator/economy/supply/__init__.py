@@ -5,6 +5,7 @@ its own copy of the readings. Once a quorum has signalled the same energy, the c
 
 records   tariffs, communities, connections, invoices and payments
 books     their keys in the state
+courses   a register's readings and log, with its operator's amendments
 profiles  the energy of a connection in each quarter-hour, with estimates for gaps
 sharing   divides a community's exports among its members
 pricing   turns a customer's energy into an invoice

@@ -5,6 +5,7 @@ prices/<supplier> <from_s>                 PriceList
 community/<name> <from_s>                  Community
 shares/<community> <from_s><meter>         HourlyShares
 connection/<meter>                         Connection
+amendment/<device> <from_s>                the marks of an Amendment
 invoice/<supplier> <customer> <number>     Invoice: an invoice or a credit note. One proof covers all that it shows
 payment/<supplier> <customer> <hash>       Payment, by the hash of its reference
 account/<supplier> <customer>              CustomerAccount
@@ -37,6 +38,7 @@ NAME = "supply"
 PREFIX = NAME.encode() + b"/"
 PRICES, COMMUNITY, SHARES, CONNECTION = b"prices/", b"community/", b"shares/", b"connection/"
 INVOICE, PAYMENT, ACCOUNT, VALID = b"invoice/", b"payment/", b"account/", b"valid/"
+AMENDMENT = b"amendment/"
 ISSUED, RUN = b"issued/", b"run"
 
 

@@ -6,6 +6,9 @@ Transactions  price_list     a supplier's tariffs (`PriceList`)
               connections    replaces the supplier's contracts for some connections (`Connections`)
               invoice_month  asks for the invoices of a `Month`. Asking again corrects those that have become wrong
               payments       records payments from outside (`Payments`)
+              correct_payments  replaces recorded `Payments`. An amount of 0 removes one
+              amendments     amends the courses of the signer's meters (`Amendments`)
+              skip_numbers   leaves out numbers that a lost ledger has used (`UsedNumbers`)
 Agreement     connections    the same, where a meter operator or the manager of a community must agree
 Change        invoices       the validators confirm the usage of some customers (`Confirmed`)
 """
@@ -18,6 +21,7 @@ from typing import Annotated
 
 from coordinator.economy.supply.books import (
     ACCOUNT,
+    AMENDMENT,
     COMMUNITY,
     CONNECTION,
     INVOICE,
@@ -34,6 +38,7 @@ from coordinator.economy.supply.books import (
     key_of,
     payment_key,
 )
+from coordinator.economy.supply.courses import Amendment
 from coordinator.economy.supply.pricing import Pricing, Usage
 from coordinator.economy.supply.records import (
     DAY_S,
@@ -54,13 +59,17 @@ from coordinator.ledger.errors import BooksBroken, Rejected
 from coordinator.ledger.formats.codec import Height, Record, Size
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.registry import is_pseudonym
+from coordinator.ledger.machine.registry import device_of, is_pseudonym
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context, View
 
 SET_PRICES, SET_COMMUNITY, SET_SHARES, SET_CONNECTIONS = "price_list", "community", "hourly_shares", "connections"
 INVOICE_MONTH, ADD_PAYMENTS, INVOICES = "invoice_month", "payments", "invoices"
+CORRECT_PAYMENTS = "correct_payments"
+AMEND = "amendments"
+SKIP_NUMBERS = "skip_numbers"
+SKIPPED_MAX = 10**9
 AT_ONCE = 250
 """The most entries in one transaction. This bounds the time that a block takes."""
 CONTRACTS_MAX = 20_000
@@ -85,6 +94,18 @@ class Connections(Record):
 @dataclass(frozen=True, slots=True)
 class Payments(Record):
     payments: Annotated[tuple[Payment, ...], Size(1, AT_ONCE)]
+
+
+@dataclass(frozen=True, slots=True)
+class Amendments(Record):
+    amendments: Annotated[tuple[Amendment, ...], Size(1, AT_ONCE)]
+
+
+@dataclass(frozen=True, slots=True)
+class UsedNumbers(Record):
+    """The supplier's next invoice gets the number after `last`."""
+
+    last: Height
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,6 +264,40 @@ def _add_payments(context: Context, content: bytes) -> None:
             raise Rejected("exists", f"{problem}; restore it, and add the difference with a new reference")
 
 
+def _correct_payments(context: Context, content: bytes) -> None:
+    books = _idle_books(context)
+    for payment in Payments.decode(content).payments:
+        key = payment_key(context.signer, payment)
+        recorded = context.records.find(key, Payment)
+        if payment.amount:
+            context.records.put(key, payment.encode())
+        else:
+            context.records.delete(key)
+        difference = payment.amount - (recorded.amount if recorded else 0)
+        _book(books, context.signer, payment.customer, CustomerAccount(paid=difference))
+
+
+def _amend(context: Context, content: bytes) -> None:
+    records = _idle_books(context).records
+    for amendment in Amendments.decode(content).amendments:
+        device = device_of(context.view, amendment.device)
+        if device is None or device.owner != context.signer:
+            raise Rejected("not_owner", f"{context.signer} did not register device {amendment.device[:60]!r}")
+        key = dated_key(AMENDMENT, amendment.device, amendment.from_s)
+        if amendment.marks:
+            records.put(key, amendment.marks)
+        else:
+            records.delete(key)
+
+
+def _skip_numbers(context: Context, content: bytes) -> None:
+    last = UsedNumbers.decode(content).last
+    issued = _idle_books(context).last_number(context.signer)
+    if not issued <= last <= SKIPPED_MAX:
+        raise Rejected("bad_number", f"numbers up to {issued} are used; give one from there to {SKIPPED_MAX}")
+    context.records.put(key_of(ISSUED, context.signer), last.to_bytes(4))
+
+
 def _check(view: View) -> None:
     """Raise BooksBroken unless each account is the sum of its invoices, credit notes and payments."""
     records, invoiced, paid = SupplyBooks.of(view).records, Counter[bytes](), Counter[bytes]()
@@ -268,12 +323,14 @@ _HANDLERS = {
     INVOICE_MONTH: _invoice_month,
     ADD_PAYMENTS: _add_payments,
 }
+_CORRECTIONS = {CORRECT_PAYMENTS: _correct_payments, AMEND: _amend, SKIP_NUMBERS: _skip_numbers}
 SUPPLY = Module(
     name=NAME,
-    handlers=_HANDLERS,
+    handlers=_HANDLERS | _CORRECTIONS,
     agreements={SET_CONNECTIONS: _set_connections},
     changes={INVOICES: _issue},
     check=_check,
-    since=dict.fromkeys((*_HANDLERS, INVOICES), Rule.INVOICES.since),
-    dated=(INVOICE, PAYMENT, VALID, SHARES),
+    since=dict.fromkeys((*_HANDLERS, INVOICES), Rule.INVOICES.since)
+    | dict.fromkeys(_CORRECTIONS, Rule.AMENDMENTS.since),
+    dated=(AMENDMENT, INVOICE, PAYMENT, VALID, SHARES),
 )

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import pairwise
 
 import numpy as np
 
+from coordinator.economy.supply.courses import SUBSTITUTE_ENERGY, UNKNOWN, Course
 from coordinator.economy.supply.records import DAY_S, HOUR_S, STEP_S, Month
 from coordinator.economy.terms import offset_at
 from coordinator.ledger.machine.meter_log import Life
@@ -20,7 +20,7 @@ from topology.arrays import BoolArray, IntArray
 STEPS_PER_DAY = DAY_S // STEP_S
 _STEP_MAX_WH = 10**8
 """More than 400 MW is taken for a fault of the meter. Below that, no sum of millionths of a Wh can overflow."""
-_UNKNOWN, _THURSDAY = -1, 3
+_THURSDAY = 3
 
 
 class Calendar:
@@ -43,8 +43,9 @@ class Calendar:
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """The energy of one direction in each step. `is_unknown` marks the steps whose energy is an estimate.
+    """The energy of one direction in each step. `is_unknown` marks the steps whose energy is our estimate.
 
+    `is_substitute` marks those with substitute values from the meter's operator.
     `is_guessed` has an entry for each edge of a step. It is true if the register at that time is interpolated between
     marks that are more than an hour apart. Nothing says what happened before the step `first`.
     """
@@ -52,18 +53,23 @@ class Profile:
     energy_wh: IntArray
     is_unknown: BoolArray
     is_guessed: BoolArray
+    is_substitute: BoolArray
     first: int = 0
 
 
-def register_profile(life: Life, times_s: IntArray, registers_wh: IntArray, calendar: Calendar) -> Profile | None:
+def register_profile(life: Life, course: Course, calendar: Calendar) -> Profile | None:
     """Return the energy of a register, or None if it has no marks. It counts nothing before its first mark."""
-    marks_s, increases_wh = _spans(life, times_s, registers_wh)
-    if not len(marks_s):
+    if not len(course):
         return None
+    marks_s = course["at_s"]
+    increases_wh = course["energy_wh"][:-1]
+    is_substitute = (course["flags"] & SUBSTITUTE_ENERGY) > 0
     if marks_s[-1] < calendar.edges_s[-1]:
-        increases_wh = np.append(increases_wh, _UNKNOWN if life.serves(int(marks_s[-1])) else 0)
+        increases_wh = np.append(increases_wh, UNKNOWN if life.serves(int(marks_s[-1])) else 0)
         marks_s = np.append(marks_s, calendar.edges_s[-1])
-    found, first = _in_steps(marks_s, increases_wh, calendar.edges_s), calendar.steps(int(marks_s[0]), 0).start
+        is_substitute = np.append(is_substitute, False)
+    found = _in_steps(marks_s, increases_wh, is_substitute, calendar.edges_s)
+    first = calendar.steps(int(marks_s[0]), 0).start
     energy_wh = _with_estimates(found.energy_wh, found.is_unknown, first, calendar)
     return replace(found, energy_wh=energy_wh, first=0 if life.has_installation else first)
 
@@ -79,22 +85,12 @@ def total_profile(registers: Sequence[Profile], calendar: Calendar, is_needed: b
         _with_estimates(np.minimum(energy_wh, _STEP_MAX_WH), is_early, first, calendar),
         np.any([is_early, *(one.is_unknown for one in registers)], axis=0),
         np.any([np.zeros(len(calendar) + 1, np.bool_), *(one.is_guessed for one in registers)], axis=0),
+        np.any([np.zeros_like(is_early), *(register.is_substitute for register in registers)], axis=0),
+        first,
     )
 
 
-def _spans(life: Life, times_s: IntArray, registers_wh: IntArray) -> tuple[IntArray, IntArray]:
-    """Return the times of a register's marks, and the energy between them. Unknown energy is negative."""
-    if not life.events:
-        return times_s, np.diff(registers_wh)
-    marks = life.marks(dict(zip(times_s.tolist(), registers_wh.tolist(), strict=True)))
-    found_wh = (
-        life.increase_wh(earlier, later) if life.serves(earlier.at_s) else 0 for earlier, later in pairwise(marks)
-    )
-    increases_wh = [wh if wh is not None and 0 <= wh < 2**63 else _UNKNOWN for wh in found_wh]
-    return np.array([mark.at_s for mark in marks], np.int64), np.array(increases_wh, np.int64)
-
-
-def _in_steps(marks_s: IntArray, increases_wh: IntArray, edges_s: IntArray) -> Profile:
+def _in_steps(marks_s: IntArray, increases_wh: IntArray, is_substitute: BoolArray, edges_s: IntArray) -> Profile:
     """Spread the energy between marks over the steps. The last mark must not lie before the last edge."""
     lengths_s = np.diff(marks_s, append=marks_s[-1] + 1)
     increases_wh = np.append(increases_wh, 0)
@@ -110,7 +106,9 @@ def _in_steps(marks_s: IntArray, increases_wh: IntArray, edges_s: IntArray) -> P
 
     known_wh = np.where(is_unknown, 0, increases_wh)
     is_guessed = (passed_s > 0) & (lengths_s[spans] > HOUR_S) & (known_wh[spans] > 0)
-    return Profile(spread(known_wh), spread(lengths_s * is_unknown) > 0, is_guessed)
+    return Profile(
+        spread(known_wh), spread(lengths_s * is_unknown) > 0, is_guessed, spread(lengths_s * is_substitute) > 0
+    )
 
 
 def _with_estimates(energy_wh: IntArray, is_unknown: BoolArray, first: int, calendar: Calendar) -> IntArray:

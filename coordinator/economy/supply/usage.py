@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 import numpy as np
 
 from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.courses import Registers, read_courses
 from coordinator.economy.supply.pricing import Pricing, Quantity, Usage
 from coordinator.economy.supply.profiles import Calendar, Profile, register_profile, total_profile
 from coordinator.economy.supply.records import HOUR_S, STEP_S, Day, Item, Run, SharingKey, Supply, Tariff
 from coordinator.economy.supply.sharing import share
 from coordinator.interval.metering.energy import meters_by_owner
-from coordinator.ledger.machine.meter_log import Life, log_of
 from coordinator.ledger.machine.view import View
 from topology.arrays import BoolArray, IntArray
-
-Registers = Callable[[Sequence[str], int, int, int], Iterable[tuple[str, IntArray, IntArray]]]
-"""`StoredReadings.registers_between`"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +74,8 @@ def _flows(
     meters = meters_by_owner(view)
     own = [[one for point in meters.get((meter, supply.operator), ()) for one in point] for meter, supply in supplies]
     devices, profiles = sorted({one.device for found in own for one in found}), {}
-    for name, times_s, registers_wh in registers(devices, run.month.from_s, run.month.until_s, run.height):
-        life = Life(entry.event for entry in log_of(view, name).entries if entry.height <= run.height)
-        if profile := register_profile(life, times_s, registers_wh, calendar):
+    for name, life, course in read_courses(view, devices, run.month.from_s, run.month.until_s, run.height, registers):
+        if profile := register_profile(life, course, calendar):
             profiles[name] = profile
     for (meter, supply), found in zip(supplies, own, strict=True):
         taken, given = (
@@ -95,7 +91,11 @@ def _flows(
 
 def _part(profile: Profile, steps: slice) -> Profile:
     return Profile(
-        profile.energy_wh[steps], profile.is_unknown[steps], profile.is_guessed[steps.start : steps.stop + 1]
+        profile.energy_wh[steps],
+        profile.is_unknown[steps],
+        profile.is_guessed[steps.start : steps.stop + 1],
+        profile.is_substitute[steps],
+        max(0, profile.first - steps.start),
     )
 
 
@@ -183,5 +183,5 @@ def _estimated(profile: Profile, changes_price: BoolArray | bool) -> BoolArray:
     matters[1:-1] = changes_price
     spans = np.cumsum(~profile.is_guessed)
     is_spread = np.isin(spans[:-1], spans[profile.is_guessed & matters])
-    found: BoolArray = profile.is_unknown | is_spread
+    found: BoolArray = profile.is_unknown | profile.is_substitute | is_spread
     return found

@@ -61,6 +61,7 @@ class Rule(Enum):
     DAY_AHEAD_LOSSES = 4, "Day-ahead prices include marginal losses."
     DAY_AHEAD_SHEDDING = 4, "Demand that is shed a day ahead gets no position, nor does curtailed fixed injection."
     FINE_STORED_ENERGY = 4, "A plan can carry fractions of a Wh in a store from one interval to the next."
+    AMENDMENTS = 4, "Invoices follow substitute values, withdrawn readings and corrected payments; numbers can skip."
     LONG_DAYS = 4, "A plan may have 300 intervals, so that five-minute intervals fill a day of 25 hours."
     TARIFF_COMPONENTS = 4, "Tariffs have components. Invoices may cover a year, and state registers and instalments."
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
+from coordinator.economy.supply.courses import recorded_course
 from coordinator.economy.supply.profiles import Calendar, register_profile, total_profile
 from coordinator.economy.supply.records import DAY_S, Month
 from coordinator.economy.supply.sharing import share
@@ -45,7 +46,8 @@ def test_rounding_favours_nobody_over_a_month():
 
 
 def profile(times_s, registers_wh, *events):
-    return register_profile(Life(events) if events else UNEVENTFUL, np.array(times_s), np.array(registers_wh), CALENDAR)
+    life = Life(events) if events else UNEVENTFUL
+    return register_profile(life, recorded_course(life, np.array(times_s), np.array(registers_wh)), CALENDAR)
 
 
 def test_a_span_is_spread_without_losing_energy():
