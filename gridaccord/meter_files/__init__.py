@@ -1,9 +1,11 @@
 """Reads the files in which utilities keep meter data. Nothing here knows about ledgers or keys.
 
 series        the options of a reader, and its result
-parts         adds up the rates or channels of a meter
 words         the words with which files name their columns and rows
+parts         adds up the rates or channels of a meter
 units         finds the unit in the name of a column
+steps         finds the length of each interval
+hours         turns numbered hours into times
 columns       finds the columns with times, meters and values in a table
 tabular       tables of registers or interval values
 nem12         the Australian formats NEM12 and NEM13

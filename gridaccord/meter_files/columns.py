@@ -12,11 +12,13 @@ from typing import NamedTuple
 import numpy as np
 
 from gridaccord.meter_files.series import Direction, Kind, MeterFormat
+from gridaccord.meter_files.steps import DURATION
 from gridaccord.meter_files.units import without_unit
 from gridaccord.meter_files.words import (
     BESIDE_DIRECTION,
     BESIDE_QUALITY,
     CHANNEL,
+    COLUMN_DIRECTIONS,
     DIRECTIONS,
     END,
     ESTIMATES,
@@ -102,6 +104,7 @@ class Columns(NamedTuple):
     others: tuple[int, ...]
     rival_times: tuple[int, ...]
     """Further columns that may be the time of the values."""
+    step: int | None = None
 
 
 def columns_of(table: Table, form: MeterFormat) -> Columns:
@@ -154,14 +157,16 @@ def columns_of(table: Table, form: MeterFormat) -> Columns:
     if quality is None:
         marking = (place for place in free if says(place, lambda cell: keyword(cell) in ESTIMATES))
         quality = next(iter(qualities or marking), None)
-    free = [place for place in free if place not in (unit, quality)]
+    step = next((place for place in free if any(map(DURATION.fullmatch, samples[place]))), None)
+    free = [place for place in free if place not in (unit, quality, step)]
     labelled = [place for place in called(CHANNEL) if table.keys[place] != "register" or is_text(place)]
     labelled += [place for place in free if says(place, _is_direction)]
     labelled += [place for place in called(RATE_COLUMN) if all(map(_is_rate, table.labels(place).texts))]
     channels = tuple(sorted(set(labelled)))
     others = [place for place in free if place not in channels]
     others = [place for place in others if not is_notes(table.names[place]) and not words[place] & NO_ENERGY]
-    return Columns(time, end, meter, channels, unit, quality, tuple(others), (*dates[1:], *clocks[1:], *end_dates[1:]))
+    rivals = *dates[1:], *clocks[1:], *end_dates[1:]
+    return Columns(time, end, meter, channels, unit, quality, tuple(others), rivals, step)
 
 
 def _is_direction(label: str) -> bool:
@@ -221,6 +226,8 @@ def kind_in(name: str) -> Kind | None:
 def direction_in(name: str) -> Direction | None:
     if obis := OBIS.search(name):
         return "withdrawn" if obis[1] == "1" else "injected"
+    if keyword(name) in COLUMN_DIRECTIONS:
+        return COLUMN_DIRECTIONS[keyword(name)]
     # Portals label the rows of both directions as usage.
     order: tuple[Direction, ...] = ("injected", "withdrawn")
     found = [direction for direction in order if DIRECTIONS[direction] & words_of(name)]

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gridaccord.meter_files.series import MeterSeries
+from gridaccord.meter_files.words import rate_in, without_rate
 from topology.arrays import BoolArray, IntArray
 from topology.series import SECONDS_PER_HOUR
 
@@ -40,6 +41,22 @@ def _with_zeros(rate: MeterSeries, group: Sequence[MeterSeries]) -> MeterSeries:
     return _joined([rate, replace(idle, energy_wh=np.zeros_like(idle.energy_wh))])
 
 
+def with_sensors_as_rates(sensors: Sequence[MeterSeries]) -> list[MeterSeries]:
+    """Mark the registers whose names differ only in a rate. A sensor has no rows while idle, so it keeps its value."""
+    meters: dict[str, list[MeterSeries]] = defaultdict(list)
+    for sensor in sensors:
+        if sensor.kind == "register" and rate_in(sensor.meter):
+            meters[without_rate(sensor.meter)].append(sensor)
+    rates = {}
+    for total, group in meters.items():
+        times_s = np.unique(np.concatenate([sensor.end_s for sensor in group]))
+        for sensor in group if len(group) > 1 else ():
+            held_s = times_s[times_s >= sensor.end_s[0]]
+            held = _only(sensor, np.searchsorted(sensor.end_s, held_s, "right") - 1)
+            rates[sensor] = replace(held, start_s=held_s, end_s=held_s, part_of=total, rate=rate_in(sensor.meter))
+    return [rates.get(sensor, sensor) for sensor in sensors]
+
+
 def total_of(parts: Sequence[MeterSeries]) -> MeterSeries:
     """Return the sum of the parts at the times for which all have values. Intervals of different lengths are joined."""
     times_s = reduce(np.intersect1d, (np.union1d(one.start_s, one.end_s) for one in parts))
@@ -51,7 +68,7 @@ def total_of(parts: Sequence[MeterSeries]) -> MeterSeries:
         estimates += _sums(one.estimated, *rows)
         is_whole &= _sums(one.end_s - one.start_s, *rows) == end_s - start_s
     total = replace(parts[0], start_s=start_s, end_s=end_s, energy_wh=energy_wh, estimated=estimates > 0)
-    return _only(replace(total, channel=total.part_of or "", part_of=None), is_whole)
+    return _only(replace(total, channel=total.part_of or "", part_of=None, rate=""), is_whole)
 
 
 def completed(total: MeterSeries, sum_of_parts: MeterSeries) -> MeterSeries | None:

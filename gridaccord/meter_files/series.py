@@ -22,6 +22,7 @@ Stamp = Literal["start", "end"]
 
 WH_PER_UNIT = {"wh": 1, "kwh": 1000, "mwh": 1_000_000}
 W_PER_UNIT = {"w": 1, "kw": 1000, "mw": 1_000_000}
+SHARED = "shared"
 HIGHEST_WH = 10**15
 _BINARY_ERROR_WH = 0.0005
 
@@ -75,6 +76,8 @@ class MeterSeries:
     channel: str = ""
     part_of: str | None = None
     """The name of the total, if this is one of several rates or channels that add up."""
+    rate: str = ""
+    """`day`, `night`, `shoulder` or a digit. `SHARED` is the part of a total that was traded within a community."""
 
 
 class MeterFile(NamedTuple):
@@ -88,6 +91,7 @@ class Channel(NamedTuple):
     direction: Direction | None
     kind: Kind
     part_of: str | None = None
+    rate: str = ""
 
 
 class Values(NamedTuple):
@@ -129,8 +133,8 @@ def series_of(channel: Channel, values: Values, error: Callable[[int, str, str],
         # A fraction of a Wh is carried into the next interval, as a register would do.
         fractions_wh, wholes_wh = np.modf(energy_wh)
         whole = wholes_wh.astype(np.int64) + np.diff(whole_wh(fractions_wh.cumsum()), prepend=0)
-    meter, name, direction, kind, part_of = channel
-    return MeterSeries(meter, direction, kind, start_s, end_s, whole, estimated, name, part_of)
+    meter, name, direction, kind, part_of, rate = channel
+    return MeterSeries(meter, direction, kind, start_s, end_s, whole, estimated, name, part_of, rate)
 
 
 def whole_wh(energy_wh: FloatArray) -> NDArray[np.int64]:

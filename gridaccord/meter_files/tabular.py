@@ -24,8 +24,10 @@ from gridaccord.meter_files.columns import (
     is_time_of_day,
     kind_in,
 )
-from gridaccord.meter_files.parts import with_idle_rates
+from gridaccord.meter_files.hours import with_hours_as_times
+from gridaccord.meter_files.parts import with_idle_rates, with_sensors_as_rates
 from gridaccord.meter_files.series import (
+    SHARED,
     W_PER_UNIT,
     WH_PER_UNIT,
     Channel,
@@ -38,6 +40,7 @@ from gridaccord.meter_files.series import (
     Values,
     series_of,
 )
+from gridaccord.meter_files.steps import duration_s, lengths_s
 from gridaccord.meter_files.units import unit_in, without_unit
 from gridaccord.meter_files.words import (
     DIRECTION_CODES,
@@ -46,6 +49,9 @@ from gridaccord.meter_files.words import (
     MISSING,
     NO_USE,
     NOT_EXCHANGED,
+    SHARED_PART,
+    UNSHARED_PART,
+    rate_in,
     without_rate,
     words_of,
 )
@@ -63,6 +69,7 @@ _NO = frozenset({"", "0", "false", "no", "n"})
 _UNITS = WH_PER_UNIT | W_PER_UNIT
 _FORMULA = re.compile(r'^="(.*)"$')
 """Portals write long numbers like this, so that spreadsheets keep all digits."""
+_FRACTION = re.compile(r":\d\d:\d\d[.,](\d+)")
 _NEW_METER_WH = 100_000
 """A higher value that never changes is taken for the register of an idle meter."""
 
@@ -71,8 +78,11 @@ def read_tabular(table: Table, form: MeterFormat) -> MeterFile:
     """Return the series in a table. Raises GridError."""
     if not len(table):
         return MeterFile(())
-    reader = _Reader(table, form)
-    return MeterFile(with_idle_rates(list(reader.series())), (*table.warnings, *reader.warnings))
+    reader = _Reader(with_hours_as_times(table, form), form)
+    series = list(reader.series())
+    if "last_changed" in table.keys:
+        series = with_sensors_as_rates(series)
+    return MeterFile(with_idle_rates(series), (*table.warnings, *reader.warnings))
 
 
 def unlike_a_register(values_wh: FloatArray | NDArray[np.int64]) -> str:
@@ -108,6 +118,12 @@ class _Reader:
         self._check_times()
         places, is_wide = self._value_columns()
         numbers = self._numbers(places)
+        totals = self._totals_of_shares(places)
+        for place, total_place in totals.items():
+            if words_of(table.names[place]) & UNSHARED_PART:
+                numbers[:, places.index(place)] = (
+                    numbers[:, places.index(total_place)] - numbers[:, places.index(place)]
+                )
         for rows in self._groups():
             first = table.row(rows[0])
             meter = "" if columns.meter is None else _FORMULA.sub(r"\1", first[columns.meter])
@@ -118,17 +134,53 @@ class _Reader:
                 if np.isnan(values).all():
                     continue
                 column = table.names[place]
-                name = label if is_wide else f"{label} {column}".strip()
+                name = label if is_wide else f"{label} {table.names[totals.get(place, place)]}".strip()
                 factors, is_power = self._units(column, label, rows)
                 kind = self._kind(name, bool(is_power.any()))
                 part_of = None if (total := without_rate(name)) == name else total
                 whose = without_unit(column) if is_wide else meter
-                channel = Channel(whose, name, self._direction(label, name), kind, part_of)
-                start_s, end_s = self._intervals(rows) if kind == "interval" else (self._times.of(rows, values),) * 2
+                channel = Channel(whose, name, self._direction(label, name), kind, part_of, rate_in(name))
+                if place in totals:
+                    channel = channel._replace(name=column, part_of=None, rate=SHARED)
+                if kind == "interval":
+                    start_s, end_s = self._intervals(rows, bool(is_power.all()))
+                else:
+                    start_s = end_s = self._times.of(rows, values)
                 self._check_twins(rows, start_s)
                 energy_wh = values * factors * np.where(is_power, (end_s - start_s) / SECONDS_PER_HOUR, 1)
                 given = Values(start_s, end_s, energy_wh, self._estimated[rows], rows).only(~np.isnan(values))
+                if kind == "register":
+                    given = self._last_of_each_second(given)
                 yield self._plausible(series_of(channel, given, table.error), is_certain=bool(is_power.any()))
+
+    def _totals_of_shares(self, places: list[int]) -> dict[int, int]:
+        """Return, for each column with a community's part of the energy, the column of the whole in the same unit."""
+        names = self._table.names
+        shares = [place for place in places if words_of(names[place]) & (SHARED_PART | UNSHARED_PART)]
+        totals = {}
+        for share in shares:
+            wholes = [
+                place
+                for place in places
+                if place not in shares
+                and is_quantity(names[place])
+                and direction_in(names[share]) in (None, direction_in(names[place]))
+                and unit_in(names[share]) == unit_in(names[place])
+            ]
+            if len(wholes) == 1:
+                totals[share] = wholes[0]
+        return totals
+
+    def _last_of_each_second(self, registers: Values) -> Values:
+        """Drop the registers that a later one follows within the same second."""
+        seconds_s, places = np.unique(registers.end_s, return_inverse=True)
+        if len(seconds_s) == len(places):
+            return registers
+        digits = (_FRACTION.search(self._times.text(row)) for row in registers.places.tolist())
+        fractions_s = np.array([float(f"0.{match[1]}") if match else 0.0 for match in digits])
+        latest_s = np.zeros(len(seconds_s))
+        np.maximum.at(latest_s, places, fractions_s)
+        return registers.only(fractions_s == latest_s[places])
 
     def _check_twins(self, rows: _Rows, times_s: Seconds) -> None:
         """Refuse rows of one time that differ in an ignored column. They may be of several meters."""
@@ -175,7 +227,8 @@ class _Reader:
             others, places = tuple(one for one in others if one not in unused), sorted({*places} - {*unused})
             self.warnings.append(counted("ignored columns", [table.names[place] for place in unused]))
         chosen = [table.position(self._form.column)] if self._form.column else []
-        names = [table.names[place] for place in (*chosen, *places)]
+        shares = self._totals_of_shares(places)
+        names = [table.names[place] for place in (*chosen, *places) if place not in shares]
         is_wide = self._columns.meter is None and len(chosen) + len(others) > 1 and not any(map(is_quantity, names))
         is_wide &= len(names) > 1 or not any(table.cells(*set(others) - set(places)).texts)
         self._ignored = sorted(set(others) - set(places))
@@ -294,7 +347,7 @@ class _Reader:
     def _starts(self) -> Instants:
         return read_instants(self._table, self._table.labels(*self._columns.time))
 
-    def _intervals(self, rows: _Rows) -> tuple[Seconds, Seconds]:
+    def _intervals(self, rows: _Rows, is_power: bool) -> tuple[Seconds, Seconds]:
         if self._columns.time and self._columns.end:
             return self._stated_intervals(rows)
         starts = any(is_start(self._table.names[place]) for place in self._columns.time)
@@ -302,9 +355,7 @@ class _Reader:
         if stamp is None:
             raise self._ask("each time may be the start or the end of its interval", "stamp", "start or end")
         times_s = self._times.of(rows)
-        length_s = self._step_s(times_s, rows[0]) if self._form.interval_s is None else self._form.interval_s
-        if length_s < 1:
-            raise self._ask(f"an interval cannot last {length_s} s", "interval_s", "900 (for example)")
+        length_s = self._lengths_s(rows, times_s, stamp, is_power)
         return (times_s, times_s + length_s) if stamp == "start" else (times_s - length_s, times_s)
 
     def _stated_intervals(self, rows: _Rows) -> tuple[Seconds, Seconds]:
@@ -316,15 +367,28 @@ class _Reader:
         length_s += (length_s % 60 == 59) + 60 * ((length_s % 300 == 240) & (start_s % 300 == 0).all())
         return start_s, start_s + length_s
 
-    def _step_s(self, times_s: Seconds, row: int) -> int:
-        """Return the length of the intervals. Longer steps are gaps, unless they look like another resolution."""
-        steps_s = np.diff(np.unique(times_s))
-        if len(steps_s):
-            longer = steps_s > steps_s.min()
-            if not (steps_s % steps_s.min()).any() and not (longer[1:] & (np.diff(steps_s) == 0)).any():
-                return int(steps_s.min())
-        problem = "the times of this meter do not show one length of the intervals"
-        raise self._ask(problem, "interval_s", "SECONDS, or use the columns start and end", row)
+    def _lengths_s(self, rows: _Rows, times_s: Seconds, stamp: Stamp, is_power: bool) -> Seconds:
+        if self._columns.step is not None:
+            return self._stated_lengths_s[rows]
+        if (interval_s := self._form.interval_s) is not None:
+            if interval_s < 1:
+                raise self._ask(f"an interval cannot last {interval_s} s", "interval_s", "900 (for example)")
+            return np.full_like(times_s, interval_s)
+        shown_s = lengths_s(times_s, stamp, is_power=is_power)
+        if shown_s is None:
+            problem = "the times of this meter do not show one length of the intervals"
+            raise self._ask(
+                problem, "interval_s", "SECONDS if all are alike, or use the columns start and end", rows[0]
+            )
+        if lines := self._table.lines[rows[1:][np.diff(shown_s) != 0]].tolist():
+            self.warnings.append(counted("lines at which the intervals change their length", list(map(str, lines))))
+        return shown_s
+
+    @cached_property
+    def _stated_lengths_s(self) -> Seconds:
+        assert self._columns.step is not None
+        cells = self._table.labels(self._columns.step)
+        return np.array(self._table.converted(cells, duration_s))[cells.codes[:, 0]]
 
     @cached_property
     def _estimated(self) -> NDArray[np.bool_]:

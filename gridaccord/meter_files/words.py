@@ -17,6 +17,9 @@ START = _set("start starting begin beginning from von beginn starttime startdate
 END = _set("end ending to until bis ende endtime enddate tot au fin til hasta")
 TIME = START | END | _set("time timestamp ts date datetime zeit zeitstempel zeitpunkt messzeitpunkt uhrzeit datum")
 TIME |= _set("tijd tijdstip horodate heure fecha hora")
+DATE = _set("date datum fecha")
+HOUR = _set("hora hour_ending")
+"""Columns in which hour 1 ends at 01:00. In a plain `hour`, it may as well begin then."""
 ZONE = _set("timezone time_zone tz zeitzone")
 METER = re.compile(
     r"(meter|metering_?point|device|resource|serial|zähler|zaehler)_?(id|no|nr|number|nummer|name|serial)?"
@@ -39,7 +42,8 @@ MEASURED_IN = {"nature": _set("r b"), "obtencion": _set("r"), "obtención": _set
 MISSING = frozenset({"", "-", "n/a", "na", "nan", "null", "unavailable", "unknown"})
 
 NO_ENERGY = _set("cost price duration voltage current temperature kvarh kvar kvah kva vraisemblance complémentaire")
-NOT_EXCHANGED = _set("generada energiagenerada autoconsumida energiaautoconsumida max")
+NOT_EXCHANGED = _set("generada energiagenerada autoconsumida energiaautoconsumida autocons max")
+NOT_EXCHANGED |= _set("restnetzbezug ideeller erneuerbarer")
 """Columns that portals put beside the energy that was exchanged with the grid."""
 KINDS: dict[Kind, frozenset[str]] = {
     "register": _set("register total reading cumulative counter stand zählerstand zaehlerstand meterstand"),
@@ -54,9 +58,15 @@ DIRECTIONS: dict[Direction, frozenset[str]] = {
 }
 DIRECTION_CODES: dict[str, Direction] = {"cons": "withdrawn", "prod": "injected", "production": "injected"}
 """These count only as a whole cell of a `CHANNEL` column, because a factory's production withdraws energy."""
+COLUMN_DIRECTIONS: dict[str, Direction] = {"ae_kwh": "withdrawn", "as_kwh": "injected"}
+"""These count only as the whole name of a column."""
+SHARED_PART = _set("eigendeckung shared")
+UNSHARED_PART = _set("gemeinschaftsüberschuss restüberschuss")
 BESIDE_DIRECTION = _set("surplus electric electricity grid")
-RATES = _set("day night peak offpeak shoulder low high normal t1 t2 t3 t4 ht nt tag nacht dag dal piek laag hoog")
-RATES |= _set("normaal jour nuit pleines creuses")
+_NIGHT = _set("night offpeak low nt nacht dal laag nuit creuses")
+_DAY = _set("day peak high normal ht tag dag piek hoog normaal jour pleines")
+RATES = _DAY | _NIGHT | _set("shoulder t1 t2 t3 t4")
+_NUMBERED_RATE = re.compile(r"(?i)(?<![^\W_])(?:t|(?:tariff?|tarief)[ _]?)([1-4])(?![^\W_])")
 BESIDE_RATE = _set("off on rate tariff tarif tarief heures")
 OBIS = re.compile(r"(?<![\d.])([12])\.(8|29)\.(\d)")
 VALUE = _set("value energy power active meter wert valeur energia").union(
@@ -71,6 +81,21 @@ def words_of(name: str) -> frozenset[str]:
 
 def without_rate(name: str) -> str:
     """Return the name of the total to which a rate belongs: `import` for `import night`, and 1.8.0 for 1.8.2."""
+    name = _NUMBERED_RATE.sub(r"t\1", name)
     if words_of(name) & RATES:
         name = " ".join(part for part in re.split(r"[ _]", name) if not words_of(part) <= RATES | BESIDE_RATE)
     return OBIS.sub(r"\1.\2.0", name)
+
+
+def rate_in(name: str) -> str:
+    """Return the rate that a name states, as in `MeterSeries.rate`."""
+    words = words_of(name)
+    if words & _NIGHT or {"off", "peak"} <= words:
+        return "night"
+    if words & _DAY:
+        return "day"
+    if obis := OBIS.search(name):
+        return obis[3].strip("0")
+    if numbered := _NUMBERED_RATE.search(name):
+        return numbered[1]
+    return "shoulder" if "shoulder" in words else ""

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 
 from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from gridaccord.meter_files.parts import completed, total_of
-from gridaccord.meter_files.series import Direction, MeterFormat, MeterSeries
+from gridaccord.meter_files.series import SHARED, Direction, MeterFormat, MeterSeries
+from gridaccord.meter_files.words import without_rate
 from gridaccord.readings.own_meters import MeterError
 
 
@@ -53,14 +54,16 @@ def by_device(
         raise MeterError(f"--meter: the file has no meter {name!r}; its first one is {_label(series[0])!r}")
     found: dict[str, list[MeterSeries]] = {}
     for one in series:
-        found.setdefault(_device(one, naming, resources, points), []).append(one)
+        if one.rate != SHARED:
+            found.setdefault(_device(one, naming, resources, points), []).append(one)
     return {device: some[0] if len(some) == 1 else _added(device, some, naming, warn) for device, some in found.items()}
 
 
 def _added(device: str, series: Sequence[MeterSeries], naming: Naming, warn: Callable[[str], None]) -> MeterSeries:
     names = " and ".join(repr(_names(one)[0]) for one in series[:4])
     parts, totals = ([one for one in series if (one.part_of is None) == is_total] for is_total in (False, True))
-    is_one_meter = len({(one.meter, one.kind) for one in series}) == 1 and len({one.part_of for one in parts}) == 1
+    meters = {(one.part_of if without_rate(one.meter) == one.part_of else one.meter, one.kind) for one in series}
+    is_one_meter = len(meters) == 1 and len({one.part_of for one in parts}) == 1
     added = total_of(parts) if is_one_meter and len(totals) < 2 else None
     if added is not None and totals:
         added = completed(totals[0], added)
