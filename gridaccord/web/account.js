@@ -27,13 +27,15 @@ function statusOf(one) {
 }
 
 function invoiceDetails(shown, one) {
-  const { figures } = one, cells = (place) => ["item", "terms", "quantity", "estimated", "price", "amount"].map((name) => figures[`${place}.${name}`]);
-  const rows = one.lines.map((_, place) => cells(place)).map(([name, terms, quantity, estimated, price, amount]) => (
-    [el("span", {}, [name, el("small", {}, terms)]), el("span", {}, [quantity, el("small", {}, `× ${price}`), estimated && pill("bad", estimated)]), amount]));
+  const { figures } = one, cells = (place) => ["item", "terms", "quantity", "estimated", "price", "amount", "dates"].map((name) => figures[`${place}.${name}`]);
+  const rows = one.lines.map((_, place) => cells(place)).map(([name, terms, quantity, estimated, price, amount, dates]) => (
+    [el("span", {}, [name, el("small", {}, dates ? `${terms}, ${dates}` : terms)]), el("span", {}, [quantity, el("small", {}, price && `× ${price}`), estimated && pill("bad", estimated)]), amount]));
+  const taxes = one.taxes.map((_, place) => ["rate", "net", "vat"].map((name) => figures[`tax.${place}.${name}`]));
+  for (const [rate, net, vat] of taxes.length ? taxes : [[figures.vat_rate, figures.charges, figures.vat]]) rows.push([`VAT of ${rate} on ${net}`, "", vat]);
   const savePage = async () => save(`invoice-${one.number}.html`, (await askOwn(chain, "page", uint(one.number, 4))).page);
   return [
     note(`${figures.period}, issued on ${figures.issued}. ${figures.relation}`),
-    grid(["Item", "Quantity", "Amount"], [...rows, [`VAT of ${figures.vat_rate} on ${figures.charges}`, "", figures.vat]], "tnn", ["Total", "", figures.total]),
+    grid(["Item", "Quantity", "Amount"], rows, "tnn", ["Total", "", figures.total]),
     el("div", { class: "row" }, [about.can_record ? button("Save for printing", savePage) : "", saveProof(shown, "invoice", [one.supplier, one.customer, String(one.number)])]),
   ];
 }

@@ -42,7 +42,8 @@ const Proof = (() => {
     + " notice:u4 baseline:u4 noticed:u8 bus:t from_bus:t payer_region:t payee_region:t currency:t ended:u8 _:8 owed:i16 _:8 problem:t";
   const READING = "_:16 meter:t start:i8 duration:u4 version:u4 _:8 register:i8";
   const INVOICE = "number:u4 supplier:t customer:t month:t start:u8 until:u8 issued:u8 _:8 cancels:u4 replaces:u4 sender:t currency:t"
-    + " zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8] days:[i8,i8,i8,i8,u1]";
+    + " zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8,+t,+o,+u8,+u8,+u1,+u4] days:[i8,i8,i8,i8,u1]"
+    + " taxes:+[u4,i8,i8] registers:+[t,i8,i8,i8,i8] paid:+i8";
   const ACCOUNT = "balance:i8 limit:i8", MATCHED = "used:i16 claimed:i16", REGION = "interval_region/";
 
   function record(data, layout) {
@@ -50,16 +51,26 @@ const Proof = (() => {
     function read(kind) {
       if (kind[0] === "[") {
         const items = [];
-        for (let left = read("u4"); left > 0n; left--) items.push(kind.slice(1, -1).split(",").map(read));
+        for (let left = read("u4"); left > 0n; left--) items.push(readAll(kind.slice(1, -1).split(",")));
         return items;
       }
+      if (kind === "o") return read("u1") ? read("u4") : null;
       if (kind === "y") return read(String(read("u2")));
       if (kind === "t") return utf8(read("y"));
       const size = Number(kind.replace(/^[ui]/, "")), bytes = data.subarray(at, (at += size));
       need(bytes.length === size, "record: bytes are missing");
       return kind[0] === "u" ? BigInt(`0x${hex(bytes)}`) : kind[0] === "i" ? BigInt.asIntN(8 * size, BigInt(`0x${hex(bytes)}`)) : bytes;
     }
-    const fields = Object.fromEntries(layout.split(" ").map((field) => field.split(":")).map(([name, kind]) => [name, read(kind)]));
+    // A kind with + is a field that a later release has added. A mark before the record says how many of them follow.
+    function readAll(kinds) {
+      let count = kinds.filter((kind) => kind[0] !== "+").length;
+      if (count < kinds.length && same(data.subarray(at, at + 8), join([255, 255, 255], "added"))) count += read("9")[8];
+      need(count <= kinds.length, "record: it has fields of a later release");
+      const absent = { t: "", o: null, "[": [], u: 0n, i: 0n };
+      return kinds.map((kind, place) => (place < count ? read(kind.replace(/^\+/, "")) : absent[kind[1]]));
+    }
+    const named = layout.split(" ").map((field) => field.split(":"));
+    const fields = Object.fromEntries(readAll(named.map(([, kind]) => kind)).map((value, place) => [named[place][0], value]));
     need(at === data.length, "record: bytes are left over");
     return fields;
   }
@@ -283,7 +294,12 @@ const Proof = (() => {
 
   // Invoices.
 
-  const ITEMS = { 1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid" }, ENERGIES = [1n, 2n, 4n, 5n];
+  const ITEMS = {
+    1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid",
+    6: "Monthly charge", 7: "Peak power", 8: "Electricity used", 9: "Rounding",
+  };
+  const ENERGIES = [1n, 2n, 4n, 5n];
+  const CHARGES = [1n, 2n, 3n, 6n, 7n, 8n];
   const MONTHS = "January February March April May June July August September October November December".split(" ");
   const added = (lines, field) => lines.reduce((before, line) => before + line[field], 0n);
   function kwh(wh, places = 3) {
@@ -308,6 +324,16 @@ const Proof = (() => {
     say.money = (amount, asset) => say.number(money(amount, "")) + asset;
     say.kwh = (wh, places) => say.number(kwh(wh, places));
     say.month = (year, month) => say("{month} {year}", ofMonth(year, month));
+    say.period = (name) => {
+      const [year, part] = name.split("-");
+      if (part?.startsWith("Q")) return say("Q{quarter} {year}", { quarter: part.slice(1), year });
+      return part ? say.month(year, part) : year;
+    };
+    say.percent = (ppm) => `${say.number(decimal(ppm * 100n))} %`;
+    say.months = (ppm) => {
+      const count = decimal(((abs(ppm) + 50n) / 100n) * 100n);
+      return `${ppm < 0n ? "-" : ""}${say.number(count)} ${say(count === "1" ? "month" : "months")}`;
+    };
     say.date = (seconds, timeZone) => {
       const [day, month, year] = new Intl.DateTimeFormat("en-GB", { timeZone }).format(Number(seconds) * 1000).split("/").map(Number);
       return say("{day} {month} {year}", { day, ...ofMonth(year, month) });
@@ -319,29 +345,51 @@ const Proof = (() => {
   // Return the texts that the page of an invoice takes from the chain, by their names. It need not show the empty ones.
   function figures(one, say = wording()) {
     const cash = (amount) => say.money(amount, one.currency);
-    const [first, last, issued] = [one.start, one.until - 1n, one.issued].map((seconds) => say.date(seconds, one.zone));
+    const dayOf = (seconds) => say.date(seconds, one.zone);
+    const days = (from, until) => say("{first} to {last}", { first: dayOf(from), last: dayOf(until - 1n) });
+    const due = one.total - one.paid;
+    const hasTaxes = one.taxes.length > 0;
     const relation = one.cancels ? say("This credit note cancels invoice {number}.", { number: one.cancels }) : "";
     const found = {
       title: `${say(one.cancels ? "Credit note" : "Invoice")} ${one.number}`, customer: one.customer,
       sender: one.sender.replaceAll("\nVAT ID ", () => `\n${say("VAT ID")} `),
-      iban: (one.total > 0n && !one.cancels && /\nIBAN ([^\n]+)$/.exec(one.sender)?.[1]) || "",
+      iban: (due > 0n && !one.cancels && /\nIBAN ([^\n]+)$/.exec(one.sender)?.[1]) || "",
       relation: one.replaces ? say("This invoice replaces invoice {number}.", { number: one.replaces }) : relation,
-      month: say.month(one.month.slice(0, 4), one.month.slice(5)), period: say("{first} to {last}", { first, last }), issued,
-      meters: [...new Set(one.lines.map((line) => line[1]))].join(", "),
-      charges: cash(added(one.lines.filter(([item]) => item <= 3n), 7)), vat_rate: `${say.number(decimal(one.vatPpm * 100n))} %`, vat: cash(one.vat), total: cash(one.total),
-      verdict: say(one.total < 0n ? "Credit to you" : one.cancels ? "Credit withdrawn" : "To pay"), due: cash(abs(one.total)),
+      month: say.period(one.month), period: days(one.start, one.until), issued: dayOf(one.issued),
+      meters: [...new Set(one.lines.filter(([item]) => item !== 9n).map((line) => line[1]))].join(", "),
+      charges: cash(added(one.lines.filter(([item]) => CHARGES.includes(item)), 7)), total: cash(one.total), paid: one.paid ? cash(one.paid) : "",
+      vat_rate: hasTaxes ? "" : say.percent(one.vatPpm), vat: hasTaxes ? "" : cash(one.vat),
+      verdict: say(due < 0n ? "Credit to you" : one.cancels ? "Credit withdrawn" : "To pay"), due: cash(abs(due)),
     };
-    one.lines.forEach(([item, meter, terms, when, quantity, estimated, price, amount], place) => {
-      const hasTimes = one.lines.some((other) => other[0] === item && other[1] === meter && other[2] === terms && other[3]);
-      const about = [`${say(item === 2n || item === 4n ? "Community" : "Tariff")} ${terms}`, say.names(when) || (hasTimes && say("other times")), meter !== found.meters && `${say("meter")} ${meter}`];
-      const line = {
-        item: say(ITEMS[item]), terms: about.filter(Boolean).join(", "), quantity: item === 3n ? `${quantity} ${say(abs(quantity) === 1n ? "day" : "days")}` : say.kwh(quantity),
-        estimated: estimated ? `${say.kwh(estimated)} ${say("estimated")}` : "", price: `${cash(price)}/${item === 3n ? say("day") : "kWh"}`, amount: cash(amount),
+    const add = (prefix, texts) => { for (const name in texts) found[`${prefix}.${name}`] = texts[name]; };
+    one.taxes.forEach(([vatPpm, net, vat], place) => add(`tax.${place}`, { rate: say.percent(vatPpm), net: cash(net), vat: cash(vat) }));
+    one.lines.forEach(([item, meter, terms, when, quantity, estimated, price, amount, name, vatPpm, from, until, isMean, monthPpm], place) => {
+      const hasTimes = one.lines.some((other) => other[0] === item && other[1] === meter && other[2] === terms && other[8] === name && other[3]);
+      const about = [
+        `${say(item === 2n || item === 4n ? "Community" : "Tariff")} ${terms}`, say.names(when) || (hasTimes && say("other times")),
+        isMean && say("mean price"), item === 7n && say.months(monthPpm), meter !== found.meters && `${say("meter")} ${meter}`,
+      ];
+      const [counted, unit] = {
+        3: [`${quantity} ${say(abs(quantity) === 1n ? "day" : "days")}`, say("day")],
+        6: [say.months(quantity), say("month")],
+        7: [say.kwh(quantity).slice(0, -1), "kW"],
+      }[item] ?? [say.kwh(quantity), "kWh"];
+      const details = {
+        terms: about.filter(Boolean).join(", "), quantity: counted, price: `${cash(price)}/${unit}`,
+        estimated: estimated ? `${say.kwh(estimated)} ${say("estimated")}` : "",
+        vat: hasTaxes ? say.percent(vatPpm ?? (CHARGES.includes(item) ? one.vatPpm : 0n)) : "",
       };
-      for (const name in line) found[`${place}.${name}`] = line[name];
+      if (item === 9n) for (const detail in details) details[detail] = "";
+      add(place, { item: name || say(ITEMS[item]), amount: cash(amount), dates: until ? days(from, until) : "", ...details });
     });
     if (one.cancels) return found;
-    const sums = ENERGIES.map((item) => added(one.lines.filter((line) => line[0] === item), 4)), [bought, shared] = sums;
+    one.registers.forEach(([device, firstAt, firstWh, lastAt, lastWh], place) => {
+      const [, meter, direction, part] = /^(.+)\.(withdrawn|injected|in:|ex:)\.?([^.]*)$/.exec(device);
+      const name = `${meter}, ${say(["withdrawn", "in:"].includes(direction) ? "import" : "export")} ${say.names(part)}`.trim();
+      add(`register.${place}`, { name, first_day: dayOf(firstAt), first: say.kwh(firstWh), last_day: dayOf(lastAt), last: say.kwh(lastWh) });
+    });
+    const sums = ENERGIES.map((_, at) => added(one.days, at));
+    const [bought, shared] = sums;
     sums.forEach((wh, at) => { if (wh) found[`energy.${ENERGIES[at]}`] = say.kwh(wh, 1); });
     if (shared > 0n && bought >= 0n) found.share = `${((200n * shared) / (bought + shared) + 1n) / 2n} %`;
     one.days.forEach((day, place) => {
@@ -353,12 +401,16 @@ const Proof = (() => {
 
   function invoiceFact(one) {
     const shown = figures(one), sender = one.sender && ` (${one.sender.replaceAll("\n", ", ")})`;
-    const lines = one.lines.map((_, place) => {
+    const lines = one.lines.map((line, place) => {
       const [item, terms, quantity, estimated, price, amount] = ["item", "terms", "quantity", "estimated", "price", "amount"].map((name) => shown[`${place}.${name}`]);
-      return `${item} (${terms}) ${quantity}${estimated && ` (${estimated})`} at ${price}: ${amount}; `;
+      const dates = line[11] ? `, ${time(line[10])} to ${time(line[11])}` : "";
+      const details = terms && ` (${terms}${dates}) ${quantity}${estimated && ` (${estimated})`} at ${price}`;
+      return `${item}${details}: ${amount}; `;
     });
+    const taxes = one.taxes.map((_, place) => `VAT of ${shown[`tax.${place}.rate`]} on ${shown[`tax.${place}.net`]}: ${shown[`tax.${place}.vat`]}`);
+    const vat = taxes.join("; ") || `VAT of ${shown.vat_rate}: ${shown.vat}`;
     const head = `${shown.title} of ${one.supplier}${sender} for customer ${one.customer}, ${shown.month}.${shown.relation && ` ${shown.relation}`}`;
-    return `${head} ${lines.join("")}VAT of ${shown.vat_rate}: ${shown.vat}; total ${shown.total}`;
+    return `${head} ${lines.join("")}${vat}; total ${shown.total}${shown.paid && `; already paid ${shown.paid}`}`;
   }
 
   // Each kind of proof derives its sentence. `get` reads an entry, and `receipt` returns the proven receipt.

@@ -33,6 +33,8 @@ FILE = {"format": str, "statement": str, "kind": str, "subject": [str], "finalit
 CHECKPOINT = r"gridaccord/([0-9a-f]{64}) \d+ \S{44} validators ([0-9a-f]{64}) in epoch (\d{1,19}) at (\S{20})"
 
 # Records. A type is a code of `struct`; t is text, y is bytes, W has 128 bits, and [...] is a list of such items.
+# o is an optional I. + marks a field that a later release has added, and that a record may leave out.
+WITH_ADDED = b"\xff\xff\xffadded"
 HEADER = "version:H chain:32s epoch:Q height:Q time_ms:Q _:64s state:32s receipts:32s history:32s validators:32s"
 HEADER += " next_validators:32s _:32s"
 RECEIPT = "chain:32s height:Q _:I transaction:32s code:t events:[t,y]"
@@ -43,9 +45,12 @@ CONTRACT += " payer_deposit:q payee_deposit:q notice:I baseline:I noticed:Q bus:
 CONTRACT += " payee_region:t currency:t ended:Q _:32s _:t"
 READING = "_:16s meter:t start:q duration:I version:I _:q register:q"
 INVOICE = "number:I supplier:t customer:t month:t start:Q until:Q issued:Q _:Q cancels:I replaces:I sender:t currency:t"
-INVOICE += " zone:t vat_ppm:I vat:q total:q lines:[B,t,t,t,q,q,q,q] days:[q,q,q,q,?]"
+INVOICE += " zone:t vat_ppm:I vat:q total:q lines:[B,t,t,t,q,q,q,q,+t,+o,+Q,+Q,+?,+I] days:[q,q,q,q,?]"
+INVOICE += " taxes:+[I,q,q] registers:+[t,q,q,q,q] paid:+q"
 REGION = b"interval_region/"
 ITEMS = {1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid"}
+ITEMS |= {6: "Monthly charge", 7: "Peak power", 8: "Electricity used", 9: "Rounding"}
+CHARGES = (1, 2, 3, 6, 7, 8)
 MONTHS = "January February March April May June July August September October November December".split()  # noqa: SIM905
 WORD = r"[^ \t\r\n]+"
 SLOT = re.compile(r"\{([a-z_]+)\}")
@@ -93,7 +98,9 @@ def record(data: bytes, layout: str) -> Any:
     def read(kind: str) -> Any:
         nonlocal at
         if kind[0] == "[":
-            return [[read(part) for part in kind[1:-1].split(",")] for _ in range(read("I"))]
+            return [read_all(kind[1:-1].split(",")) for _ in range(read("I"))]
+        if kind == "o":
+            return read("I") if read("?") else None
         if kind in ("t", "y"):
             value = read(f"{read('H')}s")
             return value.decode() if kind == "t" else value
@@ -102,7 +109,16 @@ def record(data: bytes, layout: str) -> Any:
         (value,), at = struct.unpack_from(">" + kind, data, at), at + struct.calcsize(">" + kind)
         return value
 
-    fields = {name: read(kind) for name, kind in (field.split(":") for field in layout.split())}
+    def read_all(kinds: list[str]) -> list[Any]:
+        count = sum(kind[0] != "+" for kind in kinds)
+        if count < len(kinds) and data.startswith(WITH_ADDED, at):
+            count += read("9s")[-1]
+            need(count <= len(kinds), "record: it has fields of a later release")
+        absent: dict[str, Any] = {"t": "", "o": None, "[": []}
+        return [read(kind.lstrip("+")) for kind in kinds[:count]] + [absent.get(kind[1], 0) for kind in kinds[count:]]
+
+    names, kinds = zip(*(field.split(":") for field in layout.split()), strict=True)
+    fields = dict(zip(names, read_all(list(kinds)), strict=True))
     need(at == len(data), "record: bytes are left over")
     return SimpleNamespace(**fields)
 
@@ -301,6 +317,19 @@ class Wording:
     def month(self, year: int, month: int) -> str:
         return self("{month} {year}", month=self(MONTHS[month - 1]), mm=f"{month:02}", year=year)
 
+    def period(self, name: str) -> str:
+        year, _, part = name.partition("-")
+        if part.startswith("Q"):
+            return self("Q{quarter} {year}", quarter=part[1:], year=year)
+        return self.month(int(year), int(part)) if part else year
+
+    def percent(self, ppm: int) -> str:
+        return f"{self.number(decimal(ppm * 100))} %"
+
+    def months(self, ppm: int) -> str:
+        count = decimal((abs(ppm) + 50) // 100 * 100)
+        return f"{'-' * (ppm < 0)}{self.number(count)} {self('month' if count == '1' else 'months')}"
+
     def date(self, day: date) -> str:
         month = self(MONTHS[day.month - 1])
         return self("{day} {month} {year}", day=day.day, month=month, mm=f"{day.month:02}", year=day.year)
@@ -316,64 +345,108 @@ ENGLISH = Wording({})
 def invoice_figures(one: Any, say: Wording = ENGLISH) -> dict[str, str]:
     """Return the texts of an invoice by their names, except its dates."""
     relation = say("This credit note cancels invoice {number}.", number=one.cancels) if one.cancels else ""
+    due = one.total - one.paid
     found = {
         "title": f"{say('Credit note' if one.cancels else 'Invoice')} {one.number}",
         "relation": say("This invoice replaces invoice {number}.", number=one.replaces) if one.replaces else relation,
         "customer": one.customer,
         "sender": one.sender.replace("\nVAT ID ", f"\n{say('VAT ID')} "),
-        "iban": "".join(re.findall(r"\nIBAN ([^\n]+)\Z", one.sender)) * (one.total > 0 and not one.cancels),
-        "month": say.month(int(one.month[:4]), int(one.month[5:])),
-        "meters": ", ".join(dict.fromkeys(line[1] for line in one.lines)),
-        "charges": say.money(sum(line[7] for line in one.lines if line[0] <= 3), one.currency),
-        "vat_rate": f"{say.number(decimal(one.vat_ppm * 100))} %",
-        "vat": say.money(one.vat, one.currency),
+        "iban": "".join(re.findall(r"\nIBAN ([^\n]+)\Z", one.sender)) * (due > 0 and not one.cancels),
+        "month": say.period(one.month),
+        "meters": ", ".join(dict.fromkeys(line[1] for line in one.lines if line[0] != 9)),
+        "charges": say.money(sum(line[7] for line in one.lines if line[0] in CHARGES), one.currency),
+        "vat_rate": "" if one.taxes else say.percent(one.vat_ppm),
+        "vat": "" if one.taxes else say.money(one.vat, one.currency),
+        "paid": say.money(one.paid, one.currency) if one.paid else "",
         "total": say.money(one.total, one.currency),
-        "verdict": say("Credit to you" if one.total < 0 else "Credit withdrawn" if one.cancels else "To pay"),
-        "due": say.money(abs(one.total), one.currency),
+        "verdict": say("Credit to you" if due < 0 else "Credit withdrawn" if one.cancels else "To pay"),
+        "due": say.money(abs(due), one.currency),
     }
-    for place, (item, meter, terms, when, quantity, estimated, price, amount) in enumerate(one.lines):
-        has_times = any(other[:3] == [item, meter, terms] and other[3] for other in one.lines)
-        about = (
-            f"{say('Community' if item in (2, 4) else 'Tariff')} {terms}",
-            say.names(when) or say("other times") * has_times,
-            f"{say('meter')} {meter}" * (meter != found["meters"]),
-        )
-        days = f"{quantity} {say('day' if abs(quantity) == 1 else 'days')}"
-        found |= {
-            f"{place}.item": say(ITEMS[item]),
-            f"{place}.terms": ", ".join(filter(None, about)),
-            f"{place}.quantity": days if item == 3 else say.kwh(quantity),
-            f"{place}.estimated": f"{say.kwh(estimated)} {say('estimated')}" if estimated else "",
-            f"{place}.price": f"{say.money(price, one.currency)}/{say('day') if item == 3 else 'kWh'}",
-            f"{place}.amount": say.money(amount, one.currency),
-        }
+    for place, (vat_ppm, net, vat) in enumerate(one.taxes):
+        found[f"tax.{place}.rate"] = say.percent(vat_ppm)
+        found[f"tax.{place}.net"] = say.money(net, one.currency)
+        found[f"tax.{place}.vat"] = say.money(vat, one.currency)
+    for place, line in enumerate(one.lines):
+        found |= {f"{place}.{name}": text for name, text in line_figures(one, line, found["meters"], say).items()}
     return found
 
 
+def line_figures(one: Any, line: list[Any], meters: str, say: Wording) -> dict[str, str]:
+    item, meter, terms, when, quantity, estimated, price, amount, name, vat_ppm, _, _, is_mean, month_ppm = line
+    has_times = any(other[:3] == line[:3] and other[8] == name and other[3] for other in one.lines)
+    about = (
+        f"{say('Community' if item in (2, 4) else 'Tariff')} {terms}",
+        say.names(when) or say("other times") * has_times,
+        say("mean price") * is_mean,
+        say.months(month_ppm) * (item == 7),
+        f"{say('meter')} {meter}" * (meter != meters),
+    )
+    counted, unit = {
+        3: (f"{quantity} {say('day' if abs(quantity) == 1 else 'days')}", say("day")),
+        6: (say.months(quantity), say("month")),
+        7: (say.kwh(quantity).removesuffix("h"), "kW"),
+    }.get(item, (say.kwh(quantity), "kWh"))
+    details = {
+        "terms": ", ".join(filter(None, about)),
+        "quantity": counted,
+        "estimated": f"{say.kwh(estimated)} {say('estimated')}" if estimated else "",
+        "price": f"{say.money(price, one.currency)}/{unit}",
+        "vat": say.percent(one.vat_ppm * (item in CHARGES) if vat_ppm is None else vat_ppm) if one.taxes else "",
+    }
+    shown = {"item": name or say(ITEMS[item]), "amount": say.money(amount, one.currency)}
+    return shown | (dict.fromkeys(details, "") if item == 9 else details)
+
+
 def invoice_fact(one: Any) -> str:
-    shown, lines = invoice_figures(one), []
-    for place in range(len(one.lines)):
+    shown = invoice_figures(one)
+    parts = []
+    for place, line in enumerate(one.lines):
         item, terms, quantity, estimated, price, amount = (
             shown[f"{place}.{name}"] for name in ("item", "terms", "quantity", "estimated", "price", "amount")
         )
-        lines.append(f"{item} ({terms}) {quantity}{estimated and f' ({estimated})'} at {price}: {amount}; ")
+        dates = f", {time(line[10])} to {time(line[11])}" if line[11] else ""
+        details = terms and f" ({terms}{dates}) {quantity}{estimated and f' ({estimated})'} at {price}"
+        parts.append(f"{item}{details}: {amount}")
+    parts += [
+        "VAT of {} on {}: {}".format(*(shown[f"tax.{place}.{name}"] for name in ("rate", "net", "vat")))
+        for place in range(len(one.taxes))
+    ] or [f"VAT of {shown['vat_rate']}: {shown['vat']}"]
+    parts += filter(None, (f"total {shown['total']}", shown["paid"] and f"already paid {shown['paid']}"))
     sender = one.sender and " ({})".format(one.sender.replace("\n", ", "))
     head = (
         f"{shown['title']} of {one.supplier}{sender} for customer {one.customer}, {shown['month']}. {shown['relation']}"
     )
-    return f"{head.rstrip(' ')} {''.join(lines)}VAT of {shown['vat_rate']}: {shown['vat']}; total {shown['total']}"
+    return f"{head.rstrip(' ')} {'; '.join(parts)}"
 
 
 def page_figures(one: Any, say: Wording = ENGLISH) -> dict[str, str]:
     """Return all texts that the page of an invoice takes from the chain. It need not show the empty ones."""
     try:
-        days = [datetime.fromtimestamp(at_s, ZoneInfo(one.zone)) for at_s in (one.start, one.until - 1, one.issued)]
+        zone = ZoneInfo(one.zone)
     except ZoneInfoNotFoundError:
         raise Invalid("page: this Python does not know the invoice's time zone; install the package tzdata") from None
-    first, last, issued = map(say.date, days)
-    found = invoice_figures(one, say) | {"period": say("{first} to {last}", first=first, last=last), "issued": issued}
+
+    def day_of(at_s: int) -> str:
+        return say.date(datetime.fromtimestamp(at_s, zone))
+
+    def days(from_s: int, until_s: int) -> str:
+        return say("{first} to {last}", first=day_of(from_s), last=day_of(until_s - 1))
+
+    found = invoice_figures(one, say) | {"period": days(one.start, one.until), "issued": day_of(one.issued)}
+    for place, line in enumerate(one.lines):
+        found[f"{place}.dates"] = days(line[10], line[11]) if line[11] else ""
     if not one.cancels:
-        sums_wh = {item: sum(line[4] for line in one.lines if line[0] == item) for item in ITEMS}
+        for place, (device, first_s, first_wh, last_s, last_wh) in enumerate(one.registers):
+            meter, direction, part = re.findall(r"\A(.+)\.(withdrawn|injected|in:|ex:)\.?([^.]*)\Z", device)[0]
+            flow = say("import" if direction in ("withdrawn", "in:") else "export")
+            found |= {
+                f"register.{place}.name": f"{meter}, {flow} {say.names(part)}".strip(),
+                f"register.{place}.first_day": day_of(first_s),
+                f"register.{place}.first": say.kwh(first_wh),
+                f"register.{place}.last_day": day_of(last_s),
+                f"register.{place}.last": say.kwh(last_wh),
+            }
+        sums_wh = {item: sum(day[place] for day in one.days) for place, item in enumerate((1, 2, 4, 5))}
         for item in (1, 2, 4, 5):
             if sums_wh[item]:
                 found[f"energy.{item}"] = say.kwh(sums_wh[item], 1)
