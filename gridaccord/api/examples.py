@@ -17,7 +17,7 @@ FOLDER = "examples"
 class Example:
     """An example's subject, and the command to begin with: `gridaccord COMMAND FILE OPTIONS`.
 
-    `needs` names the examples whose files it uses.
+    `needs` names the examples whose files it uses. An example without a command is a program: `python FILE`.
     """
 
     subject: str
@@ -43,6 +43,7 @@ EXAMPLES = {
         "nodes of five organizations", "init", "consortium.yaml", ("-o", "northern"), ("five_buses",)
     ),
     "gateway": Example("real meters and an inverter", "init", "consortium.yaml", ("-o", "quick"), ("five_buses",)),
+    "unattended": Example("three utilities whose nodes, gateways and devices run by the clock", "", "."),
 }
 
 

@@ -27,7 +27,8 @@ def example(
         lines.append("\nCopy one with: gridaccord example five_buses")
     else:
         kept, chosen = copy_example(name, output), EXAMPLES[name]
-        command = shlex.join(["gridaccord", chosen.command, normpath(output / name / chosen.file), *chosen.options])
+        program = ["gridaccord", chosen.command] if chosen.command else ["python"]
+        command = shlex.join([*program, normpath(output / name / chosen.file), *chosen.options])
         document = {"folder": str(output / name), "kept": [str(file) for file in kept], "command": command}
         lines = [f"kept your {file}, which differs from the example" for file in kept]
         lines.append(f"The example is in {output / name}. Begin with:\n  {command}")

@@ -58,7 +58,7 @@ def test_every_example_is_listed():
     assert set(gridaccord("example", "--json").json["examples"]) == folders
 
 
-@pytest.mark.parametrize("name", EXAMPLES)
+@pytest.mark.parametrize("name", [name for name, example in EXAMPLES.items() if example.command])
 def test_a_copied_example_has_all_that_its_command_reads(name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     _, command, file, *options = shlex.split(gridaccord("example", name, "-o", "my grids", "--json").json["command"])
@@ -68,6 +68,14 @@ def test_a_copied_example_has_all_that_its_command_reads(name, tmp_path, monkeyp
         assert read_sweep(Path(file)).combinations
     else:
         assert ga.read_case(ga.read_scenario(file).case if command == "run" else file).grid.buses
+
+
+def test_a_copied_program_starts_and_leaves_a_foreign_folder_alone(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    _, program = shlex.split(gridaccord("example", "unattended", "-o", "my grids", "--json").json["command"])
+    ran = subprocess.run([sys.executable, program, "my grids"], capture_output=True, text=True)
+    assert (ran.returncode, len(ran.stderr.splitlines())) == (1, 1)
+    assert "name another folder" in ran.stderr
 
 
 def test_a_second_copy_keeps_the_changes_of_the_user(tmp_path):

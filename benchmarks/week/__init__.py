@@ -1,0 +1,14 @@
+"""Does a consortium run a bad week unattended, and is every bill fair?
+
+    python -m benchmarks.week [--seed 3] [--days 7] [--interval-h 3] [--keep DIR]
+
+The nodes and gateways of the example `unattended` run in one process. Seed 0 is a calm week; others draw mishaps.
+
+processes   programs in one thread, on a simulated clock
+network     gRPC in memory
+consortium  starts, stops and kills the nodes and gateways
+mishaps     draws what goes wrong
+running     runs a week
+books       reads bills and balances from the ledgers
+oracle      judges a week
+"""

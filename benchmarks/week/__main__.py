@@ -1,0 +1,69 @@
+"""The command line of the benchmark."""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress
+from benchmarks.week.books import read_books
+from benchmarks.week.mishaps import bad_week, calm_week
+from benchmarks.week.oracle import CHECKS, Outcome, rest_eur
+from benchmarks.week.running import run_week
+from coordinator.interval.chain.region.charges import Reason
+from coordinator.ledger.machine.versions import NEWEST_VERSION
+from examples.unattended.files import REGIONS
+
+_BAD_WEEKS = 20
+_FAULTS_SHOWN = 6
+
+
+def _figures(outcome: Outcome) -> Row:
+    regions = outcome.books.values()
+    return {
+        "uncoupled": len({start_s for books in regions for start_s in books.uncoupled_s}),
+        "highest price": max(line.price_per_mwh for line in outcome.lines if line.energy_wh),
+        "sold EUR": sum(max(0.0, line.paid_eur) for line in outcome.lines),
+        "rests EUR": sum(abs(rest_eur(books)) for books in regions),
+        "deficits EUR": abs(sum(books.charged_eur(Reason.DEFICIT) for books in regions)),
+        "penalties EUR": abs(sum(books.charged_eur(Reason.UNOPENED_OFFER) for books in regions)),
+    }
+
+
+def main(
+    seeds: Annotated[list[int] | None, typer.Option("--seed", min=0, help="Repeat it. Default: 0 to 20.")] = None,
+    days: Annotated[int, typer.Option(min=1, max=7)] = 7,
+    interval_h: Annotated[int, typer.Option(min=1, max=4)] = 3,
+    version: Annotated[int, typer.Option(min=3, max=NEWEST_VERSION, help="The protocol version.")] = NEWEST_VERSION,
+    keep: Annotated[Path | None, typer.Option(help="A new folder for the ledgers and the log of each seed.")] = None,
+) -> None:
+    """Run the weeks, and check their bills and alerts."""
+    rows: list[Row] = []
+    failed = Counter[str]()
+    for seed in seeds or range(_BAD_WEEKS + 1):
+        week = (bad_week if seed else calm_week)(seed, days, interval_h)
+        progress("\n  ".join([f"seed {seed}", *map(str, week.mishaps)]))
+        started_s = time.process_time()
+        with tempfile.TemporaryDirectory() as temporary:
+            folder = (keep or Path(temporary)) / str(seed)
+            folder.mkdir(parents=True)
+            observed = run_week(week, folder, version)
+            outcome = Outcome(week, folder, observed, {region: read_books(folder, region) for region in REGIONS})
+            for claim, check in CHECKS.items():
+                if faults := list(check(outcome)):
+                    failed[claim] += 1
+                    print(
+                        f"seed {seed}, {len(faults)} faults: {claim}", *faults[:_FAULTS_SHOWN], sep="\n  ", flush=True
+                    )
+        rows.append({"seed": seed, **_figures(outcome), "CPU s": time.process_time() - started_s})
+    print_table(f"{days} days in intervals of {interval_h} h", [Column(key, key, ",.0f") for key in rows[0]], rows)
+    conclude([Criterion(claim, not failed[claim], f"{failed[claim]} seeds fail") for claim in CHECKS])
+
+
+if __name__ == "__main__":
+    typer.run(main)

@@ -1,0 +1,79 @@
+"""Reads from the ledgers what each region has billed, and where its money is. Amounts are in EUR."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass
+from pathlib import Path
+
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, charges
+from coordinator.ledger.machine.accounts import balance
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO
+from gridaccord.results.region_history import read_region_history
+from gridaccord.results.run_ledgers import LEDGER, chain_file, read_ledger
+
+_OPENING_EUR = 50_000
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """A line of a bill. Injection and income are positive."""
+
+    start_s: int
+    resource: str
+    scheduled_w: int
+    price_per_mwh: float
+    energy_wh: int
+    is_estimated: bool
+    paid_eur: float
+
+
+@dataclass(frozen=True, slots=True)
+class Books:
+    """The books of a region that has one owner. Recorded debts count like money."""
+
+    lines: list[Line]
+    charges_eur: dict[Reason, dict[int, float]]
+    """The owner's income besides the lines, by the start of the interval."""
+    income_eur: float
+    """The change of the owner's account."""
+    neutral_eur: float
+    """The money that has reached no owner, without that for intervals which are not billed yet."""
+    uncoupled_s: list[int]
+
+    def charged_eur(self, *reasons: Reason) -> float:
+        return sum(sum(self.charges_eur[reason].values()) for reason in reasons)
+
+
+def chain_folder(folder: Path, chain: str) -> Path:
+    return folder / "nodes" / ("exchange" if chain == "hub" else chain) / "chains" / chain
+
+
+def read_books(folder: Path, region: str) -> Books:
+    hub = HubIntervals.of(read_ledger(chain_folder(folder, "hub") / LEDGER))
+    history = read_region_history(chain_file(chain_folder(folder, region) / LEDGER))
+    intervals = RegionIntervals.of(history.view)
+    neutral = balance(history.view, NEUTRAL.decode(), "EUR") - intervals.owed(region) - hub.escrow.claim(region, "EUR")
+    lines = []
+    charges_eur: dict[Reason, dict[int, float]] = {reason: defaultdict(float) for reason in Reason}
+    for interval, scheduled in history.schedules.items():
+        if not history.bills_of(interval):
+            neutral -= scheduled.schedule.transfer
+        for name, bill in intervals.positions(interval).items():
+            if bill.version:
+                price = bill.price / (MICRO << PRICE_BITS)
+                paid_eur = bill.credited / MICRO
+                lines.append(
+                    Line(interval.start_s, name, bill.power_w, price, bill.metered_wh, bill.substituted, paid_eur)
+                )
+    for interval in history.gates.keys() | history.schedules.keys():
+        for reason in Reason:
+            for charge in charges(intervals, reason, interval).values():
+                charges_eur[reason][interval.start_s] += charge.amount / MICRO
+    income_eur = (balance(history.view, region, "EUR") + intervals.owed(region)) / MICRO - _OPENING_EUR
+    uncoupled_s = [interval.start_s for interval, scheduled in history.schedules.items() if scheduled.is_alone]
+    return Books(lines, charges_eur, income_eur, neutral / MICRO, uncoupled_s)

@@ -1,0 +1,134 @@
+"""The nodes, gateways and devices of the example `unattended`, as simulated processes."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from enum import StrEnum
+from functools import partial
+from pathlib import Path
+from typing import TextIO
+from unittest.mock import patch
+
+from benchmarks.week.network import Network
+from benchmarks.week.processes import PROCESS, Process
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.ledger.storage.store import Finalized
+from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.node import Node
+from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.log import Log
+from examples.unattended.physics import Grid
+from examples.unattended.sunspec import DEVICES, Device
+from gridaccord.gateway.adapters.adapter import DeviceError
+from gridaccord.gateway.adapters.modbus import Endpoint
+from gridaccord.gateway.gateway import Gateway
+from gridaccord.gateway.meter_keys import state_folder
+from gridaccord.gateway.settings import GatewaySettings
+
+_LOOK_S = 0.1
+_QUIET_S = 1.2
+"""Nodes and gateways look for work every second. After this time without a transaction, they have none."""
+
+
+class Program(StrEnum):
+    NODE = "node"
+    GATEWAY = "gateway"
+
+
+class SimulatedConsortium:
+    """Starts and ends the programs of a founded consortium. All write to one log."""
+
+    def __init__(self, folder: Path, grid: Grid, log: TextIO) -> None:
+        self.folder = folder
+        self.grid = grid
+        self.network = Network()
+        self.processes: dict[tuple[Program, str], Process] = {}
+        self.log = Log(log)
+        self.transacted = asyncio.Event()
+        """Set when a node has a new final transaction."""
+        self._nodes: dict[str, Node] = {}
+        self._devices = {number: Device(self.grid, name) for number, name in DEVICES.items()}
+        self._busy_s = 0.0
+
+    @contextmanager
+    def connected(self) -> Iterator[None]:
+        """Lead gRPC to the simulated network, and Modbus to the simulated devices."""
+        with self.network.installed(), patch.object(Endpoint, "exchange", self._use_device):
+            yield
+
+    def _use_device(self, device_id: int, work: Callable[[Device], object]) -> object:
+        if PROCESS.get().is_killed:
+            raise DeviceError("the gateway is killed")
+        return work(self._devices[device_id])
+
+    def home(self, organization: str) -> Path:
+        return self.folder / "nodes" / organization
+
+    async def start(self, program: Program, organization: str) -> None:
+        main = self._serve if program is Program.NODE else self._run_gateway
+        log = self.log.bind(program=program, organization=organization)
+        self.processes[program, organization] = Process(organization, partial(main, organization, log))
+        await asyncio.sleep(_LOOK_S)
+
+    async def _serve(self, organization: str, log: Log) -> None:
+        node = Node(Home(self.home(organization)), log)
+        self._nodes[organization] = node
+        for host in node.hosts.values():
+            host.followers.append(self._note_blocks)
+        try:
+            await node.run()
+        finally:
+            del self._nodes[organization]
+
+    async def _run_gateway(self, region: str, log: Log) -> None:
+        settings = read_settings(self.folder / f"{region}.yaml", GatewaySettings)
+        state = state_folder(self.home(region), region)
+        state.mkdir(parents=True, exist_ok=True, mode=0o700)
+        await Gateway(settings, self.folder, state, log).run()
+
+    async def stop(self, program: Program, organization: str) -> None:
+        await self.processes.pop((program, organization)).end()
+
+    async def kill(self, program: Program, organization: str) -> None:
+        """End a program so that nobody hears from it again. A gateway's last writes are undone."""
+        self.processes[program, organization].is_killed = True
+        self.network.end_broken_calls()
+        if program is Program.NODE:
+            await self.stop(program, organization)
+            return
+        state = state_folder(self.home(organization), organization)
+        at_death = shutil.copytree(state, self.folder / "killed")
+        await self.stop(program, organization)
+        shutil.rmtree(state)
+        at_death.rename(state)
+
+    def alerts(self) -> Iterator[tuple[str, Alert]]:
+        """Yield the alerts that `status` shows now, each with the organization of its node."""
+        for organization, node in self._nodes.items():
+            yield from ((organization, alert) for alert in node._alerts() if alert.kind is not Kind.DISK)
+
+    def _note_blocks(self, blocks: Sequence[Finalized]) -> None:
+        if any(len(block.applied.receipts) > 1 for block in blocks):
+            self._busy_s = time.monotonic()
+            self.transacted.set()
+
+    def _is_clearing(self) -> bool:
+        for node in self._nodes.values():
+            for seat in node.seats.values():
+                books = RegionIntervals.of(seat.state.view)
+                if books.gate != (books.scheduled_topic and books.scheduled_topic.interval):
+                    return True
+        return False
+
+    async def work(self, until_s: float) -> None:
+        """Let the programs run until they are idle, but not after `until_s`. Raises the error that ends a program."""
+        self._busy_s = time.monotonic() + _QUIET_S  # A gateway reads in one turn, and delivers in the next.
+        while time.time() < until_s and (time.monotonic() < self._busy_s + _QUIET_S or self._is_clearing()):
+            await asyncio.sleep(_LOOK_S)
+            for process in self.processes.values():
+                if process.main.done():
+                    process.main.result()

@@ -1,0 +1,102 @@
+"""Draws the things that go wrong in a week."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from random import Random
+
+from examples.unattended.files import ORGANIZATIONS, REGIONS, iso_time
+from examples.unattended.physics import DAY_S, HOUR_S
+
+OPENS_S = 1_748_822_400
+"""Monday, 2 June 2025. Each seed has the weather of another week from then on."""
+GATE_CLOSURE_S = 12
+_DAILY_IMPORTS_EUR = 1500
+"""The town imports for about this much."""
+
+
+class Trouble(StrEnum):
+    NODE_STOPPED = "node stopped"
+    NODE_KILLED = "node killed"
+    GATEWAY_STOPPED = "gateway stopped"
+    GATEWAY_KILLED = "gateway killed"
+    COMPUTER_OFF = "node and gateway killed"
+    PARTITION = "partition"
+    FORECAST_ENDED = "forecast ended"
+    ENGINE_FAILED = "engine failed"
+
+
+_VICTIMS = {
+    Trouble.NODE_STOPPED: ORGANIZATIONS,
+    Trouble.FORECAST_ENDED: ("town", "coast"),
+    Trouble.ENGINE_FAILED: ("town",),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Mishap:
+    """A trouble of one organization. If it begins at a gate, it waits for `after_blocks` blocks of the clearing.
+
+    A partition `splits_hub` if the exchange is cut off with the organization, so that neither side has a quorum.
+    """
+
+    trouble: Trouble
+    organization: str
+    from_s: int
+    until_s: int
+    after_blocks: int = 0
+    splits_hub: bool = False
+
+    def __str__(self) -> str:
+        victims = f"{self.organization} and exchange" if self.splits_hub else self.organization
+        return f"{victims}: {self.trouble} from {iso_time(self.from_s)} to {iso_time(self.until_s)}"
+
+
+@dataclass(frozen=True, slots=True)
+class Week:
+    """The starts of the intervals, and the mishaps. With low collateral, the town may owe only `town_limit_eur`."""
+
+    seed: int
+    starts_s: range
+    mishaps: tuple[Mishap, ...] = ()
+    town_limit_eur: int | None = None
+
+    @property
+    def is_calm(self) -> bool:
+        return not self.mishaps and self.town_limit_eur is None
+
+
+def calm_week(seed: int, days: int, interval_h: int) -> Week:
+    opens_s = OPENS_S + seed * 7 * DAY_S
+    return Week(seed, range(opens_s, opens_s + days * DAY_S, interval_h * HOUR_S))
+
+
+def bad_week(seed: int, days: int, interval_h: int) -> Week:
+    """Draw each trouble once, and low collateral. Only the troubles of different organizations can overlap."""
+    chance = Random(seed)
+    starts_s = calm_week(seed, days, interval_h).starts_s
+    limit_eur = round(days * _DAILY_IMPORTS_EUR * chance.uniform(0.8, 1.4))
+    for _ in range(100_000):
+        mishaps = [_draw(trouble, starts_s, chance) for trouble in Trouble]
+        mishaps.sort(key=lambda mishap: mishap.from_s)
+        if not any(
+            earlier.organization == later.organization and later.from_s <= earlier.until_s
+            for place, later in enumerate(mishaps)
+            for earlier in mishaps[:place]
+        ):
+            return Week(seed, starts_s, tuple(mishaps), limit_eur)
+    raise ValueError("the mishaps do not fit; give more days or shorter intervals")
+
+
+def _draw(trouble: Trouble, starts_s: range, chance: Random) -> Mishap:
+    """Draw a mishap that lasts over at least one whole gate, and ends before the last two intervals."""
+    organization = chance.choice(_VICTIMS.get(trouble, REGIONS))
+    gates = chance.randint(1, max(1, len(starts_s) // 10))
+    start_s = chance.choice(starts_s[1 : -gates - 2])
+    within_s = range(60, starts_s.step - 600)
+    until_s = start_s + gates * starts_s.step + chance.choice(within_s)
+    splits_hub = trouble is Trouble.PARTITION and chance.random() < 0.5
+    if chance.random() < 0.5:
+        return Mishap(trouble, organization, start_s - GATE_CLOSURE_S, until_s, chance.randrange(30), splits_hub)
+    return Mishap(trouble, organization, start_s + chance.choice(within_s), until_s, splits_hub=splits_hub)

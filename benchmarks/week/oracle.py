@@ -1,0 +1,200 @@
+"""Judges a week by the energy that really flowed. It uses none of the code that makes bills.
+
+No line of the grid is ever full, and no load is ever cut off. So there is no congestion rent and no real scarcity.
+Each check yields its faults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import gridaccord as ga
+from benchmarks.week.books import Books, Line, chain_folder
+from benchmarks.week.mishaps import Mishap, Trouble, Week
+from benchmarks.week.running import Observed
+from coordinator.interval.chain.region.charges import Reason
+from coordinator.node.api.alerts import Alert
+from examples.unattended.files import REGIONS, iso_time
+from examples.unattended.physics import BATTERY, ENGINE, HARBOUR, HYDRO, SOLAR, SQUARE
+from gridaccord.report.command import create_report
+
+RESOURCES = {"upland": (HYDRO,), "town": (SQUARE, ENGINE), "coast": (HARBOUR, SOLAR, BATTERY)}
+CHEAPEST_OFFER = 5
+DEAREST_OFFER = 150
+_WH_PER_MWH = 1e6
+_LATE_READING_WH = 1500
+"""A gateway reads a meter up to two seconds after the end of an interval. At most this much flows meanwhile."""
+_LATE_READINGS_EUR = 1.0
+"""The money that such delays can move in a week."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """A week that has run in a folder, with the books of each region."""
+
+    week: Week
+    folder: Path
+    observed: Observed
+    books: dict[str, Books]
+
+    @property
+    def lines(self) -> list[Line]:
+        return [line for books in self.books.values() for line in books.lines]
+
+    def true_wh(self, resource: str, from_s: int, until_s: int | None = None) -> float:
+        """Return a resource's net injection, by default in one interval."""
+        net_wh = self.observed.net_wh
+        return net_wh[until_s or from_s + self.week.starts_s.step][resource] - net_wh[from_s][resource]
+
+
+def unbilled_energy(outcome: Outcome) -> Iterator[str]:
+    """Bills add up to the true energy. Only estimates may move energy to another interval."""
+    starts_s = outcome.week.starts_s
+    for resource in (name for names in RESOURCES.values() for name in names):
+        lines = [line for line in outcome.lines if line.resource == resource]
+        missing_wh = outcome.true_wh(resource, starts_s.start, starts_s.stop) - sum(line.energy_wh for line in lines)
+        if abs(missing_wh) > _LATE_READING_WH:
+            yield f"{resource}: the bills differ from the meter by {missing_wh:,.0f} Wh"
+        for line in lines:
+            true_wh = outcome.true_wh(resource, line.start_s)
+            if not line.is_estimated and abs(line.energy_wh - true_wh) > _LATE_READING_WH:
+                yield f"{resource} at {iso_time(line.start_s)}: billed {line.energy_wh:,} Wh for {true_wh:,.0f}"
+
+
+def unfair_prices(outcome: Outcome) -> Iterator[str]:
+    for line in outcome.lines:
+        place = f"{line.resource} at {iso_time(line.start_s)}"
+        if line.energy_wh and not CHEAPEST_OFFER / 2 <= line.price_per_mwh <= 2 * DEAREST_OFFER:
+            yield f"{place}: the price is {line.price_per_mwh:,.2f}"
+        if abs(line.paid_eur - line.energy_wh / _WH_PER_MWH * line.price_per_mwh) > 0.001:
+            yield f"{place}: {line.paid_eur:,.2f} EUR are not its energy times its price"
+
+
+def _explained_eur(outcome: Outcome, region: str) -> tuple[float, float]:
+    """Return the largest deficit (negative) and surplus that fair payments between regions leave in a region.
+
+    Both are 0 while all regions have one price and all meters are read. Otherwise, the others may pay any of the
+    interval's prices, for the true or the estimated exports.
+    """
+    deficit_eur = -_LATE_READINGS_EUR
+    surplus_eur = _LATE_READINGS_EUR
+    all_lines = outcome.lines
+    for start_s in outcome.week.starts_s:
+        lines = [line for line in all_lines if line.start_s == start_s]
+        inside = [line for line in lines if line.resource in RESOURCES[region]]
+        exports_wh = [sum(line.energy_wh for line in inside)]
+        if any(line.is_estimated for line in lines):
+            exports_wh.append(-sum(line.energy_wh for line in lines if line not in inside))
+            exports_wh.append(round(sum(outcome.true_wh(name, start_s) for name in RESOURCES[region])))
+        billed_eur = sum(line.paid_eur for line in inside)
+        rests_eur = [wh / _WH_PER_MWH * line.price_per_mwh - billed_eur for wh in exports_wh for line in lines]
+        deficit_eur += min([0.0, *rests_eur])
+        surplus_eur += max([0.0, *rests_eur])
+    return deficit_eur, surplus_eur
+
+
+def rest_eur(books: Books) -> float:
+    """Return what the other regions have paid, less what the region's bills have passed on."""
+    return books.neutral_eur + books.charged_eur(Reason.DEFICIT, Reason.UNOPENED_OFFER)
+
+
+def misplaced_money(outcome: Outcome) -> Iterator[str]:
+    """Owners get their bills, regions pay each other, and nothing is taken back or left on the way."""
+    lost_eur = sum(books.income_eur + books.neutral_eur for books in outcome.books.values())
+    if abs(lost_eur) > 0.01:
+        yield f"all accounts together have changed by {lost_eur:,.2f} EUR"
+    for region, books in outcome.books.items():
+        billed_eur = sum(line.paid_eur for line in books.lines) + books.charged_eur(*Reason)
+        if abs(books.income_eur - billed_eur) > 0.01:
+            yield f"{region}: its bills say {billed_eur:,.2f} EUR, but its account {books.income_eur:,.2f}"
+        deficit_eur, surplus_eur = _explained_eur(outcome, region)
+        fair = f"prices and estimates explain {deficit_eur:,.2f} to {surplus_eur:,.2f}"
+        if not deficit_eur <= rest_eur(books) <= surplus_eur:
+            yield f"{region}: {rest_eur(books):,.2f} EUR are left after its bills; {fair}"
+        if books.charged_eur(Reason.DEFICIT) < deficit_eur:
+            yield f"{region}: its owner was charged {books.charged_eur(Reason.DEFICIT):,.2f} EUR for deficits; {fair}"
+        for start_s, penalty_eur in books.charges_eur[Reason.UNOPENED_OFFER].items():
+            if penalty_eur and not _was_killed(outcome.week, region, start_s):
+                yield f"{region} at {iso_time(start_s)}: a penalty of {-penalty_eur:,.2f} EUR without a killed gateway"
+
+
+def _was_killed(week: Week, region: str, start_s: int) -> bool:
+    return any(
+        mishap.trouble in (Trouble.GATEWAY_KILLED, Trouble.COMPUTER_OFF) and mishap.from_s < start_s < mishap.until_s
+        for mishap in week.mishaps
+        if mishap.organization == region
+    )
+
+
+def _tells_of(mishap: Mishap, observer: str, alert: Alert) -> bool:
+    at_home = {
+        Trouble.GATEWAY_STOPPED: "gateway",
+        Trouble.GATEWAY_KILLED: "gateway",
+        Trouble.FORECAST_ENDED: "forecast",
+        Trouble.ENGINE_FAILED: "unit",
+    }
+    if mishap.trouble in at_home:
+        return observer == mishap.organization and alert.kind == at_home[mishap.trouble]
+    return observer != mishap.organization and alert.kind == "peer" and mishap.organization in alert.text
+
+
+def wrong_alerts(outcome: Outcome) -> Iterator[str]:
+    """Each mishap has its alert while it lasts. Before the first mishap, there is none."""
+    week = outcome.week
+    alerts = outcome.observed.alerts
+    for mishap in week.mishaps:
+        meanwhile = (
+            (observer, alert) for time_s, observer, alert in alerts if mishap.from_s <= time_s < mishap.until_s
+        )
+        if not any(_tells_of(mishap, *shown) for shown in meanwhile):
+            yield f"no alert for {mishap}"
+    low_s = [time_s for time_s, _, alert in alerts if (alert.kind, alert.subject) == ("collateral_low", "town")]
+    troubles_s = [mishap.from_s for mishap in week.mishaps]
+    if week.town_limit_eur is not None:
+        troubles_s += low_s
+        if not low_s:
+            yield "no alert before the town's collateral runs out"
+    for time_s, observer, alert in alerts:
+        if all(time_s < trouble_s for trouble_s in troubles_s):
+            yield f"{observer} at {iso_time(time_s)}: an alert without a mishap: {alert.text}"
+
+
+def differences_from_study(outcome: Outcome) -> Iterator[str]:
+    """Without mishaps, schedules, prices and incomes are those of the study."""
+    if not outcome.week.is_calm:
+        return
+    starts_s = outcome.week.starts_s
+    study = ga.Study(outcome.folder / "grid", day_ahead=True, intervals=len(starts_s)).simulate(coupled=True)
+    for line in outcome.lines:
+        number = starts_s.index(line.start_s)
+        power_w = study.dispatch[line.resource.removeprefix("unit-")].iloc[number] * 1e6
+        price = study.prices["square"].iloc[number]
+        if abs(line.scheduled_w - power_w) > 10 or abs(line.price_per_mwh - price) > 0.01:
+            live = f"{line.scheduled_w:,} W at {line.price_per_mwh:.2f}"
+            yield f"{line.resource} at {iso_time(line.start_s)}: {live}, instead of {power_w:,.0f} W at {price:.2f}"
+    for region, books in outcome.books.items():
+        income_eur = sum(study.payments[name.removeprefix("unit-")].sum() for name in RESOURCES[region])
+        if abs(books.income_eur - income_eur) > _LATE_READINGS_EUR:
+            yield f"{region}: {books.income_eur:,.2f} EUR, but {income_eur:,.2f} in the study"
+
+
+def failures_of_report(outcome: Outcome) -> Iterator[str]:
+    """Run `gridaccord report` on the ledgers of all regions together."""
+    chains = outcome.folder / "audit" / "chains"
+    chains.mkdir(parents=True)
+    for chain in ("hub", *REGIONS):
+        (chains / chain).symlink_to(chain_folder(outcome.folder.resolve(), chain))
+    verification, _ = create_report(chains.parent, lambda _: None)
+    yield from map(str, verification.failures)
+
+
+CHECKS: dict[str, Callable[[Outcome], Iterator[str]]] = {
+    "all metered energy is billed once": unbilled_energy,
+    "prices lie between half the cheapest and twice the dearest offer": unfair_prices,
+    "the money reaches the other side": misplaced_money,
+    "each mishap raises its alert": wrong_alerts,
+    "a calm week equals the study": differences_from_study,
+    "the report verifies": failures_of_report,
+}

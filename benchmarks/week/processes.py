@@ -1,0 +1,115 @@
+"""Runs programs such as nodes and gateways side by side in one thread, on a simulated clock.
+
+Work takes no time: the clock moves only when every task waits. The load of the machine therefore changes no result.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+import selectors
+import signal
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar, copy_context
+from functools import partial
+from math import ceil
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+_NS = 10**9
+_READERS_OF_DATES = ("coordinator.node.node", "coordinator.node.network.access")
+PROCESS = ContextVar["Process"]("process")
+"""The process to which the running task belongs."""
+
+
+class Clock(selectors.SelectSelector):
+    """The time of day, and the monotonic time. The event loop moves both when it has nothing to do."""
+
+    def __init__(self, start_s: int) -> None:
+        super().__init__()
+        self._monotonic_ns = 0
+        self._offset_ns = start_s * _NS
+
+    def select(self, timeout: float | None = None) -> list[Any]:
+        assert timeout is not None, "all tasks wait for each other"
+        self._monotonic_ns += ceil(timeout * _NS)
+        return []
+
+    def monotonic_s(self) -> float:
+        return self._monotonic_ns / _NS
+
+    def now_ns(self) -> int:
+        return self._monotonic_ns + self._offset_ns
+
+    def now_s(self) -> float:
+        return self.now_ns() / _NS
+
+    def skip_to(self, time_s: int) -> None:
+        """Set the time of day forward, as after all computers have been suspended."""
+        self._offset_ns += max(0, time_s * _NS - self.now_ns())
+
+
+class Process:
+    """A program that runs at an organization."""
+
+    def __init__(self, organization: str, main: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        self.organization = organization
+        self.is_killed = False
+        """True if the process can no longer reach a node or a device."""
+        self.signal_handlers: dict[int, Callable[[], object]] = {}
+        self.tasks: set[asyncio.Task[Any]] = set()
+        self.context = copy_context()
+        self.context.run(PROCESS.set, self)
+        self.main = self.context.run(asyncio.create_task, main())
+
+    async def end(self) -> None:
+        """Send SIGTERM, or cancel a killed program. Raises the error with which the program has ended."""
+        if not self.is_killed:
+            self.signal_handlers[signal.SIGTERM]()
+            await self.main
+        while self.tasks:
+            for task in self.tasks:
+                task.cancel()
+            await asyncio.wait(self.tasks, timeout=0.01)
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    """Gives tasks and signal handlers to the process that makes them."""
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        task = super().create_task(coro, **options)
+        if process := PROCESS.get(None):
+            process.tasks.add(task)
+            task.add_done_callback(process.tasks.discard)
+        return task
+
+    def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:
+        PROCESS.get().signal_handlers[sig] = partial(callback, *args)
+
+    call_soon_threadsafe = asyncio.SelectorEventLoop.call_soon
+
+
+def _run_at_once(_: ThreadPoolExecutor, work: Callable[..., Any], /, *arguments: Any, **options: Any) -> Future[Any]:
+    future = Future[Any]()
+    try:
+        future.set_result(work(*arguments, **options))
+    except Exception as error:
+        future.set_exception(error)
+    return future
+
+
+@contextmanager
+def simulated_time(clock: Clock) -> Iterator[asyncio.AbstractEventLoop]:
+    """Return an event loop with this clock. Meanwhile, `time` shows the clock, and thread pools work at once."""
+    dates = SimpleNamespace(now=lambda zone: datetime.datetime.fromtimestamp(clock.now_s(), zone))
+    with ExitStack() as stack:
+        stack.enter_context(patch.multiple("time", time=clock.now_s, time_ns=clock.now_ns, monotonic=clock.monotonic_s))
+        stack.enter_context(patch.object(ThreadPoolExecutor, "submit", _run_at_once))
+        for module in _READERS_OF_DATES:
+            stack.enter_context(patch(f"{module}.datetime", SimpleNamespace(datetime=dates, UTC=datetime.UTC)))
+        loop = _Loop(clock)
+        stack.callback(loop.close)
+        yield loop

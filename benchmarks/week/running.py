@@ -1,0 +1,164 @@
+"""Runs a week. After the start, it only moves the clock, lets the mishaps happen, and watches."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import yaml
+
+from benchmarks.week.consortium import Program, SimulatedConsortium
+from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, Week
+from benchmarks.week.processes import Clock, simulated_time
+from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.market.offers import MICRO
+from coordinator.node.api.alerts import Alert
+from coordinator.node.setup.consortium import Consortium, create_consortium
+from coordinator.node.setup.home import read_settings
+from examples.unattended.files import ORGANIZATIONS, REGIONS, copy_settings, write_forecast, write_forecasts
+from examples.unattended.physics import DAY_S, SOLAR, SQUARE, Grid
+
+_PLAN_LEAD_S = 300
+_LONGEST_WORK_S = 60
+_WAITS = {"opening_s": 2, "step_s": 4, "absent_s": 3, "billing_delay_s": 4, "tie_meters": {"patience_s": 3}}
+"""Chains make a block for each second that they wait, so long waits would cost much CPU time."""
+_PROGRAMS = {
+    Trouble.NODE_STOPPED: [Program.NODE],
+    Trouble.NODE_KILLED: [Program.NODE],
+    Trouble.GATEWAY_STOPPED: [Program.GATEWAY],
+    Trouble.GATEWAY_KILLED: [Program.GATEWAY],
+    Trouble.COMPUTER_OFF: [Program.NODE, Program.GATEWAY],
+}
+
+
+@dataclass
+class Observed:
+    """The facts of a week that are in no ledger."""
+
+    net_wh: dict[int, dict[str, float]] = field(default_factory=dict)
+    """The true net injection at each meter so far, at each boundary of the intervals."""
+    alerts: list[tuple[int, str, Alert]] = field(default_factory=list)
+    """The alerts that lasted when the programs were idle, each with the time and its node's organization."""
+
+
+@contextmanager
+def _edited(file: Path) -> Iterator[Any]:
+    content = yaml.safe_load(file.read_text(encoding="utf-8"))
+    yield content
+    file.write_text(yaml.safe_dump(content), encoding="utf-8")
+
+
+def _forecast_times_s(week: Week) -> range:
+    return range(week.starts_s.start, week.starts_s.stop + 3 * DAY_S, week.starts_s.step)
+
+
+def _found(week: Week, folder: Path, version: int) -> None:
+    """Found the example's consortium, with long intervals and whole days."""
+    copy_settings(folder, week.starts_s.start)
+    write_forecasts(folder, _forecast_times_s(week))
+    with _edited(folder / "consortium.yaml") as settings:
+        settings["intervals"] |= {"duration_s": week.starts_s.step, "gate_closure_s": GATE_CLOSURE_S, **_WAITS}
+        settings["day_ahead"] = {"join_s": 3, "round_s": 5}
+        for chain in settings["chains"]:
+            if chain["name"] == "town" and week.town_limit_eur is not None:
+                chain["limits"]["EUR"] = week.town_limit_eur * MICRO + settings["intervals"]["collateral"]
+    for region in REGIONS:
+        with _edited(folder / f"{region}.yaml") as settings:
+            settings.get("plan", {}).update(day_s=DAY_S, lead_s=_PLAN_LEAD_S)
+    founded = datetime.fromtimestamp(week.starts_s.start - DAY_S, UTC)
+    with patch("coordinator.node.setup.consortium.NEWEST_VERSION", version):
+        create_consortium(read_settings(folder / "consortium.yaml", Consortium), folder / "nodes", founded, folder)
+
+
+def _busy_times_s(week: Week) -> list[int]:
+    """Return the times at which something is due. The clock skips the idle time before each."""
+    starts_s = week.starts_s
+    boundaries_s = range(starts_s.start, starts_s.stop + 1, starts_s.step)
+    times_s = {*boundaries_s, *(start_s - GATE_CLOSURE_S for start_s in boundaries_s)}
+    for gate_s in range(starts_s.start - GATE_CLOSURE_S, starts_s.stop, DAY_S):
+        # Regions begin to plan, stop waiting for each other, and stop waiting for the hub.
+        times_s.update(gate_s - _PLAN_LEAD_S // part for part in (1, 2, 5))
+    for mishap in week.mishaps:
+        times_s.update((mishap.from_s, mishap.until_s))
+        # A gateway that gets no schedule makes its next offers after half an interval.
+        middles_s = (start_s + starts_s.step // 2 for start_s in starts_s)
+        times_s.update(time_s for time_s in middles_s if mishap.from_s < time_s < mishap.until_s + starts_s.step // 2)
+    return sorted(times_s)
+
+
+async def _switch(consortium: SimulatedConsortium, week: Week, mishap: Mishap, *, begins: bool) -> None:
+    """Begin or end a mishap."""
+    trouble = mishap.trouble
+    victim = mishap.organization
+    consortium.log.warning("mishap begins" if begins else "mishap ends", mishap=str(mishap))
+    if trouble is Trouble.PARTITION:
+        consortium.network.cut_off = {victim, "exchange" if mishap.splits_hub else victim} if begins else set()
+        consortium.network.end_broken_calls()
+    elif trouble is Trouble.FORECAST_ENDED:
+        times_s = _forecast_times_s(week)
+        past_s = range(times_s.start - times_s.step, mishap.from_s, times_s.step)
+        write_forecast(consortium.folder, SQUARE if victim == "town" else SOLAR, past_s if begins else times_s)
+    elif trouble is Trouble.ENGINE_FAILED:
+        consortium.grid.has_engine_failed = begins
+    else:
+        end = consortium.stop if trouble in (Trouble.NODE_STOPPED, Trouble.GATEWAY_STOPPED) else consortium.kill
+        for program in _PROGRAMS[trouble]:
+            await (end if begins else consortium.start)(program, victim)
+
+
+async def _wait_for_blocks(consortium: SimulatedConsortium, count: int) -> None:
+    with suppress(TimeoutError):
+        for _ in range(count):
+            consortium.transacted.clear()
+            async with asyncio.timeout(2):
+                await consortium.transacted.wait()
+
+
+async def _live(consortium: SimulatedConsortium, week: Week, clock: Clock) -> Observed:
+    observed = Observed()
+    grid = consortium.grid
+    for program, organizations in ((Program.NODE, ORGANIZATIONS), (Program.GATEWAY, REGIONS)):
+        for organization in organizations:
+            await consortium.start(program, organization)
+    await consortium.work(clock.now_s() + _LONGEST_WORK_S)
+    for time_s, next_s in pairwise([*_busy_times_s(week), week.starts_s.stop + _LONGEST_WORK_S]):
+        clock.skip_to(time_s)
+        grid.advance(time_s)
+        if time_s % week.starts_s.step == 0:
+            observed.net_wh[time_s] = {name: wh - grid.withdrawn_wh[name] for name, wh in grid.injected_wh.items()}
+        for mishap in week.mishaps:
+            if time_s == mishap.from_s:
+                await _wait_for_blocks(consortium, mishap.after_blocks)
+            if time_s in (mishap.from_s, mishap.until_s):
+                await _switch(consortium, week, mishap, begins=time_s == mishap.from_s)
+        await consortium.work(min(next_s, time_s + _LONGEST_WORK_S))
+        observed.alerts += [(time_s, *shown) for shown in consortium.alerts()]
+    return observed
+
+
+def run_week(week: Week, folder: Path, version: int = NEWEST_VERSION) -> Observed:
+    """Run a week in an empty folder, under a protocol version. The seed also decides all keys and salts."""
+    clock = Clock(week.starts_s.start - 2 * _PLAN_LEAD_S)
+    chance = random.Random(week.seed)
+    with (
+        simulated_time(clock) as loop,
+        patch("os.urandom", chance.randbytes),
+        patch.multiple("random", _urandom=chance.randbytes, uniform=chance.uniform),
+        (folder / "log.jsonl").open("w", encoding="utf-8") as log,
+    ):
+        _found(week, folder, version)
+        consortium = SimulatedConsortium(folder, Grid(clock.now_s(), week.starts_s.step), log)
+        with consortium.connected():
+            try:
+                return loop.run_until_complete(_live(consortium, week, clock))
+            finally:
+                for program, organization in sorted(consortium.processes):
+                    loop.run_until_complete(consortium.kill(program, organization))
