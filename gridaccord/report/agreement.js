@@ -143,7 +143,7 @@ function showBills() {
 function showAgreement() {
   const rounds = DATA.intervals.map((one) => one.rounds), mean = sum(rounds) / (rounds.length || 1);
   const coupled = DATA.intervals.filter((one) => one.coupled).length, moved = sum(DATA.regions.map((region) => Math.max(0, DATA.transfers[region].settled)));
-  const bills = sum(DATA.bills.map((one) => one.bills)), optimum = DATA.checks.find((check) => check.check === "optimum");
+  const bills = sum(DATA.bills.map((one) => one.bills)), optimum = DATA.checks.find((check) => check.check === "optimum" && check.checked);
   put("agreement-tiles",
     tile("Coupled", ["coupled", coupled], number(coupled), `of ${plural(labels.length, "interval")}`, "all areas in one market"),
     tile("Rounds", ["rounds_mean", mean], number(mean, 2), "on average", `at most ${number(Math.max(0, ...rounds))} until all areas agreed`),

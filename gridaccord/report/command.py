@@ -37,7 +37,7 @@ _FAILURES_SHOWN = 20
 
 RunPath = Annotated[
     Path,
-    typer.Argument(metavar="RUN", help="The folder of a run, or of a node that validates all regions."),
+    typer.Argument(metavar="RUN", help="The folder of a run or of a node."),
 ]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
@@ -76,7 +76,9 @@ def create_report(
     show_progress(f"reading the ledgers of {run}")
     record = read_run(run)
     counts = write_record(record)
-    show_progress(f"verifying {len(record.outcomes)} intervals on {len(record.folder.chains)} chains")
+    show_progress(
+        f"verifying {len(record.outcomes or record.hub.ended)} intervals on {len(record.folder.chains)} chains"
+    )
     verification = verify_record(record, auditors)
     counts |= write_verification(run, verification)
     counts |= write_warnings(record, verification)
@@ -84,20 +86,21 @@ def create_report(
         if ac:
             counts |= write_ac_check(record, show_progress)
     finally:
-        write_report(run, verification.unchecked)
+        write_report(run, verification.unchecked, verification.unseen)
     return verification, counts
 
 
-def write_report(run: Path, unchecked: Sequence[str] = ()) -> Path:
+def write_report(run: Path, unchecked: Sequence[str] = (), unseen: Sequence[str] = ()) -> Path:
     """Write RUN/report.html from the tables in the run's folder, and return its path."""
     file = run / REPORT
     tables = read_tables(run / FOLDER)
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
-    network = network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
+    network = None if unseen else network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
     found = figures(tables) | {"network": network, "ac": ac_summary(tables), "day_ahead": day_ahead_figures(tables)}
     found["two_stages"] = two_stage_figures(tables)
     found["feeders"] = feeder_figures(tables)
     found["stores"] = store_figures(tables)
+    found["unseen"] = list(unseen)
     found["warnings"] = read_warnings(run)
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
@@ -128,6 +131,7 @@ def verdict(verification: Verification) -> dict[str, object]:
         "checks": checks,
         "failures": failures,
         "unchecked": [*verification.unchecked],
+        "unseen_regions": [*verification.unseen],
     }
 
 
@@ -159,6 +163,11 @@ _ANSWERS = {
     "committed": "every planned unit keeps its limits, and every side payment follows the rule",
     "proven": "a quorum signed every block, and no copy of a ledger has a different one",
 }
+_ANSWERS_FOR_OWN_REGIONS = {
+    "optimal": "your schedules are the best at their prices, and your borders have the agreed prices",
+    "feasible": "your schedules give the agreed flows on the tie-lines, and your lines keep their limits",
+    "paid": "your bills follow from schedule, price and meter, and payments between regions add up",
+}
 _OPTIMAL_FOR_ROWS = (
     "this is the optimum for the agreed rows, which are true at this dispatch; it need not be the global AC optimum"
 )
@@ -175,8 +184,12 @@ def show(verification: Verification, file: Path) -> None:
         )
         echo(f"{label:<16} {'unknown' if total is None else f'{total:,.2f} {unit}'}")
     heading = "verified" if verification.passed else "NOT verified"
+    if verification.passed and verification.unseen:
+        heading = "verified in part"
     echo(f"{heading:<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:")
     answers = {question: f"yes: {answer}" for question, answer in _ANSWERS.items()}
+    if verification.unseen:
+        answers |= {question: f"in part: {answer}" for question, answer in _ANSWERS_FOR_OWN_REGIONS.items()}
     whole = [check for check in verification.checks if check.name == "complete" and check.checked]
     if not whole:
         answers["complete"] = "not checked: this is no finished run, so totals and answers cover the intervals so far"

@@ -45,7 +45,10 @@ def figures(tables: Tables) -> Json:
     place = {start: number for number, start in enumerate(intervals["interval"].to_pylist())}
     regions = _distinct(tables["regions"], "region") or _distinct(tables["offers"], "region")
     prices, balances = (tables[name].filter(pc.field("carrier") == ELECTRICITY) for name in ("prices", "balances"))
-    electric_ties = tables["tie_lines"].filter(pc.field("from_bus").isin(prices["bus"].unique()))
+    other_buses = tables["prices"].filter(pc.field("carrier") != ELECTRICITY)["bus"].unique()
+    electric_ties = tables["tie_lines"].filter(
+        ~pc.field("from_bus").isin(other_buses) & ~pc.field("to_bus").isin(other_buses)
+    )
     return {
         "regions": regions,
         "intervals": [_interval(row) for row in intervals.to_pylist()],

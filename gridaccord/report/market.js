@@ -36,7 +36,7 @@ function showHead() {
   const failed = DATA.failures.length, checked = sum(DATA.checks.map((check) => check.checked));
   const verdict = document.getElementById("verdict");
   verdict.className = `verdict ${failed || !checked ? "bad" : "good"}`;
-  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified: ${number(checked)} conditions hold`);
+  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified${DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : ""}: ${number(checked)} conditions hold`);
 }
 
 function showWarnings() {
@@ -95,24 +95,24 @@ function level(pair, at) {
 
 // The positions of the areas: as on a map if the case has coordinates, or else on a ring.
 function spots(width, height, radius) {
-  const count = DATA.regions.length, given = DATA.places || {};
-  if (count > 1 && DATA.regions.every((region) => given[region])) return onMap(given, width, height, radius);
+  const count = MAPPED.length, given = DATA.places || {};
+  if (count > 1 && MAPPED.every((region) => given[region])) return onMap(given, width, height, radius);
   const across = width / 2 - radius - 16, down = height / 2 - radius - 18;
-  return Object.fromEntries(DATA.regions.map((region, number) => {
+  return Object.fromEntries(MAPPED.map((region, number) => {
     const turn = (count === 2 ? Math.PI : -Math.PI / 2) + (2 * Math.PI * number) / count, far = count === 1 ? 0 : 1;
     return [region, [width / 2 + far * across * Math.cos(turn), height / 2 - 6 + (count === 3 ? height * 0.07 : 0) + far * down * Math.sin(turn)]];
   }));
 }
 
 function onMap(given, width, height, radius) {
-  const narrow = Math.cos((sum(DATA.regions.map((region) => given[region][0])) / DATA.regions.length) * (Math.PI / 180));
-  const at = DATA.regions.map((region) => [given[region][1] * narrow, -given[region][0]]);
+  const narrow = Math.cos((sum(MAPPED.map((region) => given[region][0])) / MAPPED.length) * (Math.PI / 180));
+  const at = MAPPED.map((region) => [given[region][1] * narrow, -given[region][0]]);
   const [low, high] = [Math.min, Math.max].map((pick) => [0, 1].map((axis) => pick(...at.map((spot) => spot[axis]))));
   const room = [width - 2 * radius - 40, height - 2 * radius - 44];
   const scale = Math.min(...[0, 1].map((axis) => room[axis] / (high[axis] - low[axis] || 1e-9)));
   const found = at.map((spot) => [0, 1].map((axis) => [width, height - 12][axis] / 2 + (spot[axis] - (low[axis] + high[axis]) / 2) * scale));
   for (let time = 0; time < 60; time++) apart(found, 2 * radius + 34, [[radius + 8, width - radius - 8], [radius + 8, height - radius - 24]]);
-  return Object.fromEntries(DATA.regions.map((region, number) => [region, found[number]]));
+  return Object.fromEntries(MAPPED.map((region, number) => [region, found[number]]));
 }
 
 // Push areas that overlap away from each other, within the picture.
@@ -128,12 +128,12 @@ function apart(spots, least, bounds) {
 }
 
 function drawGraph(width) {
-  const height = DATA.regions.length < 3 ? 200 : Math.min(DATA.regions.length > 5 ? 600 : 460, Math.max(280, width * (DATA.regions.length > 5 ? 0.9 : 0.7))), radius = Math.min(40, Math.max(24, width / (DATA.regions.length > 5 ? 17 : 14)));
+  const height = MAPPED.length < 3 ? 200 : Math.min(MAPPED.length > 5 ? 600 : 460, Math.max(280, width * (MAPPED.length > 5 ? 0.9 : 0.7))), radius = Math.min(40, Math.max(24, width / (MAPPED.length > 5 ? 17 : 14)));
   const at = spots(width, height, radius), taken = Object.values(at).map(([x, y]) => [x - radius, y - radius, x + radius, y + radius + 18]);
   const root = svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "areas and the net flow between them; the list beside it has the values" });
   const flows = PAIRS.map((pair) => [pair, netFlow(pair, chosen)]).sort((one, other) => Math.abs(one[1]) - Math.abs(other[1]));
   root.append(...flows.map(([pair, flow]) => arrow(pair, flow, at, radius)));
-  DATA.regions.forEach((region) => root.append(bubble(region, at[region], radius)));
+  MAPPED.forEach((region) => root.append(bubble(region, at[region], radius)));
   for (const [pair, flow] of [...flows].reverse().slice(0, FLOWS_WRITTEN)) {
     const text = flowLabel(pair, flow, at, taken);
     if (text) root.append(text);
@@ -175,7 +175,7 @@ function flowLabel(pair, flow, at, taken) {
 }
 
 function bubble(region, [x, y], radius) {
-  const interval = DATA.intervals[chosen], price = interval ? DATA.areas[region].lmp_weighted_eur_per_mwh[chosen] : null;
+  const interval = DATA.intervals[chosen], price = interval && DATA.areas[region] ? DATA.areas[region].lmp_weighted_eur_per_mwh[chosen] : null;
   const itself = interval && (interval.excluded.includes(region) || !interval.coupled), name = area(region);
   const text = (dy, value, size, more) => svg("text", { x, y: y + dy, "text-anchor": "middle", style: `font-size:${size}px`, ...more }, value);
   return svg("g", {}, [

@@ -74,7 +74,9 @@ const offsets = [...new Set(starts.map((iso) => `UTC${(/[+-]\d\d:\d\d$/.exec(iso
 // Areas and kinds of units. Neighbours in a list of colours also differ in lightness (after Okabe and Ito).
 
 const REGION_COLORS = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8a6bbf", "#7f7f7f"];
-const place = (region) => DATA.regions.indexOf(region);
+// The map also shows the regions whose ledgers were not there.
+const MAPPED = [...DATA.regions, ...(DATA.unseen || [])];
+const place = (region) => MAPPED.indexOf(region);
 const regionColor = (region) => REGION_COLORS[place(region) % REGION_COLORS.length];
 const regionDash = (region) => [null, "7 3", "2 3"][Math.floor(place(region) / REGION_COLORS.length) % 3];
 const area = (region) => (/^\d+$/.test(region) ? `Area ${region}` : region);

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.plan import LOAD, STORES
 from actors.fleet.production import per_mwh, profit
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
@@ -21,7 +20,6 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
-from coordinator.market.sites import electric_shares
 from gridaccord.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
 from gridaccord.results.economy_rows import (
     certificate_rows,
@@ -35,8 +33,9 @@ from gridaccord.results.economy_rows import (
 from gridaccord.results.errors import RunError
 from gridaccord.results.events import PHASES, Event, case_times, fault_rows, phase_seconds, read_events
 from gridaccord.results.hub_history import EndedInterval, HubHistory, read_hub_history
-from gridaccord.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, stated_voltages
+from gridaccord.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, flow_columns, stated_voltages
 from gridaccord.results.ledger_blocks import read_blocks, validator_names
+from gridaccord.results.own_regions.rows import TieFlow, agreed_ties, own_rows, region_row
 from gridaccord.results.production import (
     Costs,
     RunCase,
@@ -52,23 +51,24 @@ from gridaccord.results.run_ledgers import ChainFile
 from gridaccord.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.results.suspects import misfit_rows, read_registers, suspect_rows
 from gridaccord.results.tables import DAY_AHEAD_TABLES, FOLDER, OPTIONAL_TABLES, PRODUCTION, TABLES, Row, write_tables
-from gridaccord.results.whole_grid import join
+from gridaccord.results.whole_grid import join, side_by_side
 from gridaccord.runner.run_folder import FORMAT
 from gridaccord_base.stamps import FormatError
 from topology.ac.feeder_flow import ONE_PU
-from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import tie_name
 from topology.units import W_PER_MW
 
 MANIFEST = "manifest.json"
-_BINDING_EUR_PER_MWH = 1e-6
 _WH_PER_MWH = 10**6
 
 
 @dataclass(frozen=True)
 class RunRecord:
-    """The history of a run, read from its ledgers. `outcomes` has the intervals that every region has scheduled."""
+    """The history of a run, read from its ledgers. `outcomes` has the intervals that every region has scheduled.
+
+    If the folder has `unseen` regions, there are no outcomes, and `study` has only the other regions' own grids.
+    """
 
     folder: RunLedgers
     study: GridStudy
@@ -82,7 +82,7 @@ class RunRecord:
 
         With `as_coupled`, the grid and the outcome lack the changes that did not reach the hub.
         """
-        if not self.folder.changes:
+        if not self.folder.changes or self.folder.unseen:
             return self
         found = ChangedStudy.of(self.folder, self.study.grid, ended, self.regions)
         if as_coupled and found.coupled is not found.real and (outcome := found.coupled.outcome(ended, found.regions)):
@@ -94,10 +94,13 @@ def read_run(run: Path) -> RunRecord:
     """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
     _manifest(run)  # Refuses the run of a later release.
     folder = open_run(run)
-    study = GridStudy(join(folder.public.interconnection, folder.grids))
     # The regions are read first, so that the hub's ledger is never older than theirs.
     regions = tuple(read_region_history(chain) for chain in folder.regions)
     hub = read_hub_history(folder)
+    if folder.unseen:
+        study = GridStudy(side_by_side(folder.public.interconnection, folder.grids))
+        return RunRecord(folder, study, hub, regions, {}, [])
+    study = GridStudy(join(folder.public.interconnection, folder.grids))
     found = ((ended.interval, study.outcome(ended, regions)) for ended in hub.ended)
     if folder.changes:
         found = ((one.interval, ChangedStudy.of(folder, study.grid, one, regions).outcome(one)) for one in hub.ended)
@@ -184,7 +187,13 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
             rows["regions"] += _region_rows(then, outcome)
             rows["prices"] += _price_rows(then, outcome)
             rows["flows"] += _flow_rows(then, outcome)
-            rows["tie_lines"] += _tie_rows(then, ended, outcome, cleared)
+            rows["tie_lines"] += _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
+    if record.folder.unseen:
+        rows |= own_rows(record.folder, record.hub, record.regions)
+        for ended in record.hub.ended:
+            ties = list(agreed_ties(record.folder.public, ended))
+            rows["flows"] += ((_start_ms(ended.interval), tie.name, *tie.buses, None, *tie.flow) for tie in ties)
+            rows["tie_lines"] += _tie_rows(record, ended, ties, cleared)
     return rows | _rows_of_carriers(record, costs or {})
 
 
@@ -294,20 +303,11 @@ def _voltage_rows(record: RunRecord) -> Iterator[Row]:
 
 def _region_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
     for region, grid in zip(record.regions, record.study.grid.regions, strict=True):
-        of_site = electric_shares(grid.network)
-        shares = {name: of_site.get(resource.bus, 1.0) for name, resource in region.resources.items()}
-        price = scheduled_lmp(region.schedules[outcome.interval].schedule.rows, shares)
         electric = [
             place for place, carrier in zip(grid.buses, grid.network.carriers, strict=True) if carrier == ELECTRICITY
         ]
         lmps = outcome.price[electric or grid.buses.tolist()]
-        extremes = (float(lmps.min()), float(lmps.max()))
-        losses = region.schedules[outcome.interval].schedule.losses
-        lost = (
-            _mw(0 if losses is None else sum(losses.loss_w)),
-            region.loss_refunds_micro.get(outcome.interval, 0) / MICRO,
-        )
-        yield (_start_ms(outcome.interval), region.name, price.lmp, *extremes, price.demand, *lost)
+        yield region_row(region, grid.network, outcome.interval, lmps.tolist())
 
 
 def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
@@ -321,16 +321,10 @@ def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
         yield (start, region, bus, network.carriers[place], price, energy, price - energy - sum(parts), *parts)
 
 
-def _limit_mw(record: RunRecord, branch: int, flow_w: float) -> float | None:
-    network = record.study.grid.network
-    limit = int(network.flow_max_w[branch] if flow_w >= 0 else -network.flow_min_w[branch])
-    return None if abs(limit) >= UNLIMITED_W else _mw(limit)
-
-
 def _flow(record: RunRecord, outcome: IntervalOutcome, branch: int) -> Row:
-    """Return a branch's flow, its limit, whether the limit is binding, and its shadow price."""
-    flow, shadow = float(outcome.flow_w[branch]), float(outcome.shadow_price[branch])
-    return (_mw(flow), _limit_mw(record, branch, flow), shadow >= _BINDING_EUR_PER_MWH, shadow)
+    network = record.study.grid.network
+    limits_w = (network.flow_min_w[branch], network.flow_max_w[branch])
+    return flow_columns(outcome.flow_w[branch], *limits_w, outcome.shadow_price[branch])
 
 
 def _ends(record: RunRecord, branch: int) -> tuple[str, str, str]:
@@ -347,21 +341,27 @@ def _flow_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
         yield (start, *_ends(record, branch), region, *_flow(record, outcome, branch))
 
 
-def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, cleared: set[Row]) -> Iterator[Row]:
+def _scheduled_ties(record: RunRecord, outcome: IntervalOutcome) -> Iterator[TieFlow]:
+    grid = record.study.grid
+    for branch in grid.tie_branches.tolist():
+        name, from_bus, to_bus = _ends(record, branch)
+        numbers = grid.region_of_bus[[grid.network.from_bus[branch], grid.network.to_bus[branch]]]
+        from_region, to_region = (record.regions[number].name for number in numbers)
+        yield TieFlow(name, (from_bus, to_bus), (from_region, to_region), _flow(record, outcome, branch))
+
+
+def _tie_rows(record: RunRecord, ended: EndedInterval, ties: Iterable[TieFlow], cleared: set[Row]) -> Iterator[Row]:
     """Yield a row for each tie-line in an interval.
 
     If the meters at the two ends of a line disagree, a region may be cleared of blame. A region is cleared if the
     reading at its end fits the other readings in its own grid. `cleared` lists these cases as (time, region, tie-line).
     """
-    grid, start = record.study.grid, _start_ms(outcome.interval)
     rents = tie_rents(record.folder.public, ended)
-    for branch in grid.tie_branches.tolist():
-        head, tail = (grid.region_of_bus[ends[branch]] for ends in (grid.network.from_bus, grid.network.to_bus))
-        names = (record.regions[int(head)].name, record.regions[int(tail)].name)
-        rent = rents.get(grid.network.branch_ids[branch])
+    for tie in ties:
+        rent = rents.get(tie.name)
         money = (rent, None if rent is None else rent / MICRO)
-        readings = _tie_readings(record, ended, tie_name(grid.network.branch_ids[branch]), names, cleared)
-        yield (start, *_ends(record, branch), *names, *readings, *_flow(record, outcome, branch), *money)
+        readings = _tie_readings(record, ended, tie_name(tie.name), tie.regions, cleared)
+        yield (_start_ms(ended.interval), tie.name, *tie.buses, *tie.regions, *readings, *tie.flow, *money)
 
 
 def _tie_readings(
@@ -382,7 +382,12 @@ def _tie_readings(
     schedules = dict(zip((line.name for line in rules.lines), ended.agreement.agreed.ties, strict=True))
     money = difference_wh / _WH_PER_MWH * per_mwh(abs(schedules[tie].price))
     suspects = [name for name in regions if (_start_ms(ended.interval), name, tie) not in cleared]
-    return (*energy, True, money, suspects[0] if len(suspects) == 1 else None)
+    return (
+        *energy,
+        True,
+        money,
+        suspects[0] if len(suspects) == 1 and {*regions}.isdisjoint(record.folder.unseen) else None,
+    )
 
 
 # Bills and intervals.

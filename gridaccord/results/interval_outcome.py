@@ -36,14 +36,17 @@ from gridaccord.results.errors import RunError
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory, ScheduleSet
 from gridaccord.results.run_grid import RunLedgers
+from gridaccord.results.tables import Row as TableRow
 from gridaccord.results.whole_grid import TIE, WholeGrid, as_published, join_changed
 from topology.ac.feeder_proof import Witness
 from topology.ac.feeder_rows import Row
 from topology.arrays import FloatArray, IntArray
-from topology.dc import DcNetwork, PowerTransferFactors
+from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 from topology.kron import KronReduction
+from topology.units import W_PER_MW
 
 RULES = MarketRules()
+_BINDING_EUR_PER_MWH = 1e-6
 _FIXED = float(MICRO << PRICE_BITS)
 
 
@@ -92,7 +95,14 @@ class Switched:
     transfer: PowerTransferFactors
 
 
-def _as_stated(first: Losses, found: ScheduleSet, region: str) -> Losses:
+def flow_columns(flow_w: float, flow_min_w: int, flow_max_w: int, shadow_price: float) -> TableRow:
+    """Return a branch's flow and its limit in MW, whether the limit is binding, and its shadow price."""
+    limit_w = int(flow_max_w if flow_w >= 0 else -flow_min_w)
+    limit_mw = None if abs(limit_w) >= UNLIMITED_W else limit_w / W_PER_MW
+    return (float(flow_w) / W_PER_MW, limit_mw, bool(shadow_price >= _BINDING_EUR_PER_MWH), float(shadow_price))
+
+
+def losses_as_stated(first: Losses, found: ScheduleSet, region: str) -> Losses:
     """Return a region's losses with the numbers of its schedule. Raises RunError if these do not fit its grid."""
     stated = found.schedule.losses
     if stated is None or (len(stated.around_w), len(stated.loss_w)) != (len(first.around_w), len(first.loss_w)):
@@ -231,11 +241,11 @@ class GridStudy:
             return None, {}
         ties, coupled, alone = grid.interconnection.without_ties(ties_out), list[Losses | None](), {}
         for region, found in zip(grid.regions, schedules, strict=True):
-            coupled.append(None if found.is_alone else _as_stated(first_losses(region, ties), found, region.name))
+            coupled.append(None if found.is_alone else losses_as_stated(first_losses(region, ties), found, region.name))
             # A grid that stands in for an unpublished change lacks the region's real lines.
             if found.is_alone and region.network.resistance is not None and region.network.resistance.any():
                 first = Losses.none_yet(LineEnds.of(region.network), region.network.components)
-                alone[region.index] = _as_stated(first, found, region.name)
+                alone[region.index] = losses_as_stated(first, found, region.name)
         closed = grid.tie_branches[~np.isin(grid.tie_branches, grid.branches_of(ties_out))]
         return joined_losses(grid.network, grid.regions, closed, coupled), alone
 

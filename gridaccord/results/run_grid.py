@@ -1,6 +1,6 @@
 """The ledgers of a run together with its grid.
 
-Everything is read from the folder of one organization: the hub's chain and the chain of every region, from genesis on.
+Everything is read from the folder of one organization: the hub's chain and the chains of regions, from genesis on.
 """
 
 from __future__ import annotations
@@ -46,14 +46,23 @@ class RunLedgers:
         """The hub's chain, then those of the groups, then those of the regions."""
         return self.hub, *self.groups, *self.regions
 
+    @property
+    def unseen(self) -> tuple[str, ...]:
+        """The regions whose ledgers and grids the organization lacks."""
+        seen = {chain.name for chain in self.regions}
+        return tuple(name for name in self.public.interconnection.region_names if name not in seen)
+
     def version(self, number: int, interval: Interval) -> Version:
         """Return a region's grid in an interval, as its validators derive it. The run must have `changes`."""
-        own, planned = self.changes[number]
+        own, planned = self.changes[self._place(number)]
         return own.version(changes_at(planned, interval.start_s))
 
     def grid_in(self, number: int, interval: Interval) -> RegionGrid:
         """Return a region's grid in an interval."""
-        return self.version(number, interval).known.grid if self.changes else self.grids[number]
+        return self.version(number, interval).known.grid if self.changes else self.grids[self._place(number)]
+
+    def _place(self, number: int) -> int:
+        return [grid.index for grid in self.grids].index(number)
 
 
 def open_run(run: Path) -> RunLedgers:

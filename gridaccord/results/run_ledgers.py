@@ -1,7 +1,8 @@
 """Finds and reads the ledgers in the folder of a run or of a node.
 
-Everything is read from the folder of one organization. This folder must have the hub's chain and the chain of every
-region, from genesis on. If several organizations have all these chains, one with the latest states is read.
+Everything is read from the folder of one organization. In a run, it must have the hub's chain and the chain of every
+region, from genesis on. If several organizations have them, one with the latest states is read.
+The folder of a node may lack some regions.
 """
 
 from __future__ import annotations
@@ -208,17 +209,18 @@ class CompleteChains:
 def complete_chains(run: Path) -> CompleteChains:
     """Return the chains of the first organization that has reached the same states as the one with the most blocks.
 
-    Organizations that lack a chain are skipped. Raises RunError if no organization has every chain.
+    Organizations that lack a chain are skipped. Raises RunError if no organization has every chain. The folder of a
+    node needs only the hub and one region, unless the regions form a tree.
     """
     reasons, candidates = [], []
     for organization in organizations(run):
         try:
-            candidates.append(_complete(organization, chain_files(run, organization)))
+            candidates.append(_complete(organization, chain_files(run, organization), may_lack_regions=_is_home(run)))
         except RunError as error:
             reasons.append(f"{organization}: {error}")
     if not candidates and _is_home(run):
         raise RunError(
-            f"{run}: this command needs a node that validates all regions of a market ({reasons[0]});"
+            f"{run}: this command needs a node with the hub and a region, or with all chains of a tree ({reasons[0]});"
             " on other nodes, use `gridaccord bills`, `gridaccord trace` and `gridaccord audit`"
         )
     if not candidates:
@@ -227,7 +229,7 @@ def complete_chains(run: Path) -> CompleteChains:
     return next(one for one in candidates if one is longest or one.outcome() == longest.outcome())
 
 
-def _complete(organization: str, chains: dict[str, ChainFile]) -> CompleteChains:
+def _complete(organization: str, chains: dict[str, ChainFile], *, may_lack_regions: bool) -> CompleteChains:
     hubs = [chain for chain in chains.values() if has_module(chain, hub_books.NAME)]
     hub = next((chain for chain in hubs if not has_module(chain, ESCROW_GROUP.name)), None)
     if hub is None:
@@ -240,9 +242,10 @@ def _complete(organization: str, chains: dict[str, ChainFile]) -> CompleteChains
         if lacking := next((name for name, is_group in members if is_group and name not in chains), None):
             raise RunError(f"it has no ledger of the group {lacking}")
     missing = [name for name in names if name not in chains or not has_module(chains[name], region.NAME)]
-    if missing:
+    regions = tuple(chains[name] for name in names if name not in missing)
+    if missing and not (may_lack_regions and regions and books.tree is None):
         raise RunError(f"it has no ledger of region {missing[0]}, which only the region's validators get")
-    return CompleteChains(organization, hub, tuple(chains[name] for name in names), groups)
+    return CompleteChains(organization, hub, regions, groups)
 
 
 def _members(hub: HubIntervals) -> list[tuple[str, bool]]:

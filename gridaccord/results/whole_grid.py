@@ -100,6 +100,18 @@ def join_changed(first: WholeGrid, public: Interconnection, regions: Sequence[Re
     return whole
 
 
+def side_by_side(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
+    """Return only these regions, with all tie-lines and links between regions out of service."""
+    buses = _ranks([region.buses for region in regions])
+    branches = _ranks([region.branches for region in regions])
+    converters = _ranks([region.converters for region in regions])
+    renumbered = [
+        replace(region, buses=buses[place], branches=branches[place], converters=converters[place])
+        for place, region in enumerate(regions)
+    ]
+    return join(public.without_ties((*public.tie_names, *public.joining_links)), renumbered)
+
+
 def _ranks(positions: Sequence[IntArray]) -> list[IntArray]:
     """Return positions in the same order, but without gaps and without two that are equal."""
     ranks = np.argsort(np.argsort(np.concatenate(positions), kind="stable"))

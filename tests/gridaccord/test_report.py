@@ -19,6 +19,7 @@ from gridaccord.report.figures import figures
 from gridaccord.report.page import page
 from gridaccord.results.checks.verdict import Verification
 from gridaccord.results.tables import FOLDER, read_tables
+from tests.gridaccord.results.own_regions import home_with
 from tests.gridaccord.study.coupled_tables import coupled_tables, many_areas
 from tests.gridaccord.support import folder_that_hides_modules, gridaccord
 from tests.support.programs import needs, program
@@ -275,3 +276,17 @@ def test_the_summary_names_shed_demand_and_overloads(
     pq.write_table(table.drop_columns(column).append_column(column, pa.array([9999.0] * len(table))), file)
     show(Verification((), ()), tmp_path / "report.html")
     assert f"feasible       {answer}" in capsys.readouterr().out
+
+
+@in_a_browser
+def test_a_node_with_one_region_gets_a_report_that_names_its_gaps(run, tmp_path):
+    home = home_with(run, "2", tmp_path / "home")
+    ran = gridaccord("report", home, "--quiet")
+    assert ran.code == 0, ran.err
+    assert re.findall(r"^  (\w+) +yes: ", ran.out, re.M) == ["proven"]
+    for part in ("verified in part", "the offers, grids and bills of 1, 3", "an interval without coupling (1)"):
+        assert part in ran.out
+    text, complaints = opened(home / "report.html", tmp_path)
+    assert complaints == []
+    assert "verified without 1, 3" in text
+    assert Shown(text).figures["optimum_worst"] == ""

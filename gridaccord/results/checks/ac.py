@@ -84,6 +84,8 @@ def _assumptions(case: Case, first: MarketInterval) -> dict[str, bool]:
 def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> dict[str, int]:
     """Write the AC tables of a run, and return the number of rows of each. Raises GridAccordError."""
     run = record.folder.path
+    if record.folder.unseen:
+        raise RunError(f"{run}: the AC check needs the ledgers of all regions; leave out --ac")
     case, intervals = _inputs(record)
     assumptions, starts_s = _assumptions(case, intervals[0]), [one.start_s for one in intervals]
     rows: dict[str, list[Row]] = {table.name: [] for table in AC_TABLES}

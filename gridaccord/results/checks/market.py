@@ -36,6 +36,7 @@ from gridaccord.results.collect import RunRecord
 from gridaccord.results.events import silenced
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.interval_outcome import RULES, IntervalOutcome, stated_voltages
+from gridaccord.results.own_regions.flows import RegionFlows, region_flows
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import Row
 from topology.ac.feeder_rows import ROUNDING_W
@@ -115,6 +116,33 @@ class MarketChecks:
                 outcome = self._record.outcomes[ended.interval]
                 for part in (_coupled_part if as_coupled else _parts_alone)(self._record, ended, outcome):
                     self._part(part, outcome)
+        if self._run.folder.unseen:
+            agreed = {ended.interval: ended.agreement.agreed for ended in self._run.hub.ended if ended.agreement}
+            for flows in region_flows(self._run.folder, self._run.hub, self._run.regions):
+                self._own_region(flows, agreed[flows.interval].objective_micro_per_h / MICRO)
+
+    def _own_region(self, flows: RegionFlows, objective_eur_per_h: float) -> None:
+        """Check a region's schedule against the hub's agreement, without the grids and offers of the others."""
+        interval = flows.interval
+        region = flows.region
+        network = flows.grid.network
+        boundary = [network.bus_ids[bus] for bus in flows.grid.boundary]
+        # Each of the other regions may leave its own rounding at the reference bus.
+        allowed_w = _TOLERANCE_W * len(self._run.hub.parameters.regions)
+        for bus, mismatch_w in zip(boundary, flows.mismatch_w.tolist(), strict=True):
+            self.balance.add_deviation(abs(mismatch_w), interval, region.name, f"bus {bus}", allowed_w)
+        excess_w = np.maximum(flows.flow_w - network.flow_max_w, network.flow_min_w - flows.flow_w)
+        for name, beyond_w, price in zip(network.branch_labels, excess_w, flows.shadow_price, strict=True):
+            self._limit(interval, region.name, name, float(beyond_w), float(price))
+        agreed_prices = dict(zip(boundary, flows.boundary_price.tolist(), strict=True))
+        sites = set(network.site_ids)
+        for row in region.schedules[interval].schedule.rows:
+            bus = region.resources[row.resource].bus
+            if bus in agreed_prices:
+                miss = abs(per_mwh(row.price) - agreed_prices[bus])
+                self.prices.add_deviation(miss, interval, region.name, row.resource)
+            if bus in sites:
+                self._acceptance(interval, region, row, objective_eur_per_h)
 
     def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
         """Check that every region took part in the coupling, unless the scenario silenced it.
@@ -151,7 +179,8 @@ class MarketChecks:
         self._limits(part, outcome)
         self._sums(part, outcome.interval)
         self._prices(part, outcome)
-        self._acceptance(part, outcome, optimum)
+        for region, _, row in _rows(part, outcome):
+            self._acceptance(outcome.interval, region, row, optimum)
         if part.network.security is not None:
             self.lines.check_outages(outcome.interval, part.network, part.outages, _flow_w(part))
             self.lines.add_costs(outcome.interval, problem, part.outages, _flow_w(part), optimum * MICRO)
@@ -213,12 +242,14 @@ class MarketChecks:
         shadow = outcome.shadow_price[part.branches]
         for branch, beyond in enumerate(_excess_w(part).tolist()):
             name, region = part.network.branch_labels[branch], self._owner(int(part.branches[branch]))
-            priced = float(shadow[branch])
-            if priced >= _UNKEPT_EUR_PER_MWH:
-                continue
-            self.limits.add_deviation(max(beyond, 0.0), outcome.interval, region, name)
-            if priced >= _PRICE_EUR_PER_MWH:
-                self.binding.add_deviation(abs(beyond), outcome.interval, region, name)
+            self._limit(outcome.interval, region, name, beyond, float(shadow[branch]))
+
+    def _limit(self, interval: Interval, region: str, line: str, beyond_w: float, shadow_price: float) -> None:
+        if shadow_price >= _UNKEPT_EUR_PER_MWH:
+            return
+        self.limits.add_deviation(max(beyond_w, 0.0), interval, region, line)
+        if shadow_price >= _PRICE_EUR_PER_MWH:
+            self.binding.add_deviation(abs(beyond_w), interval, region, line)
 
     def _sums(self, part: Part, interval: Interval) -> None:
         """Check the public sums of flows like the lines, and add a row for each one that binds."""
@@ -248,15 +279,13 @@ class MarketChecks:
             miss = abs(per_mwh(row.price) - float(derived[site]))
             self.prices.add_deviation(miss, outcome.interval, region.name, row.resource)
 
-    def _acceptance(self, part: Part, outcome: IntervalOutcome, optimum: float) -> None:
-        """Check that, at its market price, no resource would earn more with a different schedule."""
+    def _acceptance(self, interval: Interval, region: RegionHistory, row: Scheduled, optimum: float) -> None:
+        """Check that, at its market price, a resource would not earn more with a different schedule."""
         tolerance = (RULES.gap_floor_micro_per_h + abs(optimum) * RULES.gap_parts_per_million) / MICRO
-        for region, curve, row in _rows(part, outcome):
-            price = per_mwh(row.price)
-            allowed = tolerance + _TOLERANCE_W / W_PER_MW * abs(price)
-            self.acceptance.add_deviation(
-                regret_eur_per_h(curve, row.power_w, price), outcome.interval, region.name, row.resource, allowed
-            )
+        price = per_mwh(row.price)
+        allowed = tolerance + _TOLERANCE_W / W_PER_MW * abs(price)
+        regret = regret_eur_per_h(region.offers[interval][row.resource], row.power_w, price)
+        self.acceptance.add_deviation(regret, interval, region.name, row.resource, allowed)
 
 
 class _Sum(NamedTuple):

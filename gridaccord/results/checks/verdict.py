@@ -92,6 +92,8 @@ class Verification:
     outages: tuple[Row, ...] = ()
     """The rows of the table `outages`, which take the same central programs as the checks."""
     limits: tuple[Row, ...] = ()
+    unseen: tuple[str, ...] = ()
+    """The regions whose ledgers were not there."""
 
     @property
     def failures(self) -> Iterator[Failure]:

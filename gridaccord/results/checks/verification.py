@@ -51,8 +51,16 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
     unchecked = (*whole.unchecked, *planned.unchecked, *sold.unchecked, *stores.unchecked, *ledgers.unchecked)
     if any(one.schedule.limits is not None for region in record.regions for one in region.schedules.values()):
         unchecked += ("whether the limits of connections follow from the grid; they rest on the quorum's signatures",)
+    if unseen := record.folder.unseen:
+        unchecked += (
+            f"the offers, grids and bills of {', '.join(unseen)}, which only their validators have; totals lack them",
+            "the optimum of all regions, prices at inner buses, outages, losses and voltages;"
+            " they rest on the quorums' signatures",
+        )
+        if alone := sum(schedule.is_alone for region in record.regions for schedule in region.schedules.values()):
+            unchecked += (f"the dispatch and the flows in an interval without coupling ({alone:,})",)
     return Verification(
-        checks, tuple(ledgers.proofs), unchecked, tuple(market.lines.outage_rows), tuple(market.limit_rows)
+        checks, tuple(ledgers.proofs), unchecked, tuple(market.lines.outage_rows), tuple(market.limit_rows), unseen
     )
 
 

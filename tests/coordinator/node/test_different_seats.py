@@ -70,10 +70,10 @@ def test_outcome_reports_only_what_the_node_knows(running: Consortium) -> None:
     assert "not final" not in follower.err
 
 
-def test_report_names_the_commands_for_a_node_without_all_regions(running: Consortium) -> None:
-    error = gridaccord("report", running.home("beta")).err
-    for part in ("needs a node that validates all regions", "no ledger of region south", "`gridaccord bills`"):
-        assert part in error
+def test_a_node_that_only_follows_the_hub_gets_a_report(running: Consortium) -> None:
+    report = succeed("report", running.home("beta"), "--json").json
+    assert (report["verified"], report["unseen_regions"]) == (True, ["south", "west"])
+    assert "needs a node with the hub and a region" in gridaccord("report", running.home("alpha")).err
 
 
 def test_an_interrupted_rotation_ends_with_one_key_on_all_chains(running: Consortium, tmp_path: Path) -> None:

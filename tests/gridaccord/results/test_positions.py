@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 import gridaccord as ga
+from gridaccord.report.command import create_report
 from gridaccord.results.checks.day_ahead.market import PositionChecks
 from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.results.checks.money import MoneyChecks
@@ -12,6 +13,7 @@ from gridaccord.results.collect import read_run
 from gridaccord.results.tables import FOLDER, read_tables
 from tests.coordinator.commitment.markets import M, series, two_areas, written
 from tests.coordinator.commitment.test_prices import more, moved, repriced
+from tests.gridaccord.results.own_regions import check_region_alone
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
 
@@ -153,3 +155,10 @@ def test_the_verification_refuses_a_payment_of_one_more_micro_unit(record, field
 def test_the_verification_refuses_transfers_for_a_result_that_a_region_has_not_signed(record):
     signed = [one for one in record.hub.results if one.region != "south"]
     assert failed(record, hub=replace(record.hub, results=signed)) == {"transfers"}
+
+
+@pytest.mark.slow
+def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
+    for region in record.regions:
+        check_region_alone(record, region.name, tmp_path / region.name)
+        assert create_report(tmp_path / region.name, print)[0].passed

@@ -15,6 +15,7 @@ from gridaccord.results.checks.money import MoneyChecks
 from gridaccord.results.checks.verification import verify
 from gridaccord.results.collect import RunRecord, read_run, table_rows
 from tests.coordinator.interval.test_changing_grids import MW, announce, during, out, rated
+from tests.gridaccord.results.own_regions import check_region_alone
 from tests.gridaccord.results.run_folders import LOAD, RunMaker
 
 
@@ -98,3 +99,9 @@ def test_changed_grids_with_outages_and_losses(tmp_path: Path) -> None:
     for checks in (MarketChecks(record), MoneyChecks(record)):
         checks.run()
         assert [failure for check in checks.checks for failure in check.failures] == []
+
+
+@pytest.mark.slow
+def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
+    for region in record.regions:
+        check_region_alone(record, region.name, tmp_path / region.name)

@@ -16,6 +16,7 @@ from gridaccord.results.tables import FOLDER, read_tables
 from tests.coordinator.interval.test_intervals import DAY, offer_all
 from tests.coordinator.interval.test_restarts import restart
 from tests.coordinator.ledger.support import VALIDATORS
+from tests.gridaccord.results.own_regions import check_region_alone
 from tests.gridaccord.results.run_folders import RunMaker
 from tests.gridaccord.support import gridaccord
 from topology.case_files import read_case
@@ -125,3 +126,9 @@ def test_validators_that_restart_between_two_passes_reach_the_same_result(record
 def test_a_schedule_keeps_both_appendices(unoffered, losses):
     schedule = Schedule(1, (Scheduled("a", 2, 3),), unoffered, losses)
     assert Schedule.decode(schedule.encode()) == schedule
+
+
+@pytest.mark.slow
+def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
+    for region in record.regions:
+        check_region_alone(record, region.name, tmp_path / region.name)

@@ -29,6 +29,7 @@ from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.run_grid import open_run
 from gridaccord.results.settlement_rows import credits
 from tests.coordinator.interval.test_rule_changes import change as change_rules
+from tests.gridaccord.results.own_regions import check_region_alone, home_with
 from tests.gridaccord.results.run_folders import LOAD, RunMaker
 
 Tamper = Callable[[RegionHistory, EndedInterval], None]
@@ -309,3 +310,19 @@ def test_money_is_verified_although_rules_and_owners_have_changed(tmp_path: Path
     assert RegionIntervals.of(region.state.view).owed("carol") < 0, "the former owner keeps its debt"
     positions = RegionIntervals.of(region.state.view).positions(interval)
     assert credits(changed.regions[0], interval) == {name: one.credited for name, one in positions.items()}
+
+
+def test_a_region_finds_its_flows_without_the_others(record, tmp_path):
+    check_region_alone(record, "3", tmp_path)
+
+
+def test_a_region_without_the_others_notices_a_forged_schedule(small_run, tmp_path):
+    record = read_run(home_with(small_run, "1", tmp_path))
+    (region,) = record.regions
+    first = record.hub.ended[0]
+    assert failures(record) == {}
+    for row in region.schedules[first.interval].schedule.rows:
+        change_row(
+            region, first, row.resource, price=2 * row.price, power_w=row.power_w - 10**9 * (row.resource == LOAD)
+        )
+    assert {"balance", "limits", "prices", "acceptance", "bills"} <= set(failures(record))

@@ -59,6 +59,9 @@ class PositionChecks:
                     self._payments(
                         region, interval, (interval.start_s - day.planned.day.start_s) // priced.duration_s, priced
                     )
+        if self._record.folder.unseen:
+            self._gaps["day-ahead prices against the grid, which needs all regions"] += len(together)
+            return
         grid = GridChecks(self._record, case, self.positions, self._gaps)
         for (start_s, _), results in together.items():
             grid.run(start_s, results)
