@@ -5,20 +5,24 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.profiles import STEPS_PER_DAY
-from coordinator.economy.supply.records import ENERGIES, MONTH, Invoice, Item, Line, Month
+from coordinator.economy.supply.records import ENERGIES, PERIOD, Invoice, Item, Line, Month
+from coordinator.economy.terms import PPM
 from coordinator.ledger.storage.database import SHEET_METERS
+from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.meter_keys import state_folder
 from gridaccord.invoices.ledger import InvoiceError, Ledger, open_ledger, use_node
 from gridaccord.invoices.month import METERS, Wishes, invoice_month
-from gridaccord.invoices.tariffs import MICRO, TariffFile, read_tariffs
+from gridaccord.invoices.tariffs import TariffFile, read_tariffs
 from gridaccord.invoices.validator import OwnValidator
 from gridaccord.readings.folders import import_folder
 from gridaccord.readings.own_meters import OwnMeters, Progress, time_text
@@ -40,7 +44,7 @@ def invoice(
     progress: Callable[[str], None] = lambda text: None,
 ) -> dict[str, Any]:
     """Do what `gridaccord invoice` does for a month such as 2030-01, and return what it prints with `--json`."""
-    if not MONTH.fullmatch(month) or not "1971" <= month < "9998":
+    if not PERIOD.fullmatch(month) or not "1971" <= month < "9998":
         raise InvoiceError(f"--month: {month[:20]!r} is no month; write it like 2030-01")
     if preview and reprice:
         raise InvoiceError("--reprice changes the month's prices for good; leave out --preview")
@@ -106,18 +110,39 @@ def _fields(invoice: Invoice, files: Mapping[int, Path]) -> dict[str, Any]:
         "customer": invoice.customer,
         "total": invoice.total / MICRO,
         "vat": invoice.vat / MICRO,
+        "vat_by_rate": [
+            {"percent": tax.vat_ppm * 100 / PPM, "net": tax.net / MICRO, "vat": tax.vat / MICRO}
+            for tax in invoice.vat_by_rate
+        ],
+        "paid": invoice.paid / MICRO,
+        "due": invoice.due / MICRO,
         "number": invoice.number,
         "estimated": invoice.is_estimated,
         "cancels": invoice.cancels or None,
         "replaces": invoice.replaces or None,
         **{f"{item.name.lower()}_kwh": invoice.energy_wh(item) / 1000 for item in ENERGIES},
-        "lines": list(map(_line_fields, invoice.lines)),
+        "lines": [_line_fields(invoice, line) for line in invoice.lines],
         "file": str(files[invoice.number]) if invoice.number in files else None,
     }
 
 
-def _line_fields(line: Line) -> dict[str, Any]:
+def _line_fields(invoice: Invoice, line: Line) -> dict[str, Any]:
     energy = {"kwh": line.quantity / 1000, "estimated_kwh": line.estimated_wh / 1000}
     names = {"item": line.item.name.lower(), "meter": line.meter, "terms": line.terms, "when": line.when}
-    quantity = {"days": line.quantity} if line.item is Item.DAYS else energy
-    return {**names, **quantity, "price": line.price / MICRO, "amount": line.amount / MICRO}
+    others: dict[Item, dict[str, float]] = {
+        Item.DAYS: {"days": line.quantity},
+        Item.MONTHS: {"months": line.quantity / PPM},
+        Item.PEAK: {"kw": line.quantity / 1000, "months": line.month_ppm / PPM},
+        Item.ROUNDING: {},
+    }
+    zone = ZoneInfo(invoice.time_zone)
+    return {
+        **names,
+        **others.get(line.item, energy),
+        "price": line.price / MICRO,
+        "amount": line.amount / MICRO,
+        "name": line.name,
+        "vat_percent": invoice.vat_of(line) * 100 / PPM,
+        "from": datetime.fromtimestamp(line.from_s or invoice.from_s, zone).isoformat(),
+        "until": datetime.fromtimestamp(line.until_s or invoice.until_s, zone).isoformat(),
+    }

@@ -16,7 +16,8 @@ from coordinator.economy.supply.records import FOREVER_S, METER_BYTES, STEP_S, P
 from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import checked_name
-from gridaccord.invoices.tariffs import MICRO, TARIFFS, TariffFile, checked_id
+from coordinator.market.offers import MICRO
+from gridaccord.invoices.tariffs import NO_TARIFF, TARIFFS, TariffFile, checked_id
 from topology.errors import nearest, suggestion
 from topology.tables.numbers import CellError
 from topology.tables.table import Cells, Table, header_with, is_notes, read_table
@@ -24,9 +25,9 @@ from topology.tables.text import Notation
 from topology.tables.times import TimeReader
 
 CUSTOMERS, PAYMENTS = "customers.csv", "payments.csv"
-_CUSTOMER_COLUMNS = ("customer", "meter", "tariff", "from")
+_CUSTOMER_COLUMNS = ("customer", "meter", "from")
 CONTACT_COLUMNS = ("place", "language", "email", "iban", "mandate", "mandate_date")
-_OPTIONAL_COLUMNS = ("name", "address", "community", "until", "share_percent", "operator", *CONTACT_COLUMNS)
+_OPTIONAL_COLUMNS = ("tariff", "name", "address", "community", "until", "share_percent", "operator", *CONTACT_COLUMNS)
 _PAYMENT_COLUMNS = ("customer", "date", "amount", "reference")
 _SYNONYMS = {"to": "until", "end": "until", "share": "share_percent", "share_%": "share_percent"}
 _REFERENCE_BYTES, _AMOUNT_MAX = 140, 10**9
@@ -64,6 +65,8 @@ def read_addresses(folder: Path) -> dict[str, Address]:
 def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Collection[str] = ()) -> Customers:
     """Read a folder's `customers.csv`. `others` are the communities of other managers. Raises GridError."""
     table, warnings = _table(folder / CUSTOMERS, _CUSTOMER_COLUMNS, _OPTIONAL_COLUMNS)
+    if NO_TARIFF not in tariffs.tariffs:
+        table.position("tariff")
     if not len(table):
         raise table.error(None, "has no customers", "add a row for each contract")
     time_s, number = (
@@ -83,7 +86,7 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
         _column(table, "customer", _id),
         [supplier] * len(table),
         _column(table, "operator", lambda text: _name(text or supplier)),
-        _column(table, "tariff", partial(_known, tariffs.tariffs)),
+        _column(table, "tariff", lambda text: _known(tariffs.tariffs, text or NO_TARIFF)),
         _column(table, "community", lambda text: text and _known([*tariffs.communities, *others], text)),
         _column(table, "share_percent", share_ppm),
         strict=True,
@@ -93,6 +96,8 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
         rows_of[meter].append(row)
         if supplies[row].until_s <= supplies[row].from_s:
             raise table.error(row, "`until` is not after `from`", "give the first day without supply, or nothing")
+        if not supplies[row].community and not any(tariffs.tariffs[supplies[row].tariff].rates()):
+            raise table.error(row, "has no community, and no tariff with prices", "give one of the two")
     for meter, rows in rows_of.items():
         rows.sort(key=lambda row: supplies[row].from_s)
         for earlier, later in pairwise(rows):

@@ -11,20 +11,21 @@ from pathlib import Path
 from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.books import COMMUNITY, SupplyBooks
-from coordinator.economy.supply.module import INVOICE_MONTH, check_month
+from coordinator.economy.supply.module import INVOICE_MONTH, check_month, new_run
 from coordinator.economy.supply.pricing import Pricing
 from coordinator.economy.supply.profiles import STEPS_PER_DAY
-from coordinator.economy.supply.records import Community, Invoice, Month, Run, Supply
-from coordinator.economy.supply.usage import Gap, month_usage
+from coordinator.economy.supply.records import Invoice, Month, Supply
+from coordinator.economy.supply.tariffs import Community
+from coordinator.economy.supply.usage import Gap, MonthUsage, month_usage
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.storage.reading_store import StoredReadings
 from gridaccord.invoices.customers import CUSTOMERS, read_customers, read_payments
 from gridaccord.invoices.ledger import InvoiceError, Ledger
+from gridaccord.invoices.prices import price_changes
 from gridaccord.invoices.tariffs import TariffFile
-from gridaccord.invoices.terms import changed_connections, new_payments, new_prices, new_shares, send_connections
+from gridaccord.invoices.terms import changed_connections, new_payments, send_connections
 from gridaccord.results.run_ledgers import reading, stored_view
-from topology.errors import GridError
 
 METERS = "meters"
 ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[str], list[str]]]]
@@ -82,8 +83,9 @@ async def invoice_month(
         raise InvoiceError(f"{refused[0]}. Or give --estimate to invoice without them")
     progress(f"computing the energy of {month.name}")
     first_new = books.last_number(me) + 1
-    due, gaps = _due(ledger, month)
-    warnings += _gap_warnings(gaps, tariffs.time_zone, may_estimate=wishes.estimate or wishes.preview or not due)
+    due, usage = _due(ledger, month)
+    warnings += usage.warnings
+    warnings += _gap_warnings(usage.gaps, tariffs.time_zone, may_estimate=wishes.estimate or wishes.preview or not due)
     if due and not wishes.preview:
         progress("the validators check it, and issue the invoices")
         await ledger.until_idle()
@@ -112,21 +114,9 @@ async def _send_terms(
     warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
     if month.until_s > time.time():
         warnings.append(f"{month.name} is not over yet by this computer's clock")
-    is_kept = bool(books.valid_numbers(me, month.name)) and not wishes.reprice
-    try:
-        prices = [
-            *new_prices(books, me, tariffs, month),
-            *new_shares(books, folder, tariffs, customers.supplies, month),
-        ]
-    except GridError:
-        # The file of hourly shares may be that of a later month by now.
-        if not is_kept:
-            raise
-        prices = None
-    if is_kept and prices != []:
-        warnings.append(f"{month.name} keeps its prices and hourly shares, although their files differ; see --reprice")
-    else:
-        await ledger.submit(prices or [])
+    prices, notes = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
+    warnings += notes
+    await ledger.submit(prices)
     await send_connections(ledger, changed_connections(books, me, customers.supplies))
     await ledger.submit([] if wishes.preview else new_payments(books, me, payments))
     return customers.supplies, warnings
@@ -144,21 +134,21 @@ def _vacancies(supplies: Mapping[str, Sequence[Supply]], month: Month, zone: str
     ]
 
 
-def _due(ledger: Ledger, month: Month) -> tuple[list[Invoice], list[Gap]]:
+def _due(ledger: Ledger, month: Month) -> tuple[list[Invoice], MonthUsage]:
     """Return the invoices and credit notes that the chain would issue now, and the gaps in their readings."""
-    now_s, run = int(time.time()), Run(ledger.supplier, month, ledger.last_block()[0], 0)
+    now_s, run = int(time.time()), new_run(ledger.view, ledger.supplier, month, ledger.last_block()[0], 0)
     with reading(ledger.path) as connection:
         view, due = stored_view(connection), list[Invoice]()
         try:
             check_month(view, run, now_s)
+            found = month_usage(view, run, StoredReadings(connection).registers_between)
         except Rejected as error:
-            hint = ", and give --reprice" if error.code == "no_prices" else ""
-            raise InvoiceError(error.detail + hint) from None
-        books, found = SupplyBooks.of(view), month_usage(view, run, StoredReadings(connection).registers_between)
+            raise InvoiceError(error.detail) from None
+        books = SupplyBooks.of(view)
         pricing, first = Pricing(books, run), books.last_number(run.supplier) + 1
         for usage in found.usages:
             due += pricing.documents(usage, first + len(due), now_s)
-    return due, found.gaps
+    return due, found
 
 
 def _gap_warnings(gaps: Sequence[Gap], zone: str, *, may_estimate: bool) -> list[str]:

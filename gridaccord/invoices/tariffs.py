@@ -1,60 +1,62 @@
-"""Reads `tariffs.yaml`: a supplier's prices and communities, in currency per kWh. Also reads hourly shares."""
+"""Reads `tariffs.yaml`: a supplier's prices and communities, in currency per kWh."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
 from datetime import date, datetime, timedelta
 from decimal import Decimal
+from functools import cache
 from pathlib import Path
-from typing import Annotated, Literal, Self
+from typing import Annotated, Self
 from zoneinfo import ZoneInfo
 
-import numpy as np
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from coordinator.economy.supply.records import (
-    DAY_MINUTES,
-    HOUR_S,
     ID_BYTES,
-    PRICE_MAX,
-    STEP_S,
     TEXT_BYTES,
-    WEEKDAYS,
-    Community,
-    HourlyShares,
+    Item,
     Month,
+    months_of,
+)
+from coordinator.economy.supply.tariffs import (
+    HOLIDAY,
+    IMPORT_ITEMS,
+    TARIFFS_MAX,
+    Community,
+    Component,
     PriceList,
     Rate,
     SharingKey,
     Tariff,
 )
-from coordinator.economy.terms import PPM, Offset, offset_at, offsets_of
-from coordinator.node.setup.home import File, Strict, read_settings
+from coordinator.economy.terms import Offset, offsets_of
+from coordinator.market.offers import MICRO
+from coordinator.node.setup.home import Strict, read_settings
+from gridaccord.invoices.components import (
+    FILE_KEYS,
+    CommunitySettings,
+    Price,
+    RateSettings,
+    TariffSettings,
+    Terms,
+    Vat,
+    checked_date,
+    texts,
+    vat_rates,
+)
 from gridaccord.invoices.pages import PageSettings, checked_bic, checked_creditor_id, checked_email, checked_iban
-from topology.errors import suggestion
-from topology.tables.clock import read_instants
-from topology.tables.table import Table, header_with, is_notes, read_table
-from topology.tables.text import Notation, cleaned
+from topology.tables.text import cleaned
 
-TARIFFS, MICRO = "tariffs.yaml", 1_000_000
+TARIFFS = "tariffs.yaml"
 _WEB_ADDRESS = re.compile(r"(https://[^\s/#?]+|http://(127\.0\.0\.1|localhost)(:\d+)?)(/[^\s#?]*)?")
 _ADDRESS_MAX = 200
-_CLOCK = re.compile(r"(\d\d?):(\d\d)(?::00)?", re.ASCII)
-
-
-def _minute(text: object) -> int:
-    found = _CLOCK.fullmatch(str(text))
-    minute = int(found[1]) * 60 + int(found[2]) if found and int(found[2]) < 60 else -1
-    if not 0 <= minute <= DAY_MINUTES or minute * 60 % STEP_S:
-        raise ValueError(f'{str(text)[:20]!r} is not a quarter of an hour; write it like "07:00" or "22:30"')
-    return minute
-
-
-def _price(value: Decimal) -> Decimal:
-    if abs(value) > PRICE_MAX // MICRO or value * MICRO % 1:
-        raise ValueError(f"{value} is too large or has over six decimals; give it in currency units, such as 0.31")
-    return value
+_HOLIDAYS_OF = re.compile(r"([A-Za-z]{2})(?:-(.+))?")
+NO_TARIFF = "-"
+"""The tariff of all members, if the file has only communities."""
 
 
 def _zone(name: str) -> str:
@@ -83,71 +85,28 @@ def checked_id(text: str) -> str:
     return text
 
 
-Minute = Annotated[int, BeforeValidator(_minute)]
-Price = Annotated[Decimal, AfterValidator(_price)]
+@cache
+def _holidays(entry: str, year: int) -> list[date]:
+    """Return a listed date, or a year's public holidays in a place such as AT or DE-BY. Raises ValueError."""
+    place = _HOLIDAYS_OF.fullmatch(entry)
+    if place is None and entry[:1].isdigit():
+        return [checked_date(entry)]
+    try:
+        from holidays import country_holidays
+    except ImportError:
+        raise ValueError("a country needs the package holidays; install the extra `invoices`, or list dates") from None
+    with suppress(NotImplementedError):
+        if place:
+            return list(country_holidays(place[1].upper(), subdiv=place[2], years=year))
+    raise ValueError(f"{entry[:40]!r} is not known; give a code such as AT or DE-BY, or dates such as 2030-12-25")
+
+
+def _checked_holidays(entry: str) -> str:
+    _holidays(entry, date.today().year)
+    return entry
+
+
 Id = Annotated[str, AfterValidator(cleaned), AfterValidator(checked_id)]
-
-
-class RateSettings(Strict):
-    """A price per kWh, and the local times at which it applies."""
-
-    price: Price
-    begins: Annotated[Minute | None, Field(alias="from")] = None
-    until: Minute | None = None
-    days: Annotated[tuple[Literal["mon", "tue", "wed", "thu", "fri", "sat", "sun"], ...], Field(min_length=1)] = (
-        WEEKDAYS  # type: ignore[assignment]
-    )
-
-    @model_validator(mode="after")
-    def _check_times(self) -> Self:
-        if (self.begins is None) != (self.until is None) or (self.begins is not None and self.begins == self.until):
-            raise ValueError("give two different times as `from` and `until`, or neither")
-        return self
-
-    @property
-    def record(self) -> Rate:
-        weekdays = sum(1 << WEEKDAYS.index(day) for day in {*self.days})
-        return Rate(int(self.price * MICRO), (self.begins or 0) % DAY_MINUTES, self.until or DAY_MINUTES, weekdays)
-
-
-def _rates(given: object) -> object:
-    return given if isinstance(given, list | None) else [given if isinstance(given, dict) else {"price": given}]
-
-
-class TariffSettings(Strict):
-    """A tariff. `per_kwh` is one price, or a list of rates of which the first that fits applies."""
-
-    per_kwh: Annotated[tuple[RateSettings, ...], BeforeValidator(_rates), Field(min_length=1, max_length=96)]
-    feed_in_per_kwh: Price = Decimal(0)
-    per_day: Price = Decimal(0)
-
-    @model_validator(mode="after")
-    def _check_rates(self) -> Self:
-        used = set(self.record("tariff").week())
-        if None in used:
-            raise ValueError("per_kwh: some times have no price; end the list with a price without times")
-        for place in sorted({*range(len(self.per_kwh))} - used):
-            raise ValueError(f"per_kwh[{place}]: never applies, because earlier rates cover its times; move it up")
-        return self
-
-    def record(self, name: str) -> Tariff:
-        rates = tuple(rate.record for rate in self.per_kwh)
-        return Tariff(name, rates, int(self.feed_in_per_kwh * MICRO), int(self.per_day * MICRO))
-
-
-class CommunitySettings(Strict):
-    """An energy community. `shares` is the file for the key `by_hour`."""
-
-    key: Literal["by_use", "fixed", "by_hour"]
-    buy_per_kwh: Price
-    sell_per_kwh: Price
-    shares: File | None = None
-
-    @model_validator(mode="after")
-    def _check_shares(self) -> Self:
-        if (self.key == "by_hour") != (self.shares is not None):
-            raise ValueError("the key by_hour needs a file under `shares`, and no other key takes one")
-        return self
 
 
 class SupplierSettings(Strict):
@@ -184,91 +143,94 @@ class TariffFile(Strict):
 
     currency: Annotated[str, AfterValidator(_currency)]
     time_zone: Annotated[str, AfterValidator(_zone)]
-    vat_percent: Annotated[Decimal, Field(ge=0, le=100)]
-    tariffs: Annotated[dict[Id, TariffSettings], Field(min_length=1, max_length=64)]
+    vat_percent: Vat
+    tariffs: Annotated[dict[Id, TariffSettings], Field(min_length=1, max_length=TARIFFS_MAX)] = Field(
+        default_factory=lambda: {NO_TARIFF: TariffSettings(only_shared=True)}
+    )
     communities: dict[Id, CommunitySettings] = Field(default_factory=dict)
     round_to: Annotated[Price, Field(gt=0, le=1000)] = Decimal("0.01")
+    round_total_to: Annotated[Price, Field(ge=0, le=1000)] = Decimal(0)
+    max_per_kwh: Annotated[Price, Field(gt=0)] | None = None
+    holidays: Annotated[tuple[Annotated[str, AfterValidator(_checked_holidays)], ...], BeforeValidator(texts)] = ()
     supplier: SupplierSettings = SupplierSettings()
     pages: PageSettings = PageSettings()
     pay_within_days: Annotated[int, Field(ge=0, le=365)] = 14
     web_address: Annotated[str, AfterValidator(_web_address)] = "http://127.0.0.1:7400"
 
     @model_validator(mode="after")
-    def _check_vat(self) -> Self:
-        if 0 < self.vat_percent < 1 or self.vat_percent * PPM / 100 % 1:
-            raise ValueError(f"vat_percent: {self.vat_percent} is no rate of VAT in percent; write 20 for a fifth")
+    def _check_terms(self) -> Self:
+        if "tariffs" not in self.model_fields_set and not self.communities:
+            raise ValueError("tariffs: is missing; add it")
+        if not self.holidays and any("holiday" in rate.days for rate in self.rates()):
+            raise ValueError("holidays: is missing; give a code such as AT or DE-BY, or a list of dates")
+        readings: dict[str, object] = {}
+        for rate in self.rates():
+            reading = rate.model_dump(include=FILE_KEYS)
+            if readings.setdefault(rate.series, reading) != reading:
+                raise ValueError(f"{rate.file} is read in two ways; give it the same `unit` and other keys everywhere")
         return self
 
+    def rates(self) -> Iterator[RateSettings]:
+        terms: list[Terms] = [*self.tariffs.values(), *self.communities.values()]
+        return (rate for settings in terms for rate in settings.rates())
+
     def month(self, name: str) -> Month:
-        """Return a local month, given as 2030-01."""
-        first = date.fromisoformat(f"{name}-01")
-        days = first, (first + timedelta(days=32)).replace(day=1)
+        """Return a local period, given as 2030-01, 2030-Q1 or 2030."""
+        firsts = [date.fromisoformat(f"{month}-01") for month in months_of(name)]
+        days = firsts[0], (firsts[-1] + timedelta(days=32)).replace(day=1)
         from_s, until_s = (
             int(datetime(day.year, day.month, 1, tzinfo=ZoneInfo(self.time_zone)).timestamp()) for day in days
         )
         begun, *changes = offsets_of(self.time_zone, from_s, until_s)
         return Month(name, from_s, until_s, (Offset(from_s, begun.offset_s), *changes))
 
-    def price_list(self, from_s: int) -> PriceList:
-        tariffs = tuple(one.record(name) for name, one in sorted(self.tariffs.items()))
-        vat_ppm, rounding = int(self.vat_percent * PPM / 100), int(self.round_to * MICRO)
-        return PriceList(from_s, self.currency, self.time_zone, vat_ppm, tariffs, rounding, self.supplier.text)
+    def price_list(self, month: Month) -> PriceList:
+        vat = vat_rates(self.vat_percent, self.time_zone)
+        first = next((rate for rate in reversed(vat) if rate.from_s <= month.from_s), vat[0])
+        later = [rate for rate in vat if first.from_s < rate.from_s < month.until_s]
+        return PriceList(
+            from_s=month.from_s,
+            currency=self.currency,
+            time_zone=self.time_zone,
+            vat_ppm=first.vat_ppm,
+            tariffs=tuple(self._tariff(name, month) for name in sorted(self.tariffs)),
+            rounding=int(self.round_to * MICRO),
+            sender=self.supplier.text,
+            dated_vat=(first, *later) if later or first.from_s > month.from_s else (),
+            total_rounding=int(self.round_total_to * MICRO),
+        )
 
-    def community(self, name: str, manager: str, from_s: int) -> Community:
-        one = self.communities[name]
-        prices = int(one.buy_per_kwh * MICRO), int(one.sell_per_kwh * MICRO)
-        return Community(name, manager, from_s, SharingKey[one.key.upper()], *prices)
+    def _tariff(self, name: str, month: Month) -> Tariff:
+        settings = self.tariffs[name]
+        components = self._components(settings, month)
+        if not settings.only_shared and not any(component.item in IMPORT_ITEMS for component in components):
+            # Without this, power from the grid would be free outside the dates of its components.
+            components.append(Component(Item.FROM_GRID, ()))
+        return Tariff.of(name, components, vat_rates(settings.feed_in_vat_percent, self.time_zone))
+
+    def community(self, name: str, manager: str, month: Month) -> Community:
+        settings = self.communities[name]
+        key = SharingKey[settings.key.upper()]
+        return Community.of(name, manager, month.from_s, key, self._components(settings, month))
+
+    def _components(self, settings: Terms, month: Month) -> list[Component]:
+        """Return the components and rates that touch a period, with its holidays."""
+
+        def touches(record: Component | Rate) -> bool:
+            return record.from_s < month.until_s and month.from_s < record.until_s
+
+        components = []
+        for component in filter(touches, settings.records(self.time_zone)):
+            rates = tuple(filter(touches, component.rates))
+            holidays = self._holidays_in(month) if any(rate.weekdays >> HOLIDAY for rate in rates) else ()
+            components.append(replace(component, rates=rates, holidays=holidays))
+        return components
+
+    def _holidays_in(self, month: Month) -> tuple[int, ...]:
+        days = {day for entry in self.holidays for day in _holidays(entry, int(month.name[:4]))}
+        return tuple((day - date(1970, 1, 1)).days for day in sorted(days) if f"{day:%Y-%m}" in months_of(month.name))
 
 
 def read_tariffs(folder: Path) -> TariffFile:
     """Read a folder's `tariffs.yaml`. Raises ConfigurationError."""
     return read_settings(folder / TARIFFS, TariffFile, refuse_repeats=True)
-
-
-def read_shares(path: Path, community: str, meters: Collection[str], month: Month, zone: str) -> list[HourlyShares]:
-    """Read the percentages of a community's members in each hour of a month. Raises GridError.
-
-    The file has the column `time`, and one for each meter that gets a share. A time is the start of an hour: either
-    with a date, or without one if all days are alike.
-    """
-    table = read_table(path, header_with(["time", *meters]), Notation(time_zone=zone))
-    at = table.position("time")
-    columns = [place for place, name in enumerate(table.names) if place != at and not is_notes(name)]
-    names = [table.names[place] for place in columns]
-    for name in names:
-        if name not in meters or names.count(name) > 1:
-            problem = f"column {name!r} is given twice, or is no meter of the community {community}"
-            raise table.error(None, problem, f"correct it{suggestion(name, sorted(meters))}")
-    if not columns or not len(table):
-        raise table.error(None, "has no shares", "add a column of percentages for each meter that gets a share")
-    shares_ppm = np.rint(table.numbers(*columns) * (PPM / 100))
-    for row in np.flatnonzero((shares_ppm < 0).any(axis=1) | (shares_ppm.sum(axis=1) > PPM + len(columns))).tolist():
-        raise table.error(
-            row, "has a negative share, or over 100 % in all", "give percentages that add up to 100 or less"
-        )
-    chosen = np.minimum(shares_ppm[_rows_of_hours(table, at, month)], PPM).astype(np.int64).T.tolist()
-    own = dict(zip(names, map(tuple, chosen), strict=True))
-    return [HourlyShares(community, meter, month.from_s, own.get(meter, (0,))) for meter in sorted(meters)]
-
-
-def _rows_of_hours(table: Table, column: int, month: Month) -> list[int]:
-    """Return the row for each hour of a month."""
-    cells, hours_s = table.cells(column), range(month.from_s, month.until_s, HOUR_S)
-    clocks = [_CLOCK.fullmatch(text) for text in cells.texts]
-    if all(clocks):
-        minutes = [int(found[1]) * 60 + int(found[2]) for found in clocks if found]
-        given = [minutes[code] for code in cells.codes[:, 0].tolist()]
-        wanted = [(at_s + offset_at(month.offsets, at_s)) // HOUR_S % 24 * 60 for at_s in hours_s]
-        is_hour = [minute % 60 == 0 and minute < DAY_MINUTES for minute in given]
-    else:
-        given, wanted = read_instants(table, cells).of(np.arange(len(table))).tolist(), list(hours_s)
-        is_hour = [(at_s - month.from_s) % HOUR_S == 0 for at_s in given]
-    rows: dict[int, int] = {}
-    for row, time in enumerate(given):
-        if rows.setdefault(time, row) != row or not is_hour[row]:
-            raise table.error(row, "the time is repeated, or is not the start of an hour", "give one row for each hour")
-    for at_s, time in zip(hours_s, wanted, strict=True):
-        if time not in rows:
-            hour = datetime.fromtimestamp(at_s, ZoneInfo(str(table.notation.time_zone))).isoformat(" ", "minutes")
-            raise table.error(None, f"has no row for the hour from {hour}", "give one row for each hour")
-    return [rows[time] for time in wanted]

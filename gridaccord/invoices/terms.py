@@ -7,7 +7,6 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
 from typing import TypeVar
 from zoneinfo import ZoneInfo
 
@@ -15,20 +14,15 @@ from coordinator.economy.supply.books import SupplyBooks, payment_key
 from coordinator.economy.supply.module import (
     ADD_PAYMENTS,
     AT_ONCE,
-    SET_COMMUNITY,
     SET_CONNECTIONS,
-    SET_PRICES,
-    SET_SHARES,
     Connections,
     Payments,
-    Shares,
     needed_consent,
 )
-from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Month, Payment, Supply
+from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Payment, Supply
 from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Agreement, proposals
 from coordinator.ledger.machine.state import PROPOSE
 from gridaccord.invoices.ledger import InvoiceError, Ledger
-from gridaccord.invoices.tariffs import TariffFile, read_shares
 
 Request = tuple[str, bytes]
 _T = TypeVar("_T")
@@ -36,34 +30,6 @@ _T = TypeVar("_T")
 
 def _parts(entries: Sequence[_T]) -> Iterator[tuple[_T, ...]]:
     return (tuple(entries[first : first + AT_ONCE]) for first in range(0, len(entries), AT_ONCE))
-
-
-def new_prices(books: SupplyBooks, supplier: str, tariffs: TariffFile, month: Month) -> list[Request]:
-    """Return the price list and the communities that differ from those of the month."""
-    at_s = month.from_s
-    pairs = [
-        (SET_PRICES, tariffs.price_list(at_s), books.price_list(supplier, at_s)),
-        *(
-            (SET_COMMUNITY, tariffs.community(name, supplier, at_s), books.community(name, at_s))
-            for name in tariffs.communities
-        ),
-    ]
-    # Each month gets its own entries, so that a change of one month never reaches another one.
-    return [(kind, wanted.encode()) for kind, wanted, known in pairs if wanted != known]
-
-
-def new_shares(
-    books: SupplyBooks, folder: Path, tariffs: TariffFile, supplies: Mapping[str, Sequence[Supply]], month: Month
-) -> list[Request]:
-    """Return the hourly shares that the chain lacks. Raises GridError."""
-    everybody = [*books.supplies(), *((meter, one) for meter, own in supplies.items() for one in own)]
-    found = []
-    for name, community in tariffs.communities.items():
-        members = {meter for meter, supply in everybody if supply.community == name}
-        if community.shares is not None and members:
-            found += read_shares(folder / community.shares, name, members, month, tariffs.time_zone)
-    new = [one for one in found if one != books.hourly_shares(one.community, one.meter, one.from_s)]
-    return [(SET_SHARES, Shares(part).encode()) for part in _parts(new)]
 
 
 def new_payments(books: SupplyBooks, supplier: str, payments: Sequence[Payment]) -> list[Request]:

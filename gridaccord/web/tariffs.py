@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
+from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.books import SupplyBooks
-from coordinator.economy.supply.records import SharingKey, Supply
+from coordinator.economy.supply.records import FOREVER_S, Item, Supply
+from coordinator.economy.supply.tariffs import MARKET, Component, PriceList, Rate, SharingKey, VatRates
 from coordinator.economy.templates import TEMPLATES
 from gridaccord.web.verify import decimal, money
 
@@ -15,6 +18,16 @@ _OLD_TARIFF = (
 )
 FORMULAS = [(_OLD_TARIFF, "tariff"), *((one.formula, name) for name, one in TEMPLATES.items())]
 """The formulas that have words, with their templates. Contracts keep the formula of the release that drafted them."""
+_SENTENCES = {
+    Item.FROM_COMMUNITY: "You pay {price} per kWh for electricity from the community {community}",
+    Item.TO_COMMUNITY: "You receive {price} per kWh for your surplus that the community uses",
+    Item.FROM_GRID: "You pay {price} per kWh for electricity from the grid",
+    Item.USED: "You pay {price} per kWh for all electricity that you use",
+    Item.TO_GRID: "You receive {price} per kWh for your surplus that goes to the grid",
+    Item.DAYS: "You pay a standing charge of {price} per day",
+    Item.MONTHS: "You pay {price} per month",
+    Item.PEAK: "You pay {price} per kW of each month's highest power",
+}
 
 
 def terms_in_words(books: SupplyBooks, supply: Supply, at_s: int) -> Iterator[str]:
@@ -23,25 +36,46 @@ def terms_in_words(books: SupplyBooks, supply: Supply, at_s: int) -> Iterator[st
     if prices is None or (tariff := prices.tariff(supply.tariff)) is None:
         return
 
-    def per_kwh(price: int) -> str:
-        return f"{money(price, prices.currency)} per kWh"
+    community = books.community(supply.community, at_s) if supply.community else None
+    components = (*tariff.components, *(community.components if community else ()))
+    for item in _SENTENCES:
+        for component in (component for component in components if component.item is item):
+            yield from (_sentence(component, rate, supply, prices, at_s) for rate in component.rates)
+        if community and item is Item.FROM_COMMUNITY:
+            yield _sharing(community.key, supply)
+    for rates, side in ((prices.vat, "pay"), (tariff.credit_vat, "receive")):
+        if (percent := _percent(rates, at_s)) != "0":
+            yield f"VAT of {percent} % is added to what you {side}."
 
-    if supply.community and (community := books.community(supply.community, at_s)):
-        yield f"You pay {per_kwh(community.buy_price)} for electricity from the community {community.name}."
-        yield {
-            SharingKey.BY_USE: "Its members share their surplus every quarter of an hour, in proportion to their use.",
-            SharingKey.FIXED: f"You get up to {decimal(supply.share_ppm * 100)} % of its surplus, if you use it.",
-            SharingKey.BY_HOUR: "You get an agreed share of its surplus for each hour, if you use it.",
-        }[community.key]
-        yield f"You receive {per_kwh(community.sell_price)} for your surplus that the community uses."
-    for rate in tariff.rates:
-        times = (
-            f" ({rate.when.title().replace('-', ' to ')})" if rate.when else " at other times" * (len(tariff.rates) > 1)
-        )
-        yield f"You pay {per_kwh(rate.price)} for electricity from the grid{times}."
-    if tariff.feed_in_price:
-        yield f"You receive {per_kwh(tariff.feed_in_price)} for your surplus that goes to the grid."
-    if tariff.daily_price:
-        yield f"You pay a standing charge of {money(tariff.daily_price, prices.currency)} per day."
-    if prices.vat_ppm:
-        yield f"VAT of {decimal(prices.vat_ppm * 100)} % is added to what you pay."
+
+def _sharing(key: SharingKey, supply: Supply) -> str:
+    return {
+        SharingKey.BY_USE: "Its members share their surplus every quarter of an hour, in proportion to their use.",
+        SharingKey.FIXED: f"You get up to {decimal(supply.share_ppm * 100)} % of its surplus, if you use it.",
+        SharingKey.BY_HOUR: "You get an agreed share of its surplus for each hour, if you use it.",
+        SharingKey.BY_OPERATOR: "The operator of your meter determines your share.",
+    }[key]
+
+
+def _percent(rates: VatRates, at_s: int) -> str:
+    return decimal(100 * next((rate.vat_ppm for rate in reversed(rates) if rate.from_s <= at_s), 0))
+
+
+def _sentence(component: Component, rate: Rate, supply: Supply, prices: PriceList, at_s: int) -> str:
+    price = money(rate.price, prices.currency)
+    if rate.series:
+        source = "the market's price" if rate.series.startswith(MARKET) else "the listed price of the time"
+        margin = f" {'plus' if rate.price > 0 else 'less'} {money(abs(rate.price), prices.currency)}"
+        price = source + (margin if rate.price else "")
+    text = _SENTENCES[component.item].format(price=price, community=supply.community)
+    if rate.when:
+        text += f" ({rate.when.title().replace('-', ' to ')})"
+    elif any(other.when for other in component.rates):
+        text += " at other times"
+    dates_s = {"from": max(rate.from_s, component.from_s), "before": min(rate.until_s, component.until_s)}
+    for word, date_s in dates_s.items():
+        if 0 < date_s < FOREVER_S:
+            text += f", {word} {datetime.fromtimestamp(date_s, ZoneInfo(prices.time_zone)).date()}"
+    if component.vat:
+        text += f", with its own VAT of {_percent(component.vat, at_s)} %"
+    return f"{component.name}: {text}." if component.name else f"{text}."

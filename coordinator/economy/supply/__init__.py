@@ -3,12 +3,17 @@
 It needs no market. A supplier asks for the invoices of a month. Each validator then computes the customers' energy from
 its own copy of the readings. Once a quorum has signalled the same energy, the chain prices it and issues the invoices.
 
-records   tariffs, communities, connections, invoices and payments
-books     their keys in the state
-courses   a register's readings and log, with its operator's amendments
-profiles  the energy of a connection in each quarter-hour, with estimates for gaps
-sharing   divides a community's exports among its members
-pricing   turns a customer's energy into an invoice
-usage     the energy of a supplier's customers in a month
-module    the transactions, and the invariants
+records     connections, invoices and payments
+tariffs     the records of prices: tariffs and communities, and their components
+books       their keys in the state
+courses     a register's readings and log, with its operator's amendments
+profiles    the energy of a connection in each quarter-hour, with estimates for gaps
+registers   first and last readings, and the registers that divide a meter's total
+sharing     divides a community's exports among its members
+rates       chooses the rate of each quarter-hour, by the clock or by register
+series      prices from a supplier's files, and from the chain's market
+pricing     turns a customer's quantities into an invoice
+quantities  the energy, time or peak to which each price applies
+usage       the quantities of a supplier's customers in a period
+module      the transactions, and the invariants
 """

@@ -2,6 +2,7 @@
 
 Key                                        entry
 prices/<supplier> <from_s>                 PriceList
+series/<owner> <from_s><hash>              PriceSeries of a month, by the hash of its name
 community/<name> <from_s>                  Community
 shares/<community> <from_s><meter>         HourlyShares
 connection/<meter>                         Connection
@@ -21,17 +22,16 @@ from dataclasses import dataclass
 
 from coordinator.economy.supply.records import (
     FOREVER_S,
-    Community,
     Connection,
     CustomerAccount,
     HourlyShares,
     Invoice,
     Payment,
-    PriceList,
     Run,
     Supply,
     months_of,
 )
+from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries
 from coordinator.ledger.machine.view import Records, View
 
 NAME = "supply"
@@ -40,6 +40,7 @@ PRICES, COMMUNITY, SHARES, CONNECTION = b"prices/", b"community/", b"shares/", b
 INVOICE, PAYMENT, ACCOUNT, VALID = b"invoice/", b"payment/", b"account/", b"valid/"
 AMENDMENT = b"amendment/"
 ISSUED, RUN = b"issued/", b"run"
+SERIES = b"series/"
 
 
 def key_of(kind: bytes, *names: str) -> bytes:
@@ -49,6 +50,10 @@ def key_of(kind: bytes, *names: str) -> bytes:
 
 def dated_key(kind: bytes, name: str, from_s: int) -> bytes:
     return key_of(kind, name) + from_s.to_bytes(8)
+
+
+def series_key(owner: str, name: str, from_s: int) -> bytes:
+    return dated_key(SERIES, owner, from_s) + hashlib.sha256(name.encode()).digest()[:16]
 
 
 def invoice_key(supplier: str, customer: str, number: int) -> bytes:
@@ -82,6 +87,10 @@ class SupplyBooks:
     def _in_force(self, kind: bytes, name: str, at_s: int) -> bytes | None:
         last = dated_key(kind, name, at_s)
         return max((one for one in self.records.items(key_of(kind, name)) if one[0] <= last), default=(b"", None))[1]
+
+    def series(self, owner: str, name: str, from_s: int) -> PriceSeries | None:
+        """Return the prices of a supplier or manager in the month that begins at a time, or None."""
+        return self.records.find(series_key(owner, name, from_s), PriceSeries)
 
     def hourly_shares(self, community: str, meter: str, from_s: int) -> HourlyShares | None:
         """Return a member's shares in the month that begins at a time, or None."""

@@ -1,6 +1,7 @@
 """The ledger module for supply. Every chain has it from protocol version 3 on.
 
 Transactions  price_list     a supplier's tariffs (`PriceList`)
+              price_series   a month of the prices to which its tariffs or communities refer (`PriceSeries`)
               community      a community's terms, from its manager (`Community`)
               hourly_shares  the shares of some members, from the manager (`Shares`)
               connections    replaces the supplier's contracts for some connections (`Connections`)
@@ -19,6 +20,7 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from typing import Annotated
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.economy.supply.books import (
     ACCOUNT,
     AMENDMENT,
@@ -30,6 +32,7 @@ from coordinator.economy.supply.books import (
     PAYMENT,
     PRICES,
     RUN,
+    SERIES,
     SHARES,
     VALID,
     SupplyBooks,
@@ -37,12 +40,14 @@ from coordinator.economy.supply.books import (
     invoice_key,
     key_of,
     payment_key,
+    series_key,
 )
 from coordinator.economy.supply.courses import Amendment
 from coordinator.economy.supply.pricing import Pricing, Usage
+from coordinator.economy.supply.rates import covers_week
 from coordinator.economy.supply.records import (
     DAY_S,
-    Community,
+    MONTH,
     Connection,
     CustomerAccount,
     HourlyShares,
@@ -50,13 +55,14 @@ from coordinator.economy.supply.records import (
     Item,
     Month,
     Payment,
-    PriceList,
     Run,
     Supply,
+    months_of,
 )
+from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries
 from coordinator.interval.conduct.meter_names import operator_key
 from coordinator.ledger.errors import BooksBroken, Rejected
-from coordinator.ledger.formats.codec import Height, Record, Size
+from coordinator.ledger.formats.codec import Height, Record, Size, has_additions
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import device_of, is_pseudonym
@@ -66,6 +72,7 @@ from coordinator.ledger.machine.view import Context, View
 
 SET_PRICES, SET_COMMUNITY, SET_SHARES, SET_CONNECTIONS = "price_list", "community", "hourly_shares", "connections"
 INVOICE_MONTH, ADD_PAYMENTS, INVOICES = "invoice_month", "payments", "invoices"
+SET_SERIES = "price_series"
 CORRECT_PAYMENTS = "correct_payments"
 AMEND = "amendments"
 SKIP_NUMBERS = "skip_numbers"
@@ -73,7 +80,8 @@ SKIPPED_MAX = 10**9
 AT_ONCE = 250
 """The most entries in one transaction. This bounds the time that a block takes."""
 CONTRACTS_MAX = 20_000
-"""The most contracts in a run. Each needs about 150 kB of every validator's memory."""
+"""The most contracts in a run, times its months. Each needs about 150 kB of every validator's memory."""
+_MONTH_DAYS_MAX = 33
 _RUN_MS = 600_000
 """A run lapses if the validators confirm nothing for this long."""
 
@@ -127,23 +135,42 @@ def _idle_books(context: Context) -> SupplyBooks:
     return books
 
 
-def _set_prices(context: Context, content: bytes) -> None:
-    prices, books = PriceList.decode(content), _idle_books(context)
-    if is_pseudonym(context.signer):
+def _refuse_before_components(view: View, is_new: bool) -> None:
+    """Raise DecodeError for a record that earlier releases cannot decode, while they may be among the validators."""
+    if is_new and not Rule.TARIFF_COMPONENTS.applies(view):
+        raise DecodeError(f"this needs protocol version {Rule.TARIFF_COMPONENTS.since}; raise the chain's version")
+
+
+def _check_supplier(name: str) -> None:
+    if is_pseudonym(name):
         raise Rejected("not_supplier", "invoices cost all validators much work; ask one of them to register your name")
+
+
+def _set_prices(context: Context, content: bytes) -> None:
+    prices = PriceList.decode(content)
+    _refuse_before_components(context.view, has_additions(prices))
+    books = _idle_books(context)
+    _check_supplier(context.signer)
     known = books.price_list(context.signer)
     if known is not None and known.currency != prices.currency and books.last_number(context.signer):
         raise Rejected(
             "other_currency", f"the accounts of {context.signer} are in {known.currency}; keep that currency"
         )
     for tariff in prices.tariffs:
-        if None in tariff.week():
+        if tariff.rates and not covers_week(tariff.rates):
             raise Rejected("no_prices", f"tariff {tariff.name} has no price at some times; add a rate without limits")
     context.records.put(dated_key(PRICES, context.signer, prices.from_s), content)
 
 
+def _set_series(context: Context, content: bytes) -> None:
+    series = PriceSeries.decode(content)
+    _check_supplier(context.signer)
+    _idle_books(context).records.put(series_key(context.signer, series.name, series.from_s), content)
+
+
 def _set_community(context: Context, content: bytes) -> None:
     community = Community.decode(content)
+    _refuse_before_components(context.view, has_additions(community))
     for one in (community, _idle_books(context).community(community.name) or community):
         if one.manager != context.signer:
             raise Rejected("not_manager", f"the community {one.name!r} belongs to {one.manager[:60]!r}")
@@ -194,6 +221,19 @@ def needed_consent(books: SupplyBooks, supply: Supply, known: tuple[Supply, ...]
     return [supply.operator, *([_manager_of(books, supply.community)] if supply.community else [])]
 
 
+def new_run(view: View, supplier: str, month: Month, height: int, until_ms: int = 0) -> Run:
+    """Return a run under the rules that are in force."""
+    return Run(supplier, month, height, until_ms, Rule.TARIFF_COMPONENTS.applies(view))
+
+
+def check_period(books: SupplyBooks, supplier: str, period: str) -> None:
+    """Raise Rejected if a part of a period is invoiced as a period of another length."""
+    for other in books.periods(supplier):
+        if other != period and {*months_of(other)} & {*months_of(period)}:
+            remedy = f"give {other} to correct it, or a period that does not overlap it"
+            raise Rejected("overlaps", f"{period} overlaps {other}, which is invoiced; {remedy}")
+
+
 def check_month(view: View, run: Run, now_s: int) -> None:
     """Raise Rejected unless the validators can compute the invoices of a run."""
     books, month, rules = SupplyBooks.of(view), run.month, reading_rules(view)
@@ -202,25 +242,28 @@ def check_month(view: View, run: Run, now_s: int) -> None:
     if month.from_s - DAY_S < now_s - rules.late_limit_s:
         days = rules.late_limit_s // DAY_S
         raise Rejected("too_late", f"{month.name} is final: this chain keeps readings for {days} days (late_limit_s)")
+    check_period(books, run.supplier, month.name)
     pricing, needed = Pricing(books, run), books.supplies_in(run)
-    if len(needed) > CONTRACTS_MAX:
-        problem = f"{month.name} has {len(needed):,} contracts, but a supplier may have {CONTRACTS_MAX:,}"
+    if len(needed) > (most := CONTRACTS_MAX // len(months_of(month.name))):
+        problem = f"{month.name} has {len(needed):,} contracts, but a supplier may have {most:,}"
         raise Rejected("too_many", f"{problem}; divide them among several folders")
     for tariff, community in sorted({(one.tariff, one.community) for _, one in needed if one.supplier == run.supplier}):
-        pricing.price_of(Item.FROM_GRID, tariff)
+        pricing.tariff(tariff)
         if community:
-            pricing.price_of(Item.FROM_COMMUNITY, community)
+            pricing.community(community)
 
 
 def _invoice_month(context: Context, content: bytes) -> None:
     block = context.block
-    run = Run(context.signer, Month.decode(content), block.height, block.time_ms + _RUN_MS)
+    run = new_run(context.view, context.signer, Month.decode(content), block.height, block.time_ms + _RUN_MS)
+    _refuse_before_components(context.view, not MONTH.fullmatch(run.month.name))
     check_month(_idle_books(context).records.view, run, block.time_ms // 1000)
     context.records.put(RUN, run.encode())
 
 
 def _issue(context: Context, content: bytes) -> None:
     part, books, now_ms = Confirmed.decode(content), SupplyBooks(context.records), context.block.time_ms
+    _refuse_before_components(context.view, any(map(_is_beyond_version_3, part.usages)))
     run = books.open_run(now_ms)
     if run is None or (run.supplier, run.month.name, run.height) != (part.supplier, part.month, part.height):
         raise Rejected("no_run", "these invoices are not asked for any more")
@@ -232,6 +275,11 @@ def _issue(context: Context, content: bytes) -> None:
         context.records.delete(RUN)
     else:
         context.records.put(RUN, replace(run, until_ms=now_ms + _RUN_MS).encode())
+
+
+def _is_beyond_version_3(usage: Usage) -> bool:
+    has_new_items = any(quantity.item > Item.TO_GRID for quantity in usage.quantities)
+    return has_new_items or len(usage.days) > _MONTH_DAYS_MAX or has_additions(replace(usage, days=()))
 
 
 def _add(books: SupplyBooks, invoice: Invoice) -> None:
@@ -253,6 +301,9 @@ def _book(books: SupplyBooks, supplier: str, customer: str, more: CustomerAccoun
 
 def _add_payments(context: Context, content: bytes) -> None:
     books = SupplyBooks(context.records)
+    run = books.open_run(context.block.time_ms)
+    if run is not None and run.has_components and run.supplier == context.signer:
+        raise Rejected("busy", f"the invoices for {run.month.name} are under way and state payments; try again later")
     for payment in Payments.decode(content).payments:
         key = payment_key(context.signer, payment)
         known = context.records.find(key, Payment)
@@ -326,11 +377,12 @@ _HANDLERS = {
 _CORRECTIONS = {CORRECT_PAYMENTS: _correct_payments, AMEND: _amend, SKIP_NUMBERS: _skip_numbers}
 SUPPLY = Module(
     name=NAME,
-    handlers=_HANDLERS | _CORRECTIONS,
+    handlers=_HANDLERS | _CORRECTIONS | {SET_SERIES: _set_series},
     agreements={SET_CONNECTIONS: _set_connections},
     changes={INVOICES: _issue},
     check=_check,
     since=dict.fromkeys((*_HANDLERS, INVOICES), Rule.INVOICES.since)
-    | dict.fromkeys(_CORRECTIONS, Rule.AMENDMENTS.since),
-    dated=(AMENDMENT, INVOICE, PAYMENT, VALID, SHARES),
+    | dict.fromkeys(_CORRECTIONS, Rule.AMENDMENTS.since)
+    | {SET_SERIES: Rule.TARIFF_COMPONENTS.since},
+    dated=(AMENDMENT, INVOICE, PAYMENT, VALID, SHARES, SERIES),
 )

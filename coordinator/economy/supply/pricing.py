@@ -1,44 +1,113 @@
 """Turns a customer's energy into an invoice, and a changed invoice into a credit note.
 
-Each line is rounded by itself, half away from zero. VAT is due on the sum of the charges, and not on energy that the
-customer sells.
+Each line is rounded by itself, half away from zero. VAT is due on the sum of the charges that have the same rate, and
+likewise on the credits.
 """
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated
+from functools import cache, cached_property
+from itertools import product
+from typing import Annotated, ClassVar, NamedTuple
 
 from coordinator.economy.supply.books import SupplyBooks
-from coordinator.economy.supply.records import Day, Id, Invoice, Item, Line, PriceList, Run
+from coordinator.economy.supply.profiles import Calendar
+from coordinator.economy.supply.records import (
+    FOREVER_S,
+    Day,
+    Id,
+    Invoice,
+    Item,
+    Line,
+    Register,
+    Run,
+    Supply,
+    Tax,
+    months_of,
+)
+from coordinator.economy.supply.tariffs import (
+    COMMUNITY_ITEMS,
+    KWH_PER_MWH,
+    Community,
+    Component,
+    PriceList,
+    Rate,
+    Tariff,
+    VatRate,
+    constant,
+)
 from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import Height, Int64, Record, Size, Uint32
+from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Size, Uint32
 
-_WH_PER_KWH = 1000
+_KILO = 1000
+_UNITS_PER_PRICE = {Item.DAYS: 1, Item.MONTHS: PPM}
+
+
+class Basis(NamedTuple):
+    """An item in a tariff or community. `tariff` is given only if it puts VAT on what is sold to the community."""
+
+    item: Item
+    terms: str
+    tariff: str = ""
+
+
+class Charge(NamedTuple):
+    """A rate of a component, for as long as its VAT stays the same. It gives one line for each meter."""
+
+    component: int
+    name: str
+    rate_place: int
+    rate: Rate
+    vat_ppm: int
+    from_s: int
+    until_s: int
 
 
 @dataclass(frozen=True, slots=True)
 class Quantity(Record):
-    """A `Line` without its price. `rate` is the place of a rate in the tariff."""
+    """A `Line` without its price. `rate` is a place in `Pricing.charges`."""
 
+    ADDED: ClassVar[int] = 3
     item: Item
     meter: str
     terms: str
     rate: Uint32
     quantity: Int64
     estimated_wh: Int64
+    worth: Int128 = 0
+    """The sum over all steps of the Wh times the price of the series."""
+    month_ppm: Uint32 = 0
+    tariff: str = ""
+
+    @property
+    def basis(self) -> Basis:
+        return Basis(self.item, self.terms, self.tariff)
+
+    def plus(self, other: Quantity) -> Quantity:
+        return replace(
+            self,
+            quantity=max(self.quantity, other.quantity) if self.item is Item.PEAK else self.quantity + other.quantity,
+            estimated_wh=self.estimated_wh + other.estimated_wh,
+            worth=self.worth + other.worth,
+            month_ppm=self.month_ppm + other.month_ppm,
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class Usage(Record):
-    """What a customer has used in a month. `days` is empty if the customer was not supplied."""
+    """What a customer has used in a period. `days` is empty if the customer was not supplied."""
 
+    ADDED: ClassVar[int] = 1
     customer: Id
     from_s: Height = 0
     until_s: Height = 0
     quantities: tuple[Quantity, ...] = ()
-    days: Annotated[tuple[Day, ...], Size(0, 33)] = ()
+    days: Annotated[tuple[Day, ...], Size(0, 12 * 33)] = ()
+    registers: tuple[Register, ...] = ()
 
 
 class Pricing:
@@ -50,6 +119,63 @@ class Pricing:
         if prices is None:
             raise Rejected("no_prices", f"{run.supplier} has no prices for {run.month.name}; send a price list first")
         self.prices: PriceList = prices
+        self.community = cache(self._community)
+        self.components = cache(self._components)
+        self.charges = cache(self._charges)
+
+    @cached_property
+    def calendar(self) -> Calendar:
+        return Calendar(self._run.month)
+
+    def tariff(self, name: str) -> Tariff:
+        tariff = self.prices.tariff(name)
+        if tariff is None:
+            raise Rejected("no_prices", f"the prices of {self._run.month.name} lack the tariff {name!r}; add it")
+        return tariff
+
+    def _community(self, name: str) -> Community:
+        month = self._run.month
+        community = self._books.community(name, month.from_s)
+        if community is None:
+            raise Rejected("no_prices", f"there is no community {name!r} in {month.name}; send its terms first")
+        return community
+
+    def basis(self, item: Item, supply: Supply) -> Basis:
+        if item not in COMMUNITY_ITEMS:
+            return Basis(item, supply.tariff)
+        has_vat = not item.is_charge and self.tariff(supply.tariff).credit_vat
+        return Basis(item, supply.community, supply.tariff if has_vat else "")
+
+    def owner(self, basis: Basis) -> str:
+        """Return the participant who sets these prices."""
+        return self.community(basis.terms).manager if basis.item in COMMUNITY_ITEMS else self._run.supplier
+
+    def _components(self, basis: Basis) -> list[Component]:
+        """Return the components of an item. Whoever supplies power from the grid also states unpaid feed-in."""
+        terms = self.community(basis.terms) if basis.item in COMMUNITY_ITEMS else self.tariff(basis.terms)
+        components = [component for component in terms.components if component.item is basis.item]
+        if not components and basis.item is Item.TO_GRID and self.tariff(basis.terms).supplies_grid_power:
+            return [constant(Item.TO_GRID, 0)]
+        return components
+
+    def _charges(self, basis: Basis) -> list[Charge]:
+        month = self._run.month
+        spans_s = self.calendar.months_s if basis.item is Item.PEAK else [(month.from_s, month.until_s)]
+        charges = []
+        for number, component in enumerate(self.components(basis)):
+            vat_spans = _vat_spans(component.vat or self._usual_vat(basis))
+            for span_s, (vat, vat_until_s), (place, rate) in product(spans_s, vat_spans, enumerate(component.rates)):
+                from_s = max(span_s[0], vat.from_s, component.from_s, rate.from_s)
+                until_s = min(span_s[1], vat_until_s, component.until_s, rate.until_s)
+                if from_s < until_s:
+                    charges.append(Charge(number, component.name, place, rate, vat.vat_ppm, from_s, until_s))
+        return charges
+
+    def _usual_vat(self, basis: Basis) -> Sequence[VatRate]:
+        if basis.item.is_charge:
+            return self.prices.vat
+        tariff = basis.terms if basis.item is Item.TO_GRID else basis.tariff
+        return (self.tariff(tariff).credit_vat if tariff else ()) or (VatRate(0, 0),)
 
     def documents(self, usage: Usage, number: int, issued_s: int) -> list[Invoice]:
         """Return the credit note and the invoice that are due for a customer, numbered from `number` on.
@@ -58,16 +184,57 @@ class Pricing:
         """
         old = self._books.valid_invoice(self._run.supplier, self._run.month.name, usage.customer)
         new = self._invoice(usage, number, issued_s) if usage.days else None
+        if old is not None and new is not None and self._essence(old) == self._essence(new):
+            return []
+        if new is not None and self._run.has_components:
+            new = replace(new, paid=self._paid(usage.customer, old))
         if old is None:
             return [] if new is None else [new]
-        if new is not None and _essence(old) == _essence(new):
-            return []
         note = _credit_note(old, number, issued_s)
         return [note] if new is None else [note, replace(new, number=number + 1, replaces=old.number)]
 
+    def _essence(self, invoice: Invoice) -> object:
+        lines = [
+            (line.item, line.meter, line.terms, line.name, line.when, 0 if line.is_mean else line.price, line.amount)
+            for line in invoice.lines
+            if line.amount
+        ]
+        content = (sorted(lines), invoice.sender) if self._run.has_components else lines
+        return invoice.from_s, invoice.until_s, content, invoice.vat, invoice.is_estimated
+
+    def _paid(self, customer: str, replaced: Invoice | None) -> int:
+        """Return the payments that count towards an invoice. They settle the invoices of earlier periods first.
+
+        Payments after the period are instalments for the next one, unless they were made for the replaced invoice.
+        """
+        supplier = self._run.supplier
+        month = self._run.month
+        account = self._books.account(supplier, customer)
+        if account.paid <= 0:
+            return 0
+        not_earlier = (self._books.valid_invoice(supplier, name, customer) for name in self._periods_from_now)
+        invoiced_before = account.invoiced - sum(invoice.total for invoice in not_earlier if invoice)
+        payments = self._books.payments(supplier, customer)
+        paid_before = sum(payment.amount for payment in payments if payment.paid_s < month.from_s)
+        paid_within = sum(payment.amount for payment in payments if month.from_s <= payment.paid_s < month.until_s)
+        meant = max(max(0, paid_before - invoiced_before) + paid_within, replaced.total if replaced else 0)
+        return max(0, min(meant, account.paid - invoiced_before, account.paid))
+
+    @cached_property
+    def _periods_from_now(self) -> list[str]:
+        months = months_of(self._run.month.name)
+        return [name for name in self._books.periods(self._run.supplier) if months_of(name) >= months]
+
     def _invoice(self, usage: Usage, number: int, issued_s: int) -> Invoice:
-        run, prices, lines = self._run, self.prices, tuple(map(self._line, usage.quantities))
-        vat = self._rounded(sum(line.amount for line in lines if line.item.is_charge) * prices.vat_ppm, PPM)
+        run = self._run
+        prices = self.prices
+        lines = [self._line(quantity, usage) for quantity in usage.quantities]
+        taxes = self._taxes(lines)
+        vat = sum(tax.vat for tax in taxes)
+        exact_total = sum(line.amount for line in lines) + vat
+        total = _rounded(exact_total, 1, prices.total_rounding or 1)
+        if total != exact_total:
+            lines.append(Line(Item.ROUNDING, "", "", "", 0, 0, 0, total - exact_total))
         return Invoice(
             number=number,
             supplier=run.supplier,
@@ -84,39 +251,70 @@ class Pricing:
             time_zone=prices.time_zone,
             vat_ppm=prices.vat_ppm,
             vat=vat,
-            total=sum(line.amount for line in lines) + vat,
-            lines=lines,
+            total=total,
+            lines=tuple(lines),
             days=usage.days,
+            taxes=taxes if any(line.vat_ppm is not None for line in lines) else (),
+            registers=usage.registers,
         )
 
-    def _line(self, one: Quantity) -> Line:
-        price, when = self.price_of(one.item, one.terms, one.rate)
-        amount = self._rounded(one.quantity * price, 1 if one.item is Item.DAYS else _WH_PER_KWH)
-        return Line(one.item, one.meter, one.terms, when, one.quantity, one.estimated_wh, price, amount)
+    def _taxes(self, lines: Sequence[Line]) -> tuple[Tax, ...]:
+        nets = Counter[tuple[bool, int]]()
+        for line in lines:
+            if line.item.is_charge or line.vat_ppm:
+                vat_ppm = self.prices.vat_ppm if line.vat_ppm is None else line.vat_ppm
+                nets[not line.item.is_charge, vat_ppm] += line.amount
+        return tuple(
+            Tax(vat_ppm, net, _rounded(net * vat_ppm, PPM, self.prices.rounding))
+            for (_, vat_ppm), net in sorted(nets.items())
+        )
 
-    def price_of(self, item: Item, terms: str, rate: int = 0) -> tuple[int, str]:
-        """Return the price of an item in a tariff or community, and the times at which it applies."""
-        month = self._run.month
-        if item in (Item.FROM_COMMUNITY, Item.TO_COMMUNITY):
-            community = self._books.community(terms, month.from_s)
-            if community is None:
-                raise Rejected("no_prices", f"there is no community {terms!r} in {month.name}; send its terms first")
-            return community.buy_price if item.is_charge else -community.sell_price, ""
-        tariff = self.prices.tariff(terms)
-        if tariff is None or rate >= len(tariff.rates):
-            raise Rejected("no_prices", f"the prices of {month.name} lack the tariff {terms!r}; add it")
-        if item is Item.FROM_GRID:
-            return tariff.rates[rate].price, tariff.rates[rate].when
-        return tariff.daily_price if item.is_charge else -tariff.feed_in_price, ""
+    def _line(self, measured: Quantity, usage: Usage) -> Line:
+        item = measured.item
+        charge = self._charge_of(measured)
+        sign = 1 if item.is_charge else -1
+        worth = sign * (measured.quantity * charge.rate.price * KWH_PER_MWH + measured.worth)
+        divisor = _UNITS_PER_PRICE.get(item, _KILO) * KWH_PER_MWH * PPM
+        amount = _rounded(worth * (measured.month_ppm if item is Item.PEAK else PPM), divisor, self.prices.rounding)
+        is_mean = bool(charge.rate.series) and measured.quantity > 0
+        price = _rounded(worth, measured.quantity * KWH_PER_MWH, 1) if is_mean else sign * charge.rate.price
+        is_part = self._run.has_components and (charge.from_s > usage.from_s or charge.until_s < usage.until_s)
+        return Line(
+            item=item,
+            meter=measured.meter,
+            terms=measured.terms,
+            when=charge.rate.when,
+            quantity=measured.quantity,
+            estimated_wh=measured.estimated_wh,
+            price=price,
+            amount=amount,
+            name=charge.name,
+            vat_ppm=None if charge.vat_ppm == self.prices.vat_ppm * item.is_charge else charge.vat_ppm,
+            from_s=max(charge.from_s, usage.from_s) if is_part else 0,
+            until_s=min(charge.until_s, usage.until_s) if is_part else 0,
+            is_mean=is_mean,
+            month_ppm=measured.month_ppm,
+        )
 
-    def _rounded(self, amount: int, divisor: int) -> int:
-        unit = divisor * self.prices.rounding
-        return (2 * abs(amount) + unit) // (2 * unit) * self.prices.rounding * (-1 if amount < 0 else 1)
+    def _charge_of(self, measured: Quantity) -> Charge:
+        charges = self.charges(measured.basis)
+        if measured.rate < len(charges):
+            return charges[measured.rate]
+        # Protocol version 3 ignores the rate of an item that has one price, and takes days without a standing charge.
+        if not self._run.has_components and (
+            measured.item in COMMUNITY_ITEMS or measured.rate < len(self.tariff(measured.terms).rates)
+        ):
+            return charges[0] if charges else Charge(0, "", 0, Rate(0), self.prices.vat_ppm, 0, FOREVER_S)
+        raise Rejected("no_prices", f"{measured.terms!r} has no such price in {self._run.month.name}")
 
 
-def _essence(invoice: Invoice) -> object:
-    lines = [replace(line, quantity=0, estimated_wh=0) for line in invoice.lines if line.amount]
-    return invoice.from_s, invoice.until_s, lines, invoice.vat, invoice.is_estimated
+def _vat_spans(rates: Sequence[VatRate]) -> Iterator[tuple[VatRate, int]]:
+    return zip(rates, [*(rate.from_s for rate in rates[1:]), FOREVER_S], strict=True)
+
+
+def _rounded(amount: int, divisor: int, rounding: int) -> int:
+    unit = divisor * rounding
+    return (2 * abs(amount) + unit) // (2 * unit) * rounding * (-1 if amount < 0 else 1)
 
 
 def _credit_note(invoice: Invoice, number: int, issued_s: int) -> Invoice:
@@ -124,5 +322,6 @@ def _credit_note(invoice: Invoice, number: int, issued_s: int) -> Invoice:
         replace(line, quantity=-line.quantity, estimated_wh=-line.estimated_wh, amount=-line.amount)
         for line in invoice.lines
     )
-    negated = replace(invoice, vat=-invoice.vat, total=-invoice.total, lines=lines)
+    taxes = tuple(Tax(tax.vat_ppm, -tax.net, -tax.vat) for tax in invoice.taxes)
+    negated = replace(invoice, vat=-invoice.vat, total=-invoice.total, lines=lines, taxes=taxes, paid=0)
     return replace(negated, number=number, issued_s=issued_s, cancels=invoice.number, replaces=0)

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 
 import numpy as np
 
 from coordinator.economy.supply.courses import SUBSTITUTE_ENERGY, UNKNOWN, Course
-from coordinator.economy.supply.records import DAY_S, HOUR_S, STEP_S, Month
-from coordinator.economy.terms import offset_at
+from coordinator.economy.supply.records import DAY_S, HOUR_S, STEP_S, Month, months_of
+from coordinator.economy.terms import PPM, offset_at
 from coordinator.ledger.machine.meter_log import Life
 from topology.arrays import BoolArray, IntArray
 
@@ -24,7 +25,7 @@ _THURSDAY = 3
 
 
 class Calendar:
-    """The steps of a month. `days` numbers their local days from 0, and `of_week` counts steps from Monday on."""
+    """The steps of a period. `days` numbers their local days from 0, and `of_week` counts steps from Monday on."""
 
     def __init__(self, month: Month) -> None:
         self.edges_s: IntArray = np.arange(month.from_s, month.until_s + 1, STEP_S)
@@ -32,9 +33,27 @@ class Calendar:
         self.days: IntArray = np.maximum.accumulate(local_s // DAY_S - local_s[0] // DAY_S)
         self.of_week: IntArray = (local_s // STEP_S + _THURSDAY * STEPS_PER_DAY) % (7 * STEPS_PER_DAY)
         self.begins_day: BoolArray = np.diff(self.days, prepend=-1) > 0
+        self._local_s = local_s
+        self.dates: IntArray = self.days + local_s[0] // DAY_S
+        """The local days since 1970."""
+        months = self.dates.astype("datetime64[D]").astype("datetime64[M]")
+        firsts, nexts = np.array([months, months + 1]).astype("datetime64[D]").astype(np.int64)
+        day = self.dates - firsts + 1
+        self.of_year: IntArray = (months.astype(np.int64) % 12 + 1) * 100 + day
+        """100 * month + day"""
+        lengths = nexts - firsts
+        self.month_ppm: IntArray = (day * PPM // lengths - (day - 1) * PPM // lengths) * self.begins_day
+        """Each day's part of its month, at the day's first step."""
+        inner_s = self.edges_s[1:-1][np.diff(firsts) > 0].tolist() if len(months_of(month.name)) > 1 else []
+        self.months_s: list[tuple[int, int]] = list(pairwise([month.from_s, *inner_s, month.until_s]))
+        """The start and the end of each month."""
 
     def __len__(self) -> int:
         return len(self.days)
+
+    def text(self, step: int) -> str:
+        """Return the local time at which a step begins."""
+        return str(np.datetime64(int(self._local_s[step]) // 60, "m")).replace("T", " ")
 
     def steps(self, from_s: int, until_s: int) -> slice:
         """Return the month's steps between two times."""

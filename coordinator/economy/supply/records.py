@@ -1,4 +1,4 @@
-"""The records of supply: tariffs, communities, connections, invoices and payments.
+"""The records of supply: connections, invoices and payments.
 
 Money is in micro-units, and prices are in micro-units per kWh or per day: 0.31 EUR is 310000. A positive amount is one
 that the customer owes. A customer is known by the supplier's id for it, and needs no key. Names and addresses of
@@ -19,8 +19,6 @@ from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Size
 
 STEP_S, HOUR_S, DAY_S, DAY_MINUTES = 900, 3600, 86_400, 1440
 """Energy is shared and priced in steps of a quarter of an hour."""
-WEEKDAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
-EVERY_DAY = 2 ** len(WEEKDAYS) - 1
 FOREVER_S = LAST_S
 ID_BYTES, METER_BYTES, TEXT_BYTES, PRICE_MAX = 40, 38, 400, 10**12
 MONTH = re.compile(r"\d{4}-(0[1-9]|1[0-2])", re.ASCII)
@@ -58,119 +56,10 @@ def meter_of_part(device: str) -> str | None:
     return match[1] if match else None
 
 
-def _check_ids(*ids: str) -> None:
+def check_ids(*ids: str) -> None:
     for one in ids:
         if not one.isprintable():
             raise DecodeError(f"{one!r} has a control character; remove it")
-
-
-def _check_prices(*prices: int) -> None:
-    if any(abs(price) > PRICE_MAX for price in prices):
-        raise DecodeError(f"a price is beyond {PRICE_MAX} micro-units; check its unit")
-
-
-@dataclass(frozen=True, slots=True)
-class Rate(Record):
-    """The price of a kWh at some local times. The times may span midnight. Bit 0 of `weekdays` is Monday."""
-
-    price: Int64
-    from_minute: Uint32 = 0
-    until_minute: Uint32 = DAY_MINUTES
-    weekdays: Uint32 = EVERY_DAY
-
-    @property
-    def when(self) -> str:
-        """The times as text, such as `mon, tue 07:00-22:00`. It is empty if the rate has no limits."""
-        days = [day for bit, day in enumerate(WEEKDAYS) if self.weekdays >> bit & 1 and self.weekdays != EVERY_DAY]
-        hours = "-".join(f"{minute // 60:02}:{minute % 60:02}" for minute in (self.from_minute, self.until_minute))
-        return f"{', '.join(days)} {'' if hours == '00:00-24:00' else hours}".strip()
-
-    def applies(self, weekday: int, minute: int) -> bool:
-        """Return whether the rate covers a local time. Monday is 0."""
-        has_begun, has_ended = minute >= self.from_minute, minute >= self.until_minute
-        is_within = has_begun and not has_ended if self.from_minute < self.until_minute else has_begun or not has_ended
-        return is_within and bool(self.weekdays >> weekday & 1)
-
-    def check(self) -> None:
-        _check_prices(self.price)
-        minutes = self.from_minute, self.until_minute
-        if any(one > DAY_MINUTES or one * 60 % STEP_S for one in minutes) or len({*minutes}) == 1:
-            raise DecodeError("a rate must begin and end at two different quarters of an hour")
-        if not 0 < self.weekdays <= EVERY_DAY:
-            raise DecodeError("a rate must apply on at least one of the seven weekdays")
-
-
-@dataclass(frozen=True, slots=True)
-class Tariff(Record):
-    """The prices of energy from and to the grid. The first rate that covers a time applies."""
-
-    name: Id
-    rates: Annotated[tuple[Rate, ...], Size(1, 96)]
-    feed_in_price: Int64 = 0
-    daily_price: Int64 = 0
-
-    def rate_at(self, weekday: int, minute: int) -> int | None:
-        """Return the place of the rate that applies at a local time, or None."""
-        return next((place for place, rate in enumerate(self.rates) if rate.applies(weekday, minute)), None)
-
-    def week(self) -> list[int | None]:
-        """Return `rate_at` for each step of a week, from Monday on."""
-        return [self.rate_at(day, minute) for day in range(7) for minute in range(0, DAY_MINUTES, STEP_S // 60)]
-
-    def check(self) -> None:
-        _check_ids(self.name)
-        _check_prices(self.feed_in_price, self.daily_price)
-
-
-@dataclass(frozen=True, slots=True)
-class PriceList(Record):
-    """A supplier's tariffs, for the months that begin at `from_s` or later.
-
-    Amounts are rounded to multiples of `rounding`. `sender` has the supplier's name, address and bank account.
-    """
-
-    from_s: Height
-    currency: Annotated[str, Size(1, 16)]
-    time_zone: Annotated[str, Size(1, 64)]
-    vat_ppm: Uint32
-    tariffs: Annotated[tuple[Tariff, ...], Size(1, 64)]
-    rounding: Uint32 = 10_000
-    sender: Text = ""
-
-    def tariff(self, name: str) -> Tariff | None:
-        return next((one for one in self.tariffs if one.name == name), None)
-
-    def check(self) -> None:
-        check_ascending([one.name for one in self.tariffs], "the names of tariffs")
-        if self.vat_ppm > PPM or not self.rounding:
-            raise DecodeError("VAT may be at most 100 %, and amounts must be rounded to at least one micro-unit")
-
-
-class SharingKey(IntEnum):
-    """How a community divides its members' exports. Nobody gets more than it uses in the same step."""
-
-    BY_USE = 1
-    """In proportion to each member's use."""
-    FIXED = 2
-    """By `Supply.share_ppm`. An unused share goes to the grid."""
-    BY_HOUR = 3
-    """Like FIXED, but by `HourlyShares`."""
-
-
-@dataclass(frozen=True, slots=True)
-class Community(Record):
-    """An energy community, for the months that begin at `from_s` or later. Its members name it in their `Supply`."""
-
-    name: Id
-    manager: str
-    from_s: Height
-    key: SharingKey
-    buy_price: Int64
-    sell_price: Int64
-
-    def check(self) -> None:
-        _check_ids(self.name)
-        _check_prices(self.buy_price, self.sell_price)
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +98,7 @@ class Supply(Record):
         return is_within and replace(self, from_s=other.from_s, until_s=other.until_s) == other
 
     def check(self) -> None:
-        _check_ids(self.customer, self.tariff, self.community)
+        check_ids(self.customer, self.tariff, self.community)
         if not self.from_s < self.until_s <= FOREVER_S or self.from_s % STEP_S or self.until_s % STEP_S:
             raise DecodeError("a supply must end after it begins, and both times must be quarters of an hour")
         if self.share_ppm > PPM:
@@ -388,7 +277,7 @@ class Payment(Record):
     amount: Int64
 
     def check(self) -> None:
-        _check_ids(self.customer, self.reference)
+        check_ids(self.customer, self.reference)
         if self.paid_s >= LAST_S:
             raise DecodeError("paid_s: the time must be before the year 9999")
 
@@ -433,7 +322,10 @@ class Run(Record):
     The request lapses at `until_ms`. Until it is done or has lapsed, no terms of supply can change.
     """
 
+    ADDED: ClassVar[int] = 1
     supplier: str
     month: Month
     height: Height
     until_ms: Height
+    has_components: bool = False
+    """Whether `Rule.TARIFF_COMPONENTS` applied when the run began."""

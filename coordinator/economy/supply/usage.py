@@ -4,19 +4,36 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 
 import numpy as np
 
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.courses import Registers, read_courses
-from coordinator.economy.supply.pricing import Pricing, Quantity, Usage
+from coordinator.economy.supply.pricing import Basis, Pricing, Quantity, Usage
 from coordinator.economy.supply.profiles import Calendar, Profile, register_profile, total_profile
-from coordinator.economy.supply.records import HOUR_S, STEP_S, Day, Item, Run, SharingKey, Supply, Tariff
+from coordinator.economy.supply.quantities import Measuring, Metered
+from coordinator.economy.supply.records import (
+    ENERGIES,
+    HOUR_S,
+    PARTS,
+    SHARED,
+    STEP_S,
+    Day,
+    Item,
+    Register,
+    Run,
+    Supply,
+    part_device,
+)
+from coordinator.economy.supply.registers import first_and_last, parts_by_owner, within
 from coordinator.economy.supply.sharing import share
+from coordinator.economy.supply.tariffs import SharingKey
 from coordinator.interval.metering.energy import meters_by_owner
+from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import View
-from topology.arrays import BoolArray, IntArray
+from topology.arrays import IntArray
+from topology.validation import counted
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +56,17 @@ class _Flows:
     steps: slice
     imports: Profile
     exports: Profile
+    parts: dict[str, Profile]
+    """The registers that divide the totals, by `part_device`."""
+    registers: list[Register]
     bought_wh: IntArray | int = 0
     sold_wh: IntArray | int = 0
+
+    def metered(self, *, is_export: bool) -> Metered:
+        total = self.exports if is_export else self.imports
+        parts = ((name, self.parts.get(part_device(self.meter, name, is_export=is_export))) for name in PARTS)
+        rates = {name: part for name, part in parts if name != SHARED and part and part.energy_wh.any()}
+        return Metered(self.meter, self.supply, self.steps, total.energy_wh, total, rates)
 
 
 @dataclass(slots=True)
@@ -49,12 +75,16 @@ class MonthUsage:
 
     usages: list[Usage] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
 
 
 def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
-    """Return what the customers of a run have used. Raises Rejected if the supplier has no prices."""
-    books, month, calendar = SupplyBooks.of(view), run.month, Calendar(run.month)
-    tariffs = {one.name: (one, np.array(one.week())[calendar.of_week]) for one in Pricing(books, run).prices.tariffs}
+    """Return what the customers of a run have used. Raises Rejected if a price is missing."""
+    books = SupplyBooks.of(view)
+    month = run.month
+    pricing = Pricing(books, run)
+    calendar = pricing.calendar
+    measuring = Measuring(books, pricing)
     flows = list(_flows(view, books.supplies_in(run), run, calendar, registers))
     members: defaultdict[str, list[_Flows]] = defaultdict(list)
     by_customer: dict[str, list[_Flows]] = {name: [] for name in books.valid_numbers(run.supplier, month.name)}
@@ -62,10 +92,11 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
         members[one.supply.community].append(one)
         if one.supply.supplier == run.supplier:
             by_customer.setdefault(one.supply.customer, []).append(one)
-    for name in members.keys() - {""}:
-        _share(books, name, members[name], calendar)
-    usages = [_usage(customer, own, tariffs, calendar) for customer, own in sorted(by_customer.items())]
-    return MonthUsage(usages, [gap for one in flows if (gap := _gap(one, calendar))])
+    for name in sorted(members.keys() - {""}):
+        _share(books, name, members[name], calendar, measuring)
+    usages = [_usage(customer, own, measuring, calendar) for customer, own in sorted(by_customer.items())]
+    warnings = [f"{counted('meters', sorted(meters))}: {text}" for text, meters in measuring.warnings.items()]
+    return MonthUsage(usages, [gap for one in flows if (gap := _gap(one, calendar))], warnings)
 
 
 def _flows(
@@ -73,10 +104,20 @@ def _flows(
 ) -> Iterator[_Flows]:
     meters = meters_by_owner(view)
     own = [[one for point in meters.get((meter, supply.operator), ()) for one in point] for meter, supply in supplies]
-    devices, profiles = sorted({one.device for found in own for one in found}), {}
+    parts = parts_by_owner(view) if run.has_components else {}
+    contracts = defaultdict[str, list[tuple[str, Supply]]](list)
+    for (meter, supply), totals in zip(supplies, own, strict=True):
+        for device in (*(total.device for total in totals), *parts.get((meter, supply.operator), ())):
+            contracts[device].append((meter, supply))
+    devices = sorted(contracts)
+    profiles = {}
+    readings = defaultdict[tuple[str, Supply], list[Register]](list)
     for name, life, course in read_courses(view, devices, run.month.from_s, run.month.until_s, run.height, registers):
         if profile := register_profile(life, course, calendar):
             profiles[name] = profile
+        for meter, supply in contracts[name] if run.has_components else ():
+            from_s = max(supply.from_s, run.month.from_s)
+            readings[meter, supply] += first_and_last(name, course, from_s, min(supply.until_s, run.month.until_s))
     for (meter, supply), found in zip(supplies, own, strict=True):
         taken, given = (
             [profiles[one.device] for one in found if one.sign == sign and one.device in profiles] for sign in (-1, 1)
@@ -86,7 +127,14 @@ def _flows(
             total_profile(taken, calendar, not only_exports),
             total_profile(given, calendar, only_exports),
         )
-        yield _Flows(meter, supply, steps, _part(imports, steps), _part(exports, steps))
+        dividing = {
+            device: _part(total_profile([profiles[device]], calendar, is_needed=True), steps)
+            for device in parts.get((meter, supply.operator), ())
+            if device in profiles
+        }
+        yield _Flows(
+            meter, supply, steps, _part(imports, steps), _part(exports, steps), dividing, readings[meter, supply]
+        )
 
 
 def _part(profile: Profile, steps: slice) -> Profile:
@@ -107,11 +155,16 @@ def _gap(flows: _Flows, calendar: Calendar) -> Gap | None:
     return Gap(flows.meter, starts_s[0], starts_s[-1] + STEP_S, len(starts_s), is_total) if starts_s else None
 
 
-def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: Calendar) -> None:
+def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: Calendar, measuring: Measuring) -> None:
     """Set what each member has bought and sold. A connection keeps its place when its customer changes."""
     from_s = int(calendar.edges_s[0])
     community = books.community(name, from_s)
     if community is None:
+        return
+    if community.key is SharingKey.BY_OPERATOR:
+        for member in members:
+            member.bought_wh, member.imports = _assigned(member, measuring, is_export=False)
+            member.sold_wh, member.exports = _assigned(member, measuring, is_export=True)
         return
     places = {meter: place for place, meter in enumerate(dict.fromkeys(one.meter for one in members))}
     imports_wh, exports_wh = np.zeros((2, len(calendar), len(places)), np.int64)
@@ -121,67 +174,74 @@ def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: C
         imports_wh[own], exports_wh[own] = one.imports.energy_wh, one.exports.energy_wh
         if shares_ppm is not None and community.key is SharingKey.FIXED:
             shares_ppm[own] = one.supply.share_ppm
-        elif shares_ppm is not None and (hourly := books.hourly_shares(name, one.meter, from_s)):
-            hours = (calendar.edges_s[one.steps] - from_s) // HOUR_S
-            shares_ppm[own] = np.array([*hourly.shares_ppm, 0])[np.minimum(hours, len(hourly.shares_ppm))]
+        elif shares_ppm is not None:
+            shares_ppm[own] = _hourly_shares_ppm(books, name, one.meter, calendar)[one.steps]
     bought_wh, sold_wh = share(imports_wh, exports_wh, shares_ppm)
     for one in members:
         one.bought_wh, one.sold_wh = bought_wh[one.steps, places[one.meter]], sold_wh[one.steps, places[one.meter]]
 
 
-def _usage(
-    customer: str, contracts: Sequence[_Flows], tariffs: dict[str, tuple[Tariff, IntArray]], calendar: Calendar
-) -> Usage:
-    """Add up a customer's contracts. `tariffs` has each tariff with the place of its rate in each step."""
+def _hourly_shares_ppm(books: SupplyBooks, community: str, meter: str, calendar: Calendar) -> IntArray:
+    months = []
+    for from_s, until_s in calendar.months_s:
+        hourly = books.hourly_shares(community, meter, from_s)
+        shares_ppm = np.array([*(hourly.shares_ppm if hourly else ()), 0])
+        months.append(shares_ppm.take(np.arange(0, until_s - from_s, STEP_S) // HOUR_S, mode="clip"))
+    return np.concatenate(months)
+
+
+def _assigned(member: _Flows, measuring: Measuring, *, is_export: bool) -> tuple[IntArray | int, Profile]:
+    """Return the energy that the meter's operator assigns to the community, and the total with the gaps of both."""
+    total = member.exports if is_export else member.imports
+    direction = "export" if is_export else "import"
+    shared = member.parts.get(part_device(member.meter, SHARED, is_export=is_export))
+    if not total.energy_wh.any():
+        return 0, total
+    if shared is None:
+        problem = f"the key by_operator needs the shared part of the {direction} of {member.meter}"
+        raise Rejected("unshared", f"{problem}; add a column `{direction} shared kWh` to its files, which may be 0")
+    shared_wh = within(shared.energy_wh, total.energy_wh)
+    if shared_wh.sum() < shared.energy_wh.sum() * 99 // 100:
+        measuring.warn(member.meter, f"the shared energy exceeds the {direction}, and is cut to it; check the files")
+    is_substitute = total.is_substitute | shared.is_substitute
+    return shared_wh, replace(total, is_unknown=total.is_unknown | shared.is_unknown, is_substitute=is_substitute)
+
+
+def _items(flows: _Flows) -> dict[Item, Metered]:
+    imports = flows.metered(is_export=False)
+    exports = flows.metered(is_export=True)
+    items = dict.fromkeys((Item.USED, Item.DAYS, Item.MONTHS, Item.PEAK), imports)
+    for whole, shared_wh, of_grid, of_community in (
+        (imports, flows.bought_wh, Item.FROM_GRID, Item.FROM_COMMUNITY),
+        (exports, flows.sold_wh, Item.TO_GRID, Item.TO_COMMUNITY),
+    ):
+        items[of_grid] = replace(whole, energy_wh=whole.energy_wh - shared_wh)
+        if flows.supply.community:
+            items[of_community] = replace(whole, energy_wh=np.broadcast_to(shared_wh, len(whole.energy_wh)))
+    return items
+
+
+def _usage(customer: str, contracts: Sequence[_Flows], measuring: Measuring, calendar: Calendar) -> Usage:
+    """Add up a customer's contracts."""
     if not contracts:
         return Usage(customer)
-    lines: dict[tuple[str, Item, str, int], Quantity] = {}
-    daily = np.zeros((5, calendar.days[-1] + 1), np.int64)
-
-    def add(line: Quantity) -> None:
-        key = line.meter, line.item, line.terms, line.rate
-        if known := lines.get(key):
-            line = replace(
-                line, quantity=known.quantity + line.quantity, estimated_wh=known.estimated_wh + line.estimated_wh
-            )
-        if line.quantity:
-            lines[key] = line
-
-    for one in contracts:
-        (tariff, rates), community = tariffs[one.supply.tariff], one.supply.community
-        rates, days, is_shared = rates[one.steps], calendar.days[one.steps], bool(community)
-        taken_estimated = _estimated(one.imports, is_shared | (np.diff(rates) != 0))
-        given_estimated = _estimated(one.exports, is_shared)
-        parts = (
-            (Item.FROM_GRID, tariff.name, one.imports.energy_wh - one.bought_wh, taken_estimated),
-            (Item.FROM_COMMUNITY, community, np.broadcast_to(one.bought_wh, len(days)), taken_estimated),
-            (Item.TO_COMMUNITY, community, np.broadcast_to(one.sold_wh, len(days)), given_estimated),
-            (Item.TO_GRID, tariff.name, one.exports.energy_wh - one.sold_wh, given_estimated),
-        )
-        for row, (item, terms, energy_wh, is_estimated) in enumerate(parts):
-            np.add.at(daily[row], days, energy_wh)
-            for rate in range(len(tariff.rates) if item is Item.FROM_GRID else 1):
-                own_wh = energy_wh * (rates == rate) if item is Item.FROM_GRID else energy_wh
-                add(Quantity(item, one.meter, terms, rate, int(own_wh.sum()), int(own_wh[is_estimated].sum())))
-        daily[-1, days[taken_estimated | given_estimated]] = 1
-        if tariff.daily_price:
-            add(Quantity(Item.DAYS, one.meter, tariff.name, 0, int(calendar.begins_day[one.steps].sum()), 0))
+    lines: dict[tuple[str, Basis, int], Quantity] = {}
+    daily = np.zeros((len(ENERGIES) + 1, calendar.days[-1] + 1), np.int64)
+    for contract in contracts:
+        measuring.check_supplied(contract.supply, contract.steps)
+        days = calendar.days[contract.steps]
+        is_estimated = np.zeros(len(days), np.bool_)
+        for item, metered in _items(contract).items():
+            if item in ENERGIES:
+                np.add.at(daily[ENERGIES.index(item)], days, metered.energy_wh)
+            for line in measuring.quantities(item, metered, is_estimated):
+                key = line.meter, line.basis, line.rate
+                lines[key] = lines[key].plus(line) if key in lines else line
+        daily[-1, days[is_estimated]] = 1
     first, last = min(one.steps.start for one in contracts), max(one.steps.stop for one in contracts)
     chart = tuple(
         Day(taken, bought, sold, given, bool(marked)) for taken, bought, sold, given, marked in daily.T.tolist()
     )
-    quantities = tuple(line for _, line in sorted(lines.items()))
-    return Usage(customer, int(calendar.edges_s[first]), int(calendar.edges_s[last]), quantities, chart)
-
-
-def _estimated(profile: Profile, changes_price: BoolArray | bool) -> BoolArray:
-    """Return the steps whose energy is unknown, or is spread between two marks across a change of price or customer.
-
-    `changes_price` has an entry for each edge between two steps.
-    """
-    matters = np.ones_like(profile.is_guessed)
-    matters[1:-1] = changes_price
-    spans = np.cumsum(~profile.is_guessed)
-    is_spread = np.isin(spans[:-1], spans[profile.is_guessed & matters])
-    found: BoolArray = profile.is_unknown | profile.is_substitute | is_spread
-    return found
+    quantities = tuple(line for _, line in sorted(lines.items()) if line.quantity)
+    registers = sorted({register for contract in contracts for register in contract.registers}, key=astuple)
+    return Usage(customer, int(calendar.edges_s[first]), int(calendar.edges_s[last]), quantities, chart, (*registers,))

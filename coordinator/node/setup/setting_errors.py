@@ -75,6 +75,8 @@ def _problem(error: ErrorDetails, place: tuple[int | str, ...], kind: type[BaseM
         return f"{value} is not allowed; give {words} {context[name]:.15g}"
     if error_type == "too_short":
         return f"has {context['actual_length']} entries; give at least {context['min_length']}"
+    if error_type == "too_long":
+        return f"has too many entries; give at most {context['max_length']}"
     if error_type == "string_pattern_mismatch":
         return f"{value} is not {_FORMS.get(context['pattern'], 'in the form ' + context['pattern'])}"
     wanted = _WANTED.get(error_type.partition("_")[0], "a valid value")
@@ -85,7 +87,11 @@ def _place(error: ErrorDetails, content: Any) -> tuple[int | str, ...]:
     """Return the path to the error as keys and list positions. Omit the type names that pydantic adds for unions."""
     place: list[int | str] = []
     for part in error["loc"]:
-        if part in content if isinstance(content, Mapping) else isinstance(part, int):
+        if (
+            part in content
+            if isinstance(content, Mapping)
+            else isinstance(part, int) and isinstance(content, list | tuple)
+        ):
             content = content[part]
         elif error["type"] != "missing":
             break

@@ -5,9 +5,13 @@ from __future__ import annotations
 import pytest
 
 from benchmarks.street import TARIFFS
-from coordinator.economy.supply.records import FOREVER_S, Rate
+from coordinator.economy.supply.profiles import Calendar
+from coordinator.economy.supply.rates import by_clock
+from coordinator.economy.supply.records import FOREVER_S
+from coordinator.economy.supply.tariffs import Rate
 from gridaccord.invoices.customers import read_customers, read_payments
-from gridaccord.invoices.tariffs import read_shares, read_tariffs
+from gridaccord.invoices.price_files import read_shares
+from gridaccord.invoices.tariffs import read_tariffs
 from gridaccord_base.errors import GridAccordError
 
 CUSTOMERS = """\
@@ -80,9 +84,11 @@ def test_wrong_tariffs_are_refused_by_key(tmp_path, old, new, message):
 def test_rates_may_span_midnight_and_name_weekdays(tmp_path):
     rates = "{days: [sun, sat], price: 0.1}, {from: 22:00, until: 6:00, price: 0.2}"
     read(tmp_path, tariffs=TARIFFS.replace('{from: "06:00", until: "22:00", price: 0.29}', rates))
-    (tariff,) = read_tariffs(tmp_path).price_list(0).tariffs
+    september = read_tariffs(tmp_path).month("2025-09")  # It begins on a Monday.
+    (tariff,) = read_tariffs(tmp_path).price_list(september).tariffs
     assert tariff.rates == (Rate(100_000, weekdays=96), Rate(200_000, 1320, 360), Rate(180_000))
-    assert [tariff.rate_at(*time) for time in ((5, 0), (4, 1320), (0, 345), (0, 360))] == [0, 1, 1, 2]
+    places = by_clock(tariff.components[0], Calendar(september))
+    assert [places[day * 96 + minute // 15] for day, minute in ((5, 0), (4, 1320), (0, 345), (0, 360))] == [0, 1, 1, 2]
     assert [rate.when for rate in tariff.rates] == ["sat, sun", "22:00-06:00", ""]
 
 

@@ -13,7 +13,6 @@ from coordinator.economy.supply.pricing import Quantity, Usage
 from coordinator.economy.supply.records import (
     DAY_S,
     FOREVER_S,
-    Community,
     Connection,
     CustomerAccount,
     Day,
@@ -21,12 +20,9 @@ from coordinator.economy.supply.records import (
     Item,
     Month,
     Payment,
-    PriceList,
-    Rate,
-    SharingKey,
     Supply,
-    Tariff,
 )
+from coordinator.economy.supply.tariffs import Community, PriceList, Rate, SharingKey, Tariff
 from coordinator.economy.terms import Offset
 from coordinator.ledger.errors import BooksBroken
 from coordinator.ledger.machine.agreements import Accepted, Agreement

@@ -1,0 +1,233 @@
+"""Measures the quantity of each charge in a contract: its energy, its days and months, or its peak."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cache, cached_property
+
+import numpy as np
+
+from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.pricing import Basis, Pricing, Quantity
+from coordinator.economy.supply.profiles import Profile
+from coordinator.economy.supply.rates import by_clock, by_convention, by_name, in_force, names_any
+from coordinator.economy.supply.records import HOUR_S, STEP_S, Item, Supply
+from coordinator.economy.supply.registers import divided
+from coordinator.economy.supply.series import series_prices
+from coordinator.economy.supply.tariffs import COMMUNITY_ITEMS, IMPORT_ITEMS, MARKET, NO_PRICE, Component
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import INT64_MAX
+from topology.arrays import BoolArray, IntArray
+
+_FREE = -1
+
+
+@dataclass(frozen=True, slots=True)
+class Metered:
+    """The energy of an item in a contract's `steps`. It is a part of `total`, which the registers `rates` divide."""
+
+    meter: str
+    supply: Supply
+    steps: slice
+    energy_wh: IntArray
+    total: Profile
+    rates: Mapping[str, Profile] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class _Timetable:
+    """The place of a component's charge in each step, or `_FREE`, and the price of its series there."""
+
+    places: IntArray
+    series_prices: IntArray
+    lacks_price: BoolArray
+
+    @cached_property
+    def changes(self) -> BoolArray:
+        """Whether the price changes after each step."""
+        changes: BoolArray = (np.diff(self.places) != 0) | (np.diff(self.series_prices) != 0)
+        return changes
+
+
+class Measuring:
+    """Measures the contracts of one run. `warnings` has the meters to which each warning applies."""
+
+    def __init__(self, books: SupplyBooks, pricing: Pricing) -> None:
+        self._books = books
+        self._pricing = pricing
+        self._calendar = pricing.calendar
+        self._timetable = cache(self._make_timetable)
+        self._series = cache(self._read_series)
+        self.warnings: dict[str, set[str]] = {}
+
+    def warn(self, meter: str, text: str) -> None:
+        self.warnings.setdefault(text, set()).add(meter)
+
+    def check_supplied(self, supply: Supply, steps: slice) -> None:
+        """Raise Rejected if the dates of a tariff's components leave power from the grid without any price."""
+        tariff = self._pricing.tariff(supply.tariff)
+        is_free = np.full(len(self._calendar), tariff.supplies_grid_power)
+        for component in tariff.components:
+            if component.item in IMPORT_ITEMS:
+                is_free[self._calendar.steps(component.from_s, component.until_s)] = False
+        if is_free[steps].any():
+            time = self._calendar.text(steps.start + int(is_free[steps].argmax()))
+            raise Rejected("unpriced", f"the tariff {tariff.name} has no price per kWh for {time}; correct its dates")
+
+    def quantities(self, item: Item, metered: Metered, is_estimated: BoolArray) -> Iterator[Quantity]:
+        """Yield the quantities of an item, and mark the steps with estimates. Raises Rejected if a price is missing."""
+        basis = self._pricing.basis(item, metered.supply)
+        for number, component in enumerate(self._pricing.components(basis)):
+            for timetable, part, is_used in self._shares(basis, number, component, metered):
+                if (lacking := timetable.lacks_price[part.steps] & is_used).any():
+                    step = part.steps.start + int(lacking.argmax())
+                    raise self._unpriced(basis, component, metered, timetable, step)
+                places = np.where(is_used, timetable.places[part.steps], _FREE)
+                is_guess = np.zeros_like(is_used)
+                if item.is_energy or item is Item.PEAK:
+                    needs_each_step = bool(part.supply.community) or item is Item.PEAK
+                    changes = timetable.changes[part.steps.start : part.steps.stop - 1]
+                    is_guess = _estimated(part.total, needs_each_step | changes) & (places != _FREE)
+                    is_estimated |= is_guess
+                for place in np.flatnonzero(np.bincount(places - _FREE)[1:]).tolist():
+                    empty = Quantity(item, part.meter, basis.terms, place, 0, 0, tariff=basis.tariff)
+                    yield self._measured(empty, part, timetable, places == place, is_guess)
+
+    def _measured(
+        self, empty: Quantity, metered: Metered, timetable: _Timetable, applies: BoolArray, is_guess: BoolArray
+    ) -> Quantity:
+        energy_wh = metered.energy_wh * applies
+        if empty.item.is_energy:
+            worth = _exact_product(energy_wh, timetable.series_prices[metered.steps])
+            estimated_wh = int(energy_wh[is_guess].sum())
+            return replace(empty, quantity=int(energy_wh.sum()), estimated_wh=estimated_wh, worth=worth)
+        if empty.item is Item.DAYS:
+            return replace(empty, quantity=int(self._calendar.begins_day[metered.steps][applies].sum()))
+        if empty.item is Item.MONTHS:
+            return replace(empty, quantity=int(self._calendar.month_ppm[metered.steps][applies].sum()))
+        return self._peak(empty, metered)
+
+    def _peak(self, empty: Quantity, metered: Metered) -> Quantity:
+        """Return the month's peak at the times of a charge. A change of price or VAT divides only the month's days."""
+        charge = self._pricing.charges(empty.basis)[empty.rate]
+        steps = self._calendar.steps(charge.from_s, charge.until_s)
+        months = self._calendar.of_year // 100
+        counts = (months == months[steps.start]) & self._times_like(empty.basis, empty.rate)
+        days_ppm = np.zeros(len(self._calendar), np.int64)
+        days_ppm[steps] = (self._calendar.month_ppm * in_force([charge.rate], self._calendar)[0])[steps]
+        peak_w = int((metered.energy_wh * counts[metered.steps]).max()) * HOUR_S // STEP_S
+        return replace(empty, quantity=peak_w, month_ppm=int(days_ppm[metered.steps].sum()))
+
+    def _times_like(self, basis: Basis, place: int) -> BoolArray:
+        """Return the steps of all charges that have the name and the times of one charge, whatever their dates."""
+        charges = self._pricing.charges(basis)
+        is_alike = np.zeros(len(self._calendar), np.bool_)
+        for other, charge in enumerate(charges):
+            if charge.name == charges[place].name and charge.rate.when == charges[place].rate.when:
+                is_alike |= self._timetable(basis, charge.component).places == other
+        return is_alike
+
+    def _shares(
+        self, basis: Basis, number: int, component: Component, metered: Metered
+    ) -> Iterator[tuple[_Timetable, Metered, BoolArray]]:
+        """Yield the energy of each register of a rate, and then the rest, each with its prices and its steps."""
+        by_register = _steps_by_register(component, metered)
+        if by_register.any():
+            is_named = names_any(component, metered.rates)
+            timetables = {name: self._timetable(basis, number, name, is_named) for name in metered.rates}
+            shares_wh = divided(metered.energy_wh, metered.total, metered.rates, by_register)
+            registers = f"the registers {' and '.join(metered.rates)}"
+            remedy = f"give the rates of {basis.terms} their `register`"
+            if any(table.lacks_price[metered.steps][by_register].any() for table in timetables.values()):
+                self.warn(metered.meter, f"{registers} are added up and priced by the clock; {remedy}")
+                by_register[:] = False
+            elif shares_wh is None:
+                self.warn(metered.meter, f"{registers} do not add up to the total, which is priced by the clock")
+                by_register[:] = False
+            else:
+                if not is_named and any(map(str.isdigit, metered.rates)):
+                    self.warn(metered.meter, f"register 1 is taken for the day, and 2 for the night; {remedy}")
+                for name, profile in metered.rates.items():
+                    yield timetables[name], replace(metered, energy_wh=shares_wh[name], total=profile), by_register
+        timetable = self._timetable(basis, number)
+        is_idle = (metered.energy_wh == 0) & any(not rate.weekdays for rate in component.rates)
+        yield timetable, metered, ~by_register & ~(is_idle & timetable.lacks_price[metered.steps])
+
+    def _make_timetable(self, basis: Basis, number: int, register: str = "", is_named: bool = False) -> _Timetable:
+        calendar = self._calendar
+        component = self._pricing.components(basis)[number]
+        of_register = by_name if is_named else by_convention
+        rates = of_register(component, calendar, register) if register else by_clock(component, calendar)
+        places = np.full(len(calendar), _FREE)
+        prices = np.zeros(len(calendar), np.int64)
+        for place, charge in enumerate(self._pricing.charges(basis)):
+            if charge.component == number:
+                steps = calendar.steps(charge.from_s, charge.until_s)
+                applies = steps.start + np.flatnonzero(rates[steps] == charge.rate_place)
+                places[applies] = place
+                if charge.rate.series:
+                    prices[applies] = self._series(self._pricing.owner(basis), charge.rate.series)[applies]
+        lacks_price = prices == NO_PRICE
+        steps = calendar.steps(component.from_s, component.until_s)
+        lacks_price[steps] |= places[steps] == _FREE
+        return _Timetable(places, np.where(lacks_price, 0, prices), lacks_price)
+
+    def _read_series(self, owner: str, name: str) -> IntArray:
+        return series_prices(self._books, owner, name, self._pricing.prices.currency, self._calendar)
+
+    def _unpriced(
+        self, basis: Basis, component: Component, metered: Metered, timetable: _Timetable, step: int
+    ) -> Rejected:
+        place = timetable.places[step]
+        series = "" if place == _FREE else self._pricing.charges(basis)[place].rate.series
+        terms = f"the {'community' if basis.item in COMMUNITY_ITEMS else 'tariff'} {basis.terms}"
+        hours = timetable.lacks_price[metered.steps].sum() * STEP_S / HOUR_S
+        time = f"{self._calendar.text(step)} ({hours:g} h in all)"
+        if series.startswith(MARKET):
+            resource = series.removeprefix(MARKET)
+            problem = f"the market has no price{resource and f' at the resource {resource}'} for {time}"
+            remedy = f"wait for its next schedule, or give {terms} another price for these dates"
+        elif series:
+            problem = f"{series} has no price for {time}"
+            remedy = "add the missing rows"
+        elif any(not rate.weekdays for rate in component.rates):
+            problem = f"{terms} has prices by register, but no registers of {metered.meter} fit at {time}"
+            remedy = f"give the rates their times, or name the meter's registers ({', '.join(metered.rates) or 'none'})"
+        else:
+            name = component.name or basis.item.name.lower()
+            problem = f"{terms} has no price or no VAT for {name!r} at {time}"
+            remedy = "add one for these dates, which may be 0"
+        return Rejected("unpriced", f"{problem}; {remedy}")
+
+
+def _steps_by_register(component: Component, metered: Metered) -> BoolArray:
+    """Return the steps in which registers choose the rate. Unless the tariff names them, frequent readings do so."""
+    total = metered.total
+    has_times = any(replace(rate, season=None).when for rate in component.rates)
+    if not (metered.rates and has_times and component.item.is_energy):
+        return np.zeros_like(total.is_unknown)
+    steps: BoolArray = total.is_unknown | ~np.any([part.is_unknown for part in metered.rates.values()], axis=0)
+    if not names_any(component, metered.rates):
+        is_spread = total.is_guessed[:-1] | total.is_guessed[1:]
+        steps &= is_spread | (total.is_unknown & is_spread.any())
+    return steps
+
+
+def _exact_product(energy_wh: IntArray, prices: IntArray) -> int:
+    may_overflow = int(energy_wh.sum()) * int(np.abs(prices).max()) > INT64_MAX
+    return int(energy_wh.astype(object) @ prices.astype(object) if may_overflow else energy_wh @ prices)
+
+
+def _estimated(profile: Profile, changes_price: BoolArray) -> BoolArray:
+    """Return the steps whose energy is unknown, or is spread between two marks across a change of price or customer.
+
+    `changes_price` has an entry for each edge between two steps.
+    """
+    if not profile.is_guessed.any():
+        return profile.is_unknown | profile.is_substitute
+    matters = np.ones_like(profile.is_guessed)
+    matters[1:-1] = changes_price
+    spans = np.cumsum(~profile.is_guessed)
+    is_spread = np.isin(spans[:-1], spans[profile.is_guessed & matters])
+    return profile.is_unknown | profile.is_substitute | is_spread
