@@ -20,12 +20,14 @@ from grpc_reflection.v1alpha import reflection
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.escrow.ledger.registration import is_hub
+from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import GenesisError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.alerts import Alert, AlertReporter, Kind, alerts, certificate_alerts, meter_alerts
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.gateway_alerts import gateway_alerts
+from coordinator.node.api.member_alerts import AbsentPeers, RefusedOffers, conviction_alerts, uncoupled_alerts
 from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
@@ -116,6 +118,8 @@ class Node:
         self._hosts: dict[bytes, ChainHost] = {}
         self._readers: dict[bytes, Queries] = {}
         self._intakes: dict[bytes, BatchIntake] = {}
+        self._absent_peers = AbsentPeers()
+        self._refused_offers: list[RefusedOffers] = []
         for chain in settings.chains:
             genesis = _genesis(home, chain.name)
             host = ChainHost(
@@ -131,6 +135,9 @@ class Node:
                 scheme,
             )
             self._hosts[genesis.chain_id] = host
+            if genesis.has_module(INTERVALS):
+                self._refused_offers.append(RefusedOffers(chain.name, settings.organization))
+                host.followers.append(self._refused_offers[-1].follow)
             participant = validator_of(settings.organization)
             commitments = OwnTransactions(host, self._signer, participant, _READINGS_VALID_BLOCKS)
             self._intakes[genesis.chain_id] = BatchIntake(settings.organization, host.batches, commitments)
@@ -337,10 +344,23 @@ class Node:
         return [
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,
+            *self._member_alerts(now),
             *gateway_alerts(self._home.path, now),
             *(alert for chain, one in self._intakes.items() for alert in meter_alerts(self._hosts[chain], one.held)),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
         ]
+
+    def _member_alerts(self, now: datetime.datetime) -> Iterator[Alert]:
+        links = self._transport.links.values()
+        yield from self._absent_peers.alerts([link.peer.name for link in links if link.session is None], now)
+        for refused in self._refused_offers:
+            yield from refused.alerts(now)
+        organizations = {self._settings.organization, *(link.peer.organization for link in links)}
+        own_chains = {host.genesis.name for host in self._hosts.values()}
+        chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
+        for chain in chains:
+            yield from conviction_alerts(chain.genesis.name, chain.durable_state, organizations)
+            yield from uncoupled_alerts(chain.durable_state.view, own_chains)
 
     async def _update_status(self, hosts: Sequence[ChainHost]) -> None:
         serving, failing = health_pb2.HealthCheckResponse.SERVING, health_pb2.HealthCheckResponse.NOT_SERVING

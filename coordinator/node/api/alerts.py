@@ -51,6 +51,9 @@ class Kind(enum.StrEnum):
     NO_SCHEDULE = "no_schedule"
     EXCLUDED = "excluded"
     READINGS = "readings"
+    PEER = "peer"
+    UNCOUPLED = "uncoupled"
+    CONVICTED = "convicted"
     GATEWAY = "gateway"
     FORECAST = "forecast"
     LEVEL = "level"
@@ -175,5 +178,5 @@ def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[tupl
         remedy = "check that owners make offers, and that the hub has new blocks"
         yield Kind.NO_SCHEDULE, f"has had no schedule since {since}: {remedy}"
     elif last is not None and last.attempt == ALONE:
-        remedy = "check its collateral and its connection to the hub"
+        remedy = "check its collateral, its connection to the hub, and that the other regions' nodes run"
         yield Kind.EXCLUDED, f"cleared its last interval without the other regions: {remedy}"

@@ -42,6 +42,8 @@ def test_a_convicted_validator_loses_its_seat_and_the_other_four_continue(tmp_pa
             running.kill(name, signal.SIGTERM)
         for name in HONEST:
             check_ledger(running, name, convicted_in)
+        for name in FIVE:
+            assert f"convicted the validator of {CULPRIT}" in running.log(name), name
 
 
 async def convicted(running: Cluster) -> int:

@@ -1,0 +1,134 @@
+"""Alerts about the members of a consortium: absent nodes, uncoupled regions, refused offers, convicted validators."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import OFFERS, RegionIntervals
+from coordinator.interval.chain.region.sealing import OPEN, SEAL, counted_offers
+from coordinator.interval.statements.sealed import OpenedOffers
+from coordinator.ledger.formats.block import decode_payload
+from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.formats.transaction import Transaction
+from coordinator.ledger.machine import registry
+from coordinator.ledger.machine.misconduct import offences
+from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.store import Finalized
+from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.setup.members import validator_of
+
+_ABSENT = datetime.timedelta(seconds=30)
+"""A restart takes less than this."""
+_REFUSAL_MS = 86_400_000
+_OTHER_SIGNERS_MAX = 8
+_CONVICTED_EPOCHS = 3
+"""Evidence may come an epoch late, and a new key takes two more to get its seat."""
+
+
+class AbsentPeers:
+    """Remembers since when each peer has had no connection."""
+
+    def __init__(self) -> None:
+        self._since: dict[str, datetime.datetime] = {}
+
+    def alerts(self, absent: Collection[str], now: datetime.datetime) -> list[Alert]:
+        """Take the peers without a connection, and return an alert for each that has lacked it for a while."""
+        self._since = {peer: self._since.get(peer, now) for peer in sorted(absent)}
+        remedy = "ask its operator to start it, or check the network; if it has left, remove it from `peers`"
+        return [
+            Alert(Kind.PEER, f"the node {peer} has had no connection since {since:%Y-%m-%d %H:%M} UTC: {remedy}", peer)
+            for peer, since in self._since.items()
+            if now - since >= _ABSENT
+        ]
+
+
+class _Refusal(NamedTuple):
+    kind: str
+    reason: str
+    time_ms: int
+
+
+class RefusedOffers:
+    """The offers that a region's chain has refused: those of an organization, or all if it operates the region.
+
+    A refusal counts for a day, or until the chain accepts the same signer's next offers.
+    """
+
+    def __init__(self, chain: str, organization: str) -> None:
+        self._chain = chain
+        self._organization = organization
+        self._refusals: dict[str, _Refusal] = {}
+
+    def follow(self, blocks: Sequence[Finalized]) -> None:
+        """Note the outcome of the offers in final blocks."""
+        for final in blocks:
+            for signed, receipt in zip(decode_payload(final.block.payload), final.applied.receipts, strict=False):
+                if signed.transaction.kind in (OFFERS, SEAL, OPEN):
+                    self._note(signed.transaction, receipt, final.applied.state)
+
+    def _note(self, transaction: Transaction, receipt: Receipt, state: LedgerState) -> None:
+        signer = transaction.signer
+        if not (reason := _reason_of(transaction, receipt)):
+            # An accepted hash does not show that the offers behind it are valid.
+            if signer in self._refusals and (transaction.kind != SEAL or self._refusals[signer].kind == SEAL):
+                del self._refusals[signer]
+        elif self._organization in (signer, RegionIntervals.of(state.view).parameters.operator):
+            self._refusals[signer] = _Refusal(transaction.kind, reason, state.header.time_ms)
+            others = [name for name in self._refusals if name != self._organization]
+            if len(others) > _OTHER_SIGNERS_MAX:
+                del self._refusals[others[0]]
+
+    def alerts(self, now: datetime.datetime) -> Iterator[Alert]:
+        """Yield an alert for each signer whose last offers were refused."""
+        for signer, refusal in self._refusals.items():
+            if now.timestamp() * 1000 < refusal.time_ms + _REFUSAL_MS:
+                problem = f"chain {self._chain} refused offers of {signer} ({refusal.reason})"
+                remedy = "remove the cause, and offer again before the gate closes"
+                yield Alert(Kind.OFFERS, f"{problem}: {remedy}", f"{self._chain}/{signer}")
+
+
+def _reason_of(transaction: Transaction, receipt: Receipt) -> str:
+    """Return why the chain refused or ignored offers, or an empty string if all of them count."""
+    if receipt.code:
+        # The detail may quote the sender's text, and an alert goes to terminals.
+        return "".join(filter(str.isprintable, f"{receipt.code}: {receipt.detail}"))
+    if transaction.kind == OPEN and receipt.events:
+        offered = OpenedOffers.decode(transaction.content).offers
+        if ignored := len(offered.curves) - len(counted_offers(transaction.content, receipt).curves):
+            return f"it ignored {ignored:,}, because the signer may not offer them, or the owner's score is too low"
+    return ""
+
+
+def uncoupled_alerts(hub: View, own_chains: Collection[str]) -> Iterator[Alert]:
+    """Yield an alert for each region that the hub's last interval excluded. The node's own regions have their own."""
+    books = HubIntervals.of(hub)
+    for number in books.ended.excluded if books.ended else ():
+        region = books.parameters.regions[number]
+        if region not in own_chains:
+            remedy = "ask its operator to check its nodes and its collateral"
+            yield Alert(Kind.UNCOUPLED, f"region {region} was not coupled in the hub's last interval: {remedy}", region)
+
+
+def conviction_alerts(chain: str, state: LedgerState, organizations: Collection[str]) -> Iterator[Alert]:
+    """Yield an alert for each of these organizations whose validator was convicted lately, or has no seat since."""
+    for organization in sorted(organizations):
+        validator = validator_of(organization)
+        last = max(offences(state.view, validator), key=lambda offence: offence.height, default=None)
+        if last is None:
+            continue
+        keeps_seat = validator in registry.committee(state.view, registry.PENDING).names
+        if keeps_seat and state.header.epoch > last.epoch + _CONVICTED_EPOCHS:
+            continue
+        problem = (
+            f"chain {chain} convicted the validator of {organization} of conflicting votes at height {last.height:,}"
+        )
+        seat = "" if keeps_seat else ", which costs it its seat"
+        remedy = (
+            f"{organization} must stop any second copy of its node, and make new keys with `gridaccord member keys`;"
+            " then a quorum runs `gridaccord member admit`"
+        )
+        yield Alert(Kind.CONVICTED, f"{problem}{seat}: {remedy}", f"{chain}/{organization}")
