@@ -26,7 +26,7 @@ from gridaccord.invoices.tariffs import TariffFile, read_tariffs
 from gridaccord.invoices.validator import OwnValidator
 from gridaccord.readings.folders import import_folder
 from gridaccord.readings.own_meters import OwnMeters, Progress, time_text
-from gridaccord.web.documents.writing import write_documents
+from gridaccord.web.documents.writing import check_pages, write_documents
 
 _OWN_VALUES_AT_ONCE = SHEET_METERS * 32 * STEPS_PER_DAY
 """A month of one page of meters, which fills the ledger's sheets."""
@@ -51,6 +51,7 @@ def invoice(
     if chain and node is None:
         raise InvoiceError("--chain names a chain of a node; give --node too")
     tariffs = read_tariffs(Path(folder))
+    check_pages(Path(folder), tariffs)
     if node is not None:
         use_node(Path(folder), Path(node), chain)
     work = _invoice(Path(folder), tariffs, tariffs.month(month), Wishes(preview, estimate, reprice), progress)
@@ -72,7 +73,9 @@ async def _invoice(
         result = await invoice_month(folder, ledger, tariffs, month, wishes, import_meters, progress)
         if not wishes.preview:
             progress("writing the pages")
-        files = {} if wishes.preview else await write_documents(folder, ledger, result.documents)
+        files = (
+            {} if wishes.preview else await write_documents(folder, ledger, result.documents, result.warnings, progress)
+        )
 
         def fields(one: Invoice) -> dict[str, Any]:
             owed = ledger.books.account(one.supplier, one.customer).owed

@@ -176,10 +176,7 @@ def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) ->
             raise table.error(None, f"column {key!r} is not known", f"name it {meant!r}, or `note` if it is for people")
     for name in required:
         table.position(name)
-    return table, [
-        *table.warnings,
-        *(f"{path.name}: column {key!r} is not used{suggestion(key, optional)}" for key in unused),
-    ]
+    return table, [*table.warnings, *(f"{path.name}: column {key!r} is not used" for key in unused)]
 
 
 def _column(table: Table, name: str, read: Callable[[str], _T]) -> list[_T]:

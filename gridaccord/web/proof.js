@@ -549,8 +549,7 @@ const Proof = (() => {
     for (const { dataset: { figure }, textContent, childElementCount } of parts) {
       need(!childElementCount && words(textContent) === words(wanted.get(figure)), `page: its figure '${figure}' should be '${wanted.get(figure)}'`);
     }
-    // The total and the sender show these too, so a paid invoice may lack them.
-    for (const name of ["verdict", "due", "iban"]) wanted.delete(name);
+    wanted.delete("iban"); // The sender shows it too, so a page for a direct debit may lack it.
     for (const [name, text] of wanted) need(!text || parts.some((part) => part.dataset.figure === name), `page: it lacks the figure '${name}'`);
     return shown;
   }

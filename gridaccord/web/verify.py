@@ -56,7 +56,7 @@ WORD = r"[^ \t\r\n]+"
 SLOT = re.compile(r"\{([a-z_]+)\}")
 SIGN = re.compile(r"[-.,\u2010-\u2015\u2212]\{")
 GROUP_MARKS = (",", ".", "'", "\u2019", " ", "\xa0", "\u202f", "")
-REPEATED = {"verdict", "due", "iban"}  # The total and the sender show them too, so a paid invoice may lack them.
+REPEATED = {"iban"}  # The sender shows it too, so a page for a direct debit may lack it.
 MALFORMED = (ValueError, LookupError, TypeError, ArithmeticError, RuntimeError, OSError, StopIteration, struct.error)
 
 

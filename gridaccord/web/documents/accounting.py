@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 from collections.abc import Iterable, Mapping
 from datetime import date, datetime
 from decimal import Decimal
@@ -11,8 +12,11 @@ from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.records import ENERGIES, Invoice, Item
 from gridaccord.invoices.customers import Address
+from gridaccord.web.documents.outbox import Order
 from topology.tables.text import as_text
 
+_INNER_FORMULA = re.compile(r'(?<=[;\t\r\n])(?=[ "]*[-+=@])')
+"""A spreadsheet that splits at semicolons or tabs begins a cell here, even within quotes."""
 _ITEMS = sorted((*ENERGIES, Item.DAYS))
 _QUANTITIES = {item: "days" if item is Item.DAYS else f"{item.name.lower()}_kwh" for item in _ITEMS}
 _COLUMNS = (
@@ -27,13 +31,22 @@ def local_day(invoice: Invoice, at_s: int) -> date:
 
 
 def accounting_table(invoices: Iterable[Invoice], addresses: Mapping[str, Address]) -> bytes:
+    names = {customer: address.name for customer, address in addresses.items()}
+    return _table(_COLUMNS, (_row(invoice, names.get(invoice.customer, "")) for invoice in invoices))
+
+
+def payments_table(orders: Iterable[Order]) -> bytes:
+    """Return the rows for `payments.csv` that are right once the bank has carried out these orders."""
+    rows = ((order.customer, order.day, _money(order.amount), order.reference) for order in orders)
+    return _table(("customer", "date", "amount", "reference"), rows)
+
+
+def _table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> bytes:
     """Return a CSV file. Its byte order mark tells spreadsheets that it is UTF-8."""
     text = io.StringIO()
     writer = csv.writer(text)
-    writer.writerow(_COLUMNS)
-    for invoice in invoices:
-        name = addresses[invoice.customer].name if invoice.customer in addresses else ""
-        writer.writerow(as_text(str(cell)) for cell in _row(invoice, name))
+    writer.writerow(columns)
+    writer.writerows([_INNER_FORMULA.sub("'", as_text(str(cell))) for cell in row] for row in rows)
     return text.getvalue().encode("utf-8-sig")
 
 

@@ -8,26 +8,26 @@ from pathlib import Path
 
 from coordinator.economy.consent import Consents, Holder
 from coordinator.ledger.storage.files import install_replacement, write_replacement
-from gridaccord.invoices.customers import CUSTOMERS
+from gridaccord.invoices.customers import CONTACT_COLUMNS, CUSTOMERS
 from gridaccord.invoices.ledger import Ledger
 from gridaccord.web.documents.links import Tokens
 from gridaccord.web.documents.notes import note_file
-from gridaccord.web.documents.writing import page_file, write_table
+from gridaccord.web.documents.outbox import Outbox
+from gridaccord.web.documents.writing import draft_files, file_safe, page_file, write_table
 from topology.tables.table import header_with, is_notes, parse_table
 from topology.tables.text import Notation, cleaned, encoding_of, read_bytes
 
-_PERSONAL = ("name", "address")
+_PERSONAL = ("name", "address", *CONTACT_COLUMNS)
 
 
 def files_of(folder: Path, ledger: Ledger, customer: str) -> list[Path]:
-    """Return the files that are only about this customer: its invoices, and the notes of its permissions."""
+    """Return the files that name a customer: pages, e-mails, files for the bank, and the notes of its permissions."""
     permissions = Consents.of(ledger.view).permissions(Holder(ledger.supplier, customer)).values()
     pages = [page_file(folder, invoice) for invoice in ledger.books.invoices(ledger.supplier, customer)]
-    return [
-        file
-        for file in (*pages, *(note_file(folder, customer, one.grant.note) for one in permissions))
-        if file.exists()
-    ]
+    printed = [page.with_suffix(suffix) for page in pages for suffix in (".html", ".pdf", ".new")]
+    drafts = [file for file in draft_files(folder) if file.stem.split("-", 2)[2] == file_safe(customer)]
+    notes = [note_file(folder, customer, one.grant.note) for one in permissions]
+    return [file for file in (*printed, *drafts, *Outbox(folder).files_of(customer), *notes) if file.exists()]
 
 
 async def erase_customer(folder: Path, ledger: Ledger, customer: str) -> None:

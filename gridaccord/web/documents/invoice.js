@@ -6,12 +6,22 @@ function report(kind, verdict, reason) {
   [byId("verdict").textContent, byId("reason").textContent] = [verdict, reason];
 }
 
+// The page's words may be damaged, and the check must still report.
+function say(phrase) {
+  try {
+    return new Map(JSON.parse(byId("words").textContent)).get(phrase) ?? phrase;
+  } catch {
+    return phrase;
+  }
+}
+
 Proof.verifyPage(document, () => null).then(({ last }) => {
-  report("good", "✓ The figures match the ledger", `Signed by ${last.seats > 1 ? `${last.signed} of its ${last.seats} validators` : "its only validator"}.`);
+  const signers = say(last.seats > 1 ? "Signed by {signed} of its {seats} validators." : "Signed by its only validator.");
+  report("good", `✓ ${say("The figures match the ledger")}`, signers.replace("{signed}", last.signed).replace("{seats}", last.seats));
   byId("save").hidden = false;
 }, (error) => {
-  if (!(error instanceof Proof.Invalid)) return report("", "Proof not checked", error.message);
-  report("bad", "✕ Do not rely on this page", `Failed check: ${error.message}.`);
+  if (!(error instanceof Proof.Invalid)) return report("", say("Proof not checked"), error.message);
+  report("bad", `✕ ${say("Do not rely on this page")}`, `Failed check: ${error.message}.`);
   document.querySelector("main").prepend(byId("check"));
 });
 

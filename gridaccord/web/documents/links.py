@@ -13,6 +13,8 @@ from collections.abc import Iterable
 from itertools import islice
 from pathlib import Path
 
+import segno
+
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.economy.consent import LINKS, LINKS_AT_ONCE, NO_KEY, Consents, Holder, Link, Links
 from coordinator.ledger.errors import KeyFileError
@@ -33,6 +35,11 @@ def signer_of(token: str) -> Ed25519Signer:
 
 def customer_link(web_address: str, token: str) -> str:
     return f"{web_address.rstrip('/')}/account#{token}"
+
+
+def code_of(link: str) -> segno.QRCode:
+    # Any mask gives a valid code, and the search for the best one takes longer than the rest of a page.
+    return segno.make_qr(link, error="m", mask=2)
 
 
 class Tokens:

@@ -5,19 +5,16 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
-from datetime import date
 from functools import cache
 from importlib.resources import files
 
-import segno
 from jinja2 import Environment, StrictUndefined, Template
+from markupsafe import Markup, escape
 
-from coordinator.economy.supply.records import Invoice
 from coordinator.ledger.verification.proof_file import ProofFile
-from gridaccord.invoices.customers import Address
-from gridaccord.web.documents.chart import HEIGHT, chart_of
-from gridaccord.web.documents.proving import figures_of
-from gridaccord.web.verify import MONTHS
+from gridaccord.web.documents.chart import HEIGHT
+from gridaccord.web.documents.content import Content, Phrase, Text
+from gridaccord.web.documents.links import code_of
 
 
 @cache
@@ -27,23 +24,32 @@ def _template() -> Template:
     fixed = {"script": script, "script_hash": base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()}
     fixed["style"] = (here / "invoice.css").read_text("utf-8")
     environment = Environment(autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
+    environment.filters |= {"element": _element, "phrase": _phrase}
     return environment.from_string((here / "invoice.html").read_text("utf-8"), fixed)
 
 
-def invoice_page(invoice: Invoice, proof: ProofFile, address: Address, due: date, link: str) -> str:
-    """Return the page of an invoice. `link` opens the customer's page."""
-    compact = json.dumps(json.loads(proof.to_json()), separators=(",", ":"))
+def _element(text: Text, tag: str = "") -> Markup:
+    tag = tag or text.look
+    figure = text.figure and f' data-figure="{text.figure}"'
+    return Markup(f"<{tag}{figure}>{escape(text.text)}</{tag}>")
+
+
+def _phrase(texts: Phrase) -> Markup:
+    return Markup("".join(map(_element, texts)))
+
+
+def _embedded(value: object) -> str:
+    """Return JSON in which no name looks like markup, to browsers or to `verify.py`."""
+    return json.dumps(value, separators=(",", ":")).replace("<", "\\u003c").replace("=", "\\u003d")
+
+
+def invoice_page(content: Content, proof: ProofFile | None) -> str:
+    """Return the page of an invoice. A draft has no proof."""
     return _template().render(
-        invoice=invoice,
-        figures=figures_of(invoice),
-        address=address,
-        due=f"{due.day} {MONTHS[due.month - 1]} {due.year}",
-        chart=chart_of(invoice.days),
+        vars(content),
         chart_height=HEIGHT,
-        link=link,
-        # Any mask gives a valid code, and the search for the best one takes longer than the rest of the page.
-        code=segno.make_qr(link, error="m", mask=2).svg_inline(omitsize=True, border=4, light="#fff"),
-        chain_id=proof.chain.chain_id.hex(),
-        # Names in the proof must not look like markup, to browsers or to `verify.py`.
-        proof=compact.replace("<", "\\u003c").replace("=", "\\u003d"),
+        code=content.link and code_of(content.link.address).svg_inline(omitsize=True, border=4, light="#fff"),
+        chain_id=proof and proof.chain.chain_id.hex(),
+        proof=proof and _embedded(json.loads(proof.to_json())),
+        words=_embedded([*content.say.words.items()]),
     )

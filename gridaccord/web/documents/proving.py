@@ -28,6 +28,6 @@ def prove_invoice(store: Store, invoice: Invoice) -> ProofFile:
     )
 
 
-def figures_of(invoice: Invoice) -> dict[str, str]:
+def figures_of(invoice: Invoice, say: verify.Wording = verify.ENGLISH) -> dict[str, str]:
     """Return the texts that verifiers expect on the page of an invoice."""
-    return verify.page_figures(verify.record(invoice.encode(), verify.INVOICE))
+    return verify.page_figures(verify.record(invoice.encode(), verify.INVOICE), say)

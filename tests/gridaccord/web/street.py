@@ -19,6 +19,7 @@ _TARIFFS = """currency: EUR
 time_zone: Europe/Vienna
 vat_percent: 20
 supplier: {name: "Sun <i>& Co", address: "Hauptplatz 1, 8010 Graz", vat_id: ATU12345678, iban: AT611904300234573201}
+web_address: http://127.0.0.1:7400
 tariffs:
   home: {per_kwh: [{from: "07:00", until: "22:00", price: 0.31}, {price: 0.19}], feed_in_per_kwh: 0.07, per_day: 0.25}
 communities:

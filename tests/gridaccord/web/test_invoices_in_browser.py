@@ -49,7 +49,7 @@ def test_an_invoice_checks_itself_and_prints_on_one_sheet(browser: Browser, invo
             "56.0 kWh from the community (17 %)",
             "280.0 kWh from the grid",
         ),
-        4: ("15 February 2025 to 28 February 2025", "28.0 kWh to the community", "to AT611904300234573201"),
+        4: ("15 February 2025 to 28 February 2025", "28.0 kWh to the community", "”. IBAN AT611904300234573201"),
         5: ("Credit note 5", "This credit note cancels invoice 1."),
     }
     for number, parts in expected.items():
