@@ -14,24 +14,19 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy, deepcopy
 from dataclasses import replace
-from datetime import UTC, datetime
-from itertools import accumulate, pairwise
-from math import isfinite
+from itertools import pairwise
 from random import Random
 
 from actors.fleet import storage
-from actors.fleet.errors import FleetError
 from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position, Target
-from actors.fleet.production import per_mwh, profit
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH, USUAL_RULES, needed_power_w, offer_from_target
-from actors.fleet.strategies import Result, Steps, Unit, UserStrategy
+from actors.fleet.strategies import StrategyOffers, idle_power_w
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.model import MILLION, Output
 from coordinator.commitment.storage import TOLERANCE_WH, energy_after_wh
-from coordinator.interval.statements.schedules import STEPS_MAX, Curve
+from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.offers import MICRO, MarketRules, Step
-from topology.units import W_PER_MW, watts
+from coordinator.market.offers import MarketRules, Step
 
 _SECONDS_PER_HOUR = 3600
 _WORD = 1 << 62
@@ -310,19 +305,15 @@ class Strategic(Bidder):
     calls to the strategy, so the strategy object need not be saved.
     """
 
-    _CHANGING = ("_honest", "_strategy", "_random", "_state", "_past")
+    _CHANGING = ("_honest", "_strategy", "_state")
 
     def __init__(self, plan: FleetPlan, name: str, honest: Bidder, strategy: PlannedStrategy) -> None:
         super().__init__(())
         self._honest = honest
         self._plan = plan
-        self._hours = plan.duration_s / _SECONDS_PER_HOUR
-        self._name = strategy.unit
-        self._strategy = UserStrategy(strategy)
-        self._random = Random(plan.draw("strategy", name, 32))
+        self._strategy = StrategyOffers(strategy, Random(plan.draw("strategy", name, 32)))
         self._offered: Curve | None = None
         self._state: list[int] = []
-        self._past: list[Result] = []
 
     @property
     def stored_wh(self) -> float:
@@ -334,39 +325,22 @@ class Strategic(Bidder):
         if self._offered is None:
             for interval, cost in self._course.ahead.get(number, ()):
                 self.offer_ahead(interval, cost)
-            cost, sold = self._honest.cost(number), self._course.positions.get(number)
-            unit = self._unit(self._start(number), self._hours, cost)
-            if sold is not None:
-                forecast_mw, position_mw = sold.forecast_w / W_PER_MW, sold.power_w / W_PER_MW
-                unit = replace(
-                    unit, forecast_mw=forecast_mw, position_mw=position_mw, day_ahead_price=per_mwh(sold.price)
-                )
-            offered = self._asked(unit, cost)
+            sold = self._course.positions.get(number)
+            offered = self._strategy.offer(self._plan.intervals[number], self._honest.cost(number), sold)
             self._offered = offered if sold is None else held(offered, sold)
         return self._offered
 
     def offer_ahead(self, interval: Interval, cost: Curve) -> Curve:
         """Return the strategy's offer for the day-ahead market, given the expected cost. Raises FleetError."""
-        unit = self._unit(datetime.fromtimestamp(interval.start_s, UTC), interval.duration_s / _SECONDS_PER_HOUR, cost)
-        return self._asked(replace(unit, stage="day_ahead", forecast_mw=cost.highest_w / W_PER_MW), cost)
+        return self._strategy.offer_ahead(interval, cost)
 
     @property
     def _course(self) -> Course:
         return self._honest.course if isinstance(self._honest, Committed) else Course()
 
-    def _unit(self, start: datetime, hours: float, cost: Curve) -> Unit:
-        fixed_mw = _idle_w(cost) / W_PER_MW
-        return Unit(self._name, start, hours, _signed_steps(cost), fixed_mw, tuple(self._past), self._random)
-
-    def _asked(self, unit: Unit, cost: Curve) -> Curve:
-        steps = self._strategy.offer(unit)
-        if problem := _problem(steps, unit):
-            raise FleetError(f"strategy of unit {self._name}, interval {unit.start.isoformat()}: {problem}")
-        return Curve(_idle_w(cost) - watts(_bought_mw(steps)), _in_whole_numbers(steps), cost.fixed_cost_micro_per_h)
-
     def idle_w(self, number: int) -> int:
         """Return the power of the unit if it neither buys nor sells."""
-        return _idle_w(self._honest.cost(number))
+        return idle_power_w(self._honest.cost(number))
 
     def operate(self, number: int, power_w: int, price: int, extra_per_h: float = 0.0) -> None:
         """Run the interval, and tell the strategy the resulting price, power and profit. Raises FleetError.
@@ -374,13 +348,10 @@ class Strategic(Bidder):
         `extra_per_h` is the money that a study's pricing rule pays in addition to the price.
         """
         self.offer(number)
-        if sold := self._course.positions.get(number):
-            extra_per_h += sold.power_w / W_PER_MW * per_mwh(sold.price - price) + sold.reserve_micro_per_h / MICRO
-        earned = (profit(self._honest.cost(number), power_w, per_mwh(price)) + extra_per_h) * self._hours
-        result = Result(self._start(number), per_mwh(price), power_w / W_PER_MW, earned)
-        self._strategy.operate(result)
+        cost = self._honest.cost(number)
+        sold = self._course.positions.get(number)
+        self._strategy.operate(self._plan.intervals[number], cost, sold, power_w, price, extra_per_h)
         self._honest.operate(number, power_w, price)
-        self._past.append(result)
         self._state += (power_w, price)
         self._offered = None
 
@@ -392,58 +363,6 @@ class Strategic(Bidder):
         """Replay all earlier intervals."""
         for number, (power_w, price) in enumerate(zip(state[::2], state[1::2], strict=True)):
             self.operate(number, power_w, price)
-
-    def _start(self, number: int) -> datetime:
-        return datetime.fromtimestamp(self._plan.intervals[number].start_s, UTC)
-
-
-def _idle_w(cost: Curve) -> int:
-    return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
-
-
-def _signed_steps(curve: Curve) -> Steps:
-    """Return a curve's offer steps as (MW, price) pairs. The power is positive for selling and negative for buying."""
-    found, start_w = [], curve.fixed_w
-    for width_w, price in curve.steps:
-        bought_w = min(width_w, max(0, -start_w))
-        found += [(power_w / W_PER_MW, price / MICRO) for power_w in (-bought_w, width_w - bought_w) if power_w]
-        start_w += width_w
-    return found
-
-
-def _bought_mw(steps: Steps) -> float:
-    return sum(max(0.0, -power_mw) for power_mw, _ in steps)
-
-
-def _problem(steps: Steps, unit: Unit) -> str:
-    """Return what is wrong with the steps of an offer, or an empty string."""
-    rules = MarketRules()
-    lowest, highest = rules.price_floor_micro_per_mwh / MICRO, rules.price_cap_micro_per_mwh / MICRO
-    if len(steps) > STEPS_MAX:
-        return f"the offer has {len(steps)} steps; offer at most {STEPS_MAX}"
-    for power_mw, price in steps:
-        if not isfinite(power_mw):
-            return f"a step of {power_mw:g} MW is invalid; offer a finite power"
-        if not lowest <= price <= highest:
-            return f"a price of {price:g} per MWh is out of range; offer {lowest:g} to {highest:g}"
-    if watts(_bought_mw(steps)) > watts(_bought_mw(unit.cost)):
-        return f"the offer buys {_bought_mw(steps):g} MW in total; buy at most {_bought_mw(unit.cost):g} MW"
-    offered_mw, available_mw = sum(max(0.0, power_mw) for power_mw, _ in steps), unit.available_mw
-    if watts(offered_mw) > watts(available_mw):
-        return f"the offer sells {offered_mw:g} MW in total; offer at most {available_mw:g} MW"
-    return ""
-
-
-def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
-    """Return the offer steps in whole watts and micro-units, sorted by price.
-
-    Rounding each step separately would let the errors add up, so this function rounds the cumulative power instead.
-    """
-    ordered = sorted(steps, key=lambda step: step[1])
-    ends = [0, *(watts(end_mw) for end_mw in accumulate(abs(power_mw) for power_mw, _ in ordered))]
-    pairs = zip(pairwise(ends), ordered, strict=True)
-    made = [Step(end - start, round(price * MICRO)) for (start, end), (_, price) in pairs]
-    return tuple(step for step in made if step.width_w)
 
 
 def bidder_of(plan: FleetPlan, entry: Planned) -> Bidder:

@@ -39,18 +39,26 @@ import traceback
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from copy import deepcopy
-from dataclasses import dataclass
-from datetime import datetime
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from importlib import import_module
 from importlib.util import find_spec
+from itertools import accumulate, pairwise
+from math import isfinite
 from pathlib import Path
 from random import Random
 from types import ModuleType
 from typing import Any, Literal, Protocol
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import FleetPlan, PlannedStrategy
+from actors.fleet.plan import FleetPlan, PlannedStrategy, Position
+from actors.fleet.production import per_mwh, profit
+from coordinator.commitment.model import SECONDS_PER_HOUR
+from coordinator.interval.statements.schedules import STEPS_MAX, Curve
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.offers import MICRO, MarketRules, Step
 from topology.errors import suggestion
+from topology.units import W_PER_MW, watts
 
 Steps = Sequence[tuple[float, float]]
 """Steps of an offer: power in MW, and price in money per MWh. The power is positive to sell and negative to buy."""
@@ -180,6 +188,110 @@ class UserStrategy(UserObject):
         if hasattr(self._strategy, "operate"):
             with self.errors_named(result.start):
                 self._strategy.operate(result)
+
+
+class StrategyOffers:
+    """Asks a strategy for offers and tells it results, in the whole numbers of the market. Methods raise FleetError.
+
+    `cost` is the true cost of the resource, and `sold` is its day-ahead position.
+    """
+
+    def __init__(self, strategy: PlannedStrategy, random: Random) -> None:
+        self._name = strategy.unit
+        self._strategy = UserStrategy(strategy)
+        self._random = random
+        self.past: list[Result] = []
+
+    def offer(self, interval: Interval, cost: Curve, sold: Position | None) -> Curve:
+        """Return the offer for real time."""
+        unit = self._unit(interval, cost)
+        if sold is not None:
+            unit = replace(
+                unit,
+                forecast_mw=sold.forecast_w / W_PER_MW,
+                position_mw=sold.power_w / W_PER_MW,
+                day_ahead_price=per_mwh(sold.price),
+            )
+        return self._asked(unit, cost)
+
+    def offer_ahead(self, interval: Interval, cost: Curve) -> Curve:
+        """Return the offer for the day-ahead market."""
+        unit = replace(self._unit(interval, cost), stage="day_ahead", forecast_mw=cost.highest_w / W_PER_MW)
+        return self._asked(unit, cost)
+
+    def operate(
+        self, interval: Interval, cost: Curve, sold: Position | None, power_w: int, price: int, extra_per_h: float = 0.0
+    ) -> None:
+        """Pass on the price, the power and the profit of an interval. `extra_per_h` is paid besides the price."""
+        if sold is not None:
+            extra_per_h += sold.power_w / W_PER_MW * per_mwh(sold.price - price) + sold.reserve_micro_per_h / MICRO
+        earned = (profit(cost, power_w, per_mwh(price)) + extra_per_h) * (interval.duration_s / SECONDS_PER_HOUR)
+        result = Result(datetime.fromtimestamp(interval.start_s, UTC), per_mwh(price), power_w / W_PER_MW, earned)
+        self._strategy.operate(result)
+        self.past.append(result)
+
+    def _unit(self, interval: Interval, cost: Curve) -> Unit:
+        start = datetime.fromtimestamp(interval.start_s, UTC)
+        hours = interval.duration_s / SECONDS_PER_HOUR
+        fixed_mw = idle_power_w(cost) / W_PER_MW
+        return Unit(self._name, start, hours, _signed_steps(cost), fixed_mw, tuple(self.past), self._random)
+
+    def _asked(self, unit: Unit, cost: Curve) -> Curve:
+        steps = self._strategy.offer(unit)
+        if problem := _problem(steps, unit):
+            raise FleetError(f"strategy of unit {self._name}, interval {unit.start.isoformat()}: {problem}")
+        fixed_w = idle_power_w(cost) - watts(_bought_mw(steps))
+        return Curve(fixed_w, _in_whole_numbers(steps), cost.fixed_cost_micro_per_h)
+
+
+def idle_power_w(cost: Curve) -> int:
+    """Return the power of a resource that neither buys nor sells."""
+    return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
+
+
+def _signed_steps(curve: Curve) -> Steps:
+    """Return a curve's offer steps as (MW, price) pairs. The power is positive for selling and negative for buying."""
+    found, start_w = [], curve.fixed_w
+    for width_w, price in curve.steps:
+        bought_w = min(width_w, max(0, -start_w))
+        found += [(power_w / W_PER_MW, price / MICRO) for power_w in (-bought_w, width_w - bought_w) if power_w]
+        start_w += width_w
+    return found
+
+
+def _bought_mw(steps: Steps) -> float:
+    return sum(max(0.0, -power_mw) for power_mw, _ in steps)
+
+
+def _problem(steps: Steps, unit: Unit) -> str:
+    """Return what is wrong with the steps of an offer, or an empty string."""
+    rules = MarketRules()
+    lowest, highest = rules.price_floor_micro_per_mwh / MICRO, rules.price_cap_micro_per_mwh / MICRO
+    if len(steps) > STEPS_MAX:
+        return f"the offer has {len(steps)} steps; offer at most {STEPS_MAX}"
+    for power_mw, price in steps:
+        if not isfinite(power_mw):
+            return f"a step of {power_mw:g} MW is invalid; offer a finite power"
+        if not lowest <= price <= highest:
+            return f"a price of {price:g} per MWh is out of range; offer {lowest:g} to {highest:g}"
+    if watts(_bought_mw(steps)) > watts(_bought_mw(unit.cost)):
+        return f"the offer buys {_bought_mw(steps):g} MW in total; buy at most {_bought_mw(unit.cost):g} MW"
+    offered_mw, available_mw = sum(max(0.0, power_mw) for power_mw, _ in steps), unit.available_mw
+    if watts(offered_mw) > watts(available_mw):
+        return f"the offer sells {offered_mw:g} MW in total; offer at most {available_mw:g} MW"
+    return ""
+
+
+def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
+    """Return the offer steps in whole watts and micro-units, sorted by price.
+
+    Rounding each step separately would let the errors add up, so this function rounds the cumulative power instead.
+    """
+    ordered = sorted(steps, key=lambda step: step[1])
+    ends = [0, *(watts(end_mw) for end_mw in accumulate(abs(power_mw) for power_mw, _ in ordered))]
+    pairs = zip(pairwise(ends), ordered, strict=True)
+    made = [Step(end - start, round(price * MICRO)) for (start, end), (_, price) in pairs]
+    return tuple(step for step in made if step.width_w)
 
 
 def check_strategies(plan: FleetPlan) -> None:

@@ -7,6 +7,7 @@ ledger     reads resources, devices and final readings from the node's ledger
 store      saves readings, offers and instructions, so that nothing is lost if the gateway is killed
 meter_keys  the keys of meters that cannot sign
 metering   reads the meters at the end of each interval, and delivers the readings
+bidding/   makes offers with the bidders of studies, from forecasts, devices and the day's plan
 offering   submits offers for coming intervals
 controlled  a device whose power the gateway sets
 limiting   keeps the devices behind a connection within its limits

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 
 from coordinator.node.api.alerts import Alert, Kind
@@ -11,6 +12,11 @@ from coordinator.node.setup.log import Log
 
 _HEARTBEAT_S = 30
 _MISSED_HEARTBEATS = 4
+
+
+def when(time_s: float) -> str:
+    """Return a time as alerts show it."""
+    return datetime.fromtimestamp(int(time_s), UTC).isoformat()
 
 
 class Alerts:

@@ -12,7 +12,7 @@ from coordinator.node.setup.home import read_settings
 from coordinator.node.setup.log import Log, log_all
 from gridaccord.gateway.gateway import Gateway
 from gridaccord.gateway.meter_keys import state_folder
-from gridaccord.gateway.plan import plan
+from gridaccord.gateway.plan import ALERT, plan
 from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.runner.locking import locked_folder
 from gridaccord.terminal import echo
@@ -29,10 +29,10 @@ def gateway(
 ) -> None:
     """Connect meters and devices to a node: deliver readings, submit offers, and pass on verified instructions."""
     settings, folder = read_settings(config, GatewaySettings), config.parent
-    lines = plan(settings, folder)
+    lines = plan(settings, folder, is_start=not check)
     if check:
         echo("\n".join(lines))
-        return
+        raise typer.Exit(int(any(line.startswith(ALERT) for line in lines)))
     state = state_folder(folder / settings.home, settings.chain)
     with locked_folder(state, create=True):
         log = Log()

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import signal
+import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
 from coordinator.interval.statements.connection_limits import LimitRules
+from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
@@ -81,7 +83,8 @@ class Gateway:
         self._unregistered = [meter for meter in self._meters if isinstance(meter, Meter)]
         maker = BatchMaker(home, settings.chain)
         self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls, maker)
-        self._offering = Offering(devices, folder, self._ledger, self._store, self._calls)
+        self._offering = Offering(devices, folder, self._ledger, self._store, self._calls, self._alerts)
+        self._bidding = self._offering.bidding
         controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
         self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store, sites)
 
@@ -103,11 +106,12 @@ class Gateway:
         await self.run_until(stopping)
 
     async def run_until(self, stopping: asyncio.Event) -> None:
-        """Run until an event is set. Then put all devices into their safe states."""
+        """Run until an event is set. Then put all devices into their safe states, and withdraw sealed offers."""
         parts: tuple[_Part, ...] = (
             self._dispatching.control,
             self._metering.read,
             self._deliver,
+            self._bidding.read_devices,
             self._offering.seal,
             self._follow,
             self._publish_alerts,
@@ -122,7 +126,7 @@ class Gateway:
         finally:
             for task in (ending, *running):
                 task.cancel()
-            await self._dispatching.stop(self._log)
+            await asyncio.gather(self._dispatching.stop(self._log), self._offering.stop(self._log))
             await self._calls.close()
             self._store.close()
             with suppress(OSError):  # The node then finds the gateway silent.
@@ -140,7 +144,8 @@ class Gateway:
                 if str(error) != problem:
                     self._log.warning("trying again", part=part.__name__.strip("_"), reason=str(error))
                 problem = str(error)
-            await asyncio.sleep(self._pause_s)
+            # All gateways act on the same ticks, so both ends of a tie-line are read together.
+            await asyncio.sleep(self._pause_s - time.time() % self._pause_s)
 
     async def _publish_alerts(self, log: Log) -> None:
         self._alerts.publish(self._state, self._pause_s)
@@ -158,6 +163,7 @@ class Gateway:
             if statement.topic.step is Step.GATE:
                 await self._offering.open(statement.topic.interval, log)
             else:
+                self._bidding.note_schedule(statement.topic.interval, Schedule.decode(statement.message))
                 schedule = statement, proof, self._dispatching.resources, self._calls.genesis.secret
                 if limits := limits_of(*schedule):
                     self._dispatching.accept_limits(limits, log)

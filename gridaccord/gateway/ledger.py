@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 
 from coordinator.economy.supply.books import SupplyBooks
 from coordinator.interval.chain.region import RegionIntervals, check_meter_name
@@ -15,6 +15,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.registry import device_of
+from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
@@ -48,6 +49,10 @@ class RegionLedger:
         """The current rules for the limits of connections, if the chain has any."""
         with open_view(self._path) as view:
             return RegionIntervals.of(view).limit_rules
+
+    def view(self) -> AbstractContextManager[View]:
+        """Open the state after the last block."""
+        return open_view(self._path)
 
     def resources(self) -> Mapping[str, Resource]:
         """Return the region's resources by name."""

@@ -1,87 +1,205 @@
 """Submits offers for the next interval that still accepts them.
 
 Before gate closure, the gateway seals the offers: it publishes only their hash. After gate closure, it opens them: it
-publishes the offers themselves.
+publishes the offers themselves. Until gate closure, it replaces the hash whenever the offers change.
+
+An owner pays a penalty for a hash that it does not open. Offers are therefore saved before their hash is sent.
 """
 
 from __future__ import annotations
 
+import asyncio
+import math
 import time
 from collections.abc import Mapping
 from pathlib import Path
 
+from coordinator.day_ahead.books import RELEASE, Release
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.books import OFFERS
 from coordinator.interval.chain.region.sealing import OPEN, SEAL
 from coordinator.interval.chain.region_records import Parameters, Resource
 from coordinator.interval.statements.schedules import Curve, Offers, check_curve
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.errors import StoreError
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
+from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
-from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.errors import ConfigurationError, ServiceError
 from coordinator.node.setup.log import Log
+from gridaccord.gateway.alerts import Alerts, when
+from gridaccord.gateway.bidding.bidding import Bidding
+from gridaccord.gateway.bidding.reports import POLL_S
 from gridaccord.gateway.ledger import RegionLedger, interval_at
 from gridaccord.gateway.settings import DeviceSettings
 from gridaccord.gateway.store import Store
+
+_RETRY_S = 60
+_STOP_S = 30
+_STANDING_BYTES = 64 << 10
+"""The most that a stopping gateway leaves in open offers, so that it does not use up its owner's allowance."""
 
 
 class Offering:
     """The offers of a gateway's resources. `folder` contains the configuration file."""
 
     def __init__(
-        self, devices: Mapping[str, DeviceSettings], folder: Path, ledger: RegionLedger, store: Store, calls: NodeCalls
+        self,
+        devices: Mapping[str, DeviceSettings],
+        folder: Path,
+        ledger: RegionLedger,
+        store: Store,
+        calls: NodeCalls,
+        alerts: Alerts | None = None,
     ) -> None:
-        self._devices = {name: device for name, device in devices.items() if device.offer is not None}
-        self._folder = folder
+        self._alerts = alerts or Alerts()
+        self.bidding = Bidding(devices, folder, ledger, calls.organization, self._alerts)
         self._ledger = ledger
         self._store = store
         self._calls = calls
-        self._sealed: Interval | None = None
+        self._opening = asyncio.Lock()
+        self._released: dict[str, Interval] = {}
+        self._made_s = -math.inf
+        self._refused: Offers | None = None
+        self._refused_s = -math.inf
 
     async def seal(self, log: Log) -> None:
-        """Seal offers for the next interval, unless they are sealed already. Raises CallFailed."""
-        interval = next_open(self._ledger.parameters, time.time())
-        if not self._devices or interval == self._sealed:
+        """Seal the offers for the next interval, if they differ from the sealed ones. Raises CallFailed."""
+        now_s = time.time()
+        if not self.bidding.has_news and abs(now_s - self._made_s) < POLL_S:
             return
-        opened = self._store.offers(interval) or self._new_offers(interval, log)
+        self._made_s = now_s
+        self.bidding.has_news = False
+        with self._ledger.view() as view:
+            region = RegionIntervals.of(view)
+            gate = region.gate
+            interval = offered_interval(region, now_s)
+        if gate is not None:  # After a restart, this is quicker than following all blocks since the stop.
+            await self.open(gate, log)
+        with self.bidding.market(interval) as market:
+            self.bidding.observe(market)
+            if market.awaits_schedule:
+                return
+            failed = self.bidding.to_release(market)
+            newest = next((opened.offers for opened in self._maybe_sealed(interval)), None)
+            offers = await self.bidding.offers(market, newest)
+        for name in failed:
+            if self._released.get(name) != interval:
+                reply = await self._calls.send(RELEASE, Release(name).encode())
+                self._released[name] = interval
+                log.info("release from the plan", resource=name, outcome=reply.code or "done")
+        sealed = self._store.offers(interval)
+        is_sealed = offers.curves == (sealed.offers.curves if sealed else ()) and not self._store.sent_offers(interval)
+        if not is_sealed and (offers != self._refused or now_s >= self._refused_s + _RETRY_S):
+            await self._seal(offers, log)
+
+    async def _seal(self, offers: Offers, log: Log) -> None:
+        interval = offers.interval
+        opened = self._calls.with_salt(offers)
+        earlier = self._maybe_sealed(interval)
+        self._store.add_sent_offers(opened)
         reply = await self._calls.send(SEAL, SealedOffers(interval, (opened.hash,)).encode())
-        self._sealed = interval
-        if reply.code:
-            log.warning("offers refused", start_s=interval.start_s, reason=f"{reply.code}: {reply.detail}")
-        else:
-            log.info("offers sealed", start_s=interval.start_s, resources=len(opened.offers.curves))
+        if not reply.code:
+            self._store.add_offers(opened)
+            self._alerts.clear(Kind.OFFERS, "sealing")
+            log.info("offers sealed", start_s=interval.start_s, resources=len(offers.curves))
+            return
+        if opened not in earlier:
+            self._store.refuse_offers(opened)
+        self._refused = offers
+        self._refused_s = time.time()
+        log.warning("offers refused", start_s=interval.start_s, reason=f"{reply.code}: {reply.detail}")
+        if not (earlier and reply.code == "gate_closed"):
+            remedy = (
+                "pay money into the account" if reply.code == "no_cover" else "check the clock and the gateway's log"
+            )
+            problem = f"the chain refused the offers for {when(interval.start_s)} ({reply.detail or reply.code})"
+            self._alerts.report(Kind.OFFERS, "sealing", problem, remedy)
 
-    def _new_offers(self, interval: Interval, log: Log) -> OpenedOffers:
-        """Create the offers for an interval, and store them.
-
-        An owner pays a penalty if it seals offers and does not open them. The offers are therefore saved before they
-        are sealed, so that the gateway can still open them after a crash.
-
-        Invalid offers are left out. All offers are opened together, so one invalid offer would make the chain refuse
-        them all.
-        """
-        resources, curves = self._ledger.resources(), dict[str, Curve]()
-        for name, device in self._devices.items():
-            try:
-                resource = own_resource(name, resources, self._calls.organization)
-                curves[name] = checked_curve(name, device, resource, interval, self._folder)
-            except ConfigurationError as error:
-                log.warning("no offer", resource=name, start_s=interval.start_s, reason=str(error))
-        ordered = sorted(curves.items(), key=lambda item: item[0].encode())
-        opened = self._calls.with_salt(Offers(interval, tuple(ordered)))
-        self._store.add_offers(opened)
-        return opened
+    def _maybe_sealed(self, interval: Interval) -> list[OpenedOffers]:
+        sealed = self._store.offers(interval)
+        return [*self._store.sent_offers(interval), *([sealed] if sealed else [])]
 
     async def open(self, interval: Interval, log: Log) -> None:
         """Reveal an interval's sealed offers after gate closure. Raises CallFailed."""
-        opened = self._store.offers(interval)
-        if opened is None:
-            return
-        reply = await self._calls.send(OPEN, opened.encode())
-        if reply.code:
-            log.warning("offers not opened", start_s=interval.start_s, reason=f"{reply.code}: {reply.detail}")
-        else:
-            log.info("offers opened", start_s=interval.start_s)
+        async with self._opening:
+            reason = ""
+            candidates = self._maybe_sealed(interval)
+            for opened in candidates:
+                reply = await self._calls.send(OPEN, opened.encode())
+                reason = reply.code and f"{reply.code}: {reply.detail}"
+                if reply.code != "not_sealed":
+                    break
+            if not candidates:
+                return
+            self._store.forget_offers(interval)
+            if reason and not self._were_opened(candidates[-1].offers):
+                log.warning("offers not opened", start_s=interval.start_s, reason=reason)
+                remedy = "keep the gateway running, or stop it with SIGTERM; `gridaccord bills` shows any penalty"
+                self._alerts.report(
+                    Kind.OFFERS, "opening", f"the offers for {when(interval.start_s)} were not opened", remedy
+                )
+            else:
+                log.info("offers opened", start_s=interval.start_s)
+                self._alerts.clear(Kind.OFFERS, "opening")
+
+    def _were_opened(self, offers: Offers) -> bool:
+        """Return whether offers count already, because only the reply to their opening was lost."""
+        with self._ledger.view() as view:
+            counted = RegionIntervals.of(view).offers(offers.interval)
+        return bool(self._store.instructions(offers.interval)) or dict(offers.curves).items() <= counted.items()
+
+    async def stop(self, log: Log) -> None:
+        """Leave no hash on the chain. Then leave open offers for the power that flows on without the gateway."""
+        try:
+            async with asyncio.timeout(_STOP_S):
+                await self._withdraw(log)
+                await self._leave_offers(log)
+        except (ServiceError, StoreError, OSError) as error:
+            self._report_unfinished_stop(str(error) or "the chain does not answer")
+
+    def _report_unfinished_stop(self, reason: str) -> None:
+        problem = f"the gateway could not put its offers in order as it stopped ({reason})"
+        self._alerts.report(
+            Kind.OFFERS, "stopping", problem, "start it before the next gate closes, to avoid a penalty"
+        )
+
+    async def _withdraw(self, log: Log) -> None:
+        with self._ledger.view() as view:
+            region = RegionIntervals.of(view)
+            duration_s = region.parameters.duration_s
+            gate_s = region.first_open_s - duration_s
+        for start_s in (start_s for start_s in self._store.unopened_starts_s() if start_s >= gate_s):
+            interval = Interval(start_s, duration_s)
+            if sealed := self._store.offers(interval):
+                self._store.add_sent_offers(sealed)  # Without a reply, the next start must seal them again.
+            reply = await self._calls.send(SEAL, SealedOffers(interval, ()).encode())
+            if reply.code == "gate_closed":
+                await self.open(interval, log)
+            elif reply.code:
+                self._report_unfinished_stop(reply.detail)
+            else:
+                self._store.forget_offers(interval)
+                log.info("offers withdrawn", start_s=start_s)
+
+    async def _leave_offers(self, log: Log) -> None:
+        with self._ledger.view() as view:
+            first = offered_interval(RegionIntervals.of(view), time.time())
+        requests = [(OFFERS, content) for content in self.bidding.standing_offers(first, _STANDING_BYTES)]
+        if requests:
+            replies = await self._calls.send_together(requests)
+            log.info("open offers left", start_s=first.start_s, intervals=sum(not reply.code for reply in replies))
+
+
+def offered_interval(region: RegionIntervals, time_s: float) -> Interval:
+    """Return the interval to offer for. A stepper may be ahead of the clock, or far behind it."""
+    parameters = region.parameters
+    by_clock = next_open(parameters, time_s)
+    first = Interval(region.first_open_s, parameters.duration_s)
+    is_beyond_horizon = by_clock.start_s >= first.start_s + parameters.horizon * parameters.duration_s
+    return first if parameters.stepper and is_beyond_horizon else max(first, by_clock)
 
 
 def next_open(parameters: Parameters, time_s: float) -> Interval:

@@ -2,34 +2,50 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import GRID, Home
+from gridaccord.gateway.alerts import Alerts, when
+from gridaccord.gateway.bidding.bidding import Bidding
+from gridaccord.gateway.bidding.resource import offer_settings
 from gridaccord.gateway.ledger import RegionLedger
-from gridaccord.gateway.offering import checked_curve, next_open, own_resource
+from gridaccord.gateway.offering import checked_curve, next_open, offered_interval, own_resource
 from gridaccord.gateway.settings import Control, DeviceSettings, GatewaySettings, MeterConnection
 from topology.region_files import read_region
 
+ALERT = "ALERT: "
 
-def plan(settings: GatewaySettings, folder: Path) -> list[str]:
-    """Return a line for each thing that the gateway would do. Raises ConfigurationError, which names the resource."""
+
+def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> list[str]:
+    """Return a line for each thing that the gateway would do. Raises ConfigurationError, which names the resource.
+
+    For a start, no forecast or device is read. Their problems become alerts, and must not keep the meters waiting.
+    """
     home = Home(folder / settings.home)
     ledger = RegionLedger(home, settings.chain)
     resources, interval = ledger.resources(), next_open(ledger.parameters, time.time())
     rules, lines = ledger.limit_rules, list[str]()
     feeders = read_region(home.chain_folder(settings.chain) / GRID).network.feeders if rules else ()
     limited = {bus for feeder in feeders for bus in feeder.bus_ids[1:]}
+    alerts = Alerts()
+    offered = {} if is_start else asyncio.run(_trial(settings, folder, ledger, home, alerts))
     for name, device in settings.devices.items():
         found = [_describe_meter(register, connection, interval) for register, connection in device.meters.items()]
-        if device.control or device.offer:
+        if device.control or device.bids:
             resource = own_resource(name, resources, home.settings.organization)
-            found += _describe(name, device, resource, interval, folder)
+            _check_limits(name, device, resource)
+            if device.offer and not (is_start and device.offer.forecast):
+                checked_curve(name, device, resource, interval, folder)
+            found += [*offered.get(name, ()), *_describe(device, resource)]
             if device.control and rules and resource.bus in limited:
                 found.append(_describe_limit(device.control, rules))
         _check_keys(name, device, ledger, home)
@@ -43,6 +59,28 @@ def plan(settings: GatewaySettings, folder: Path) -> list[str]:
             )
     meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
     ledger.check_meter_names(meters, home.settings.organization)
+    return lines + [f"{ALERT}{alert.text}" for alert in alerts.current]
+
+
+async def _trial(
+    settings: GatewaySettings, folder: Path, ledger: RegionLedger, home: Home, alerts: Alerts
+) -> dict[str, list[str]]:
+    """Read the devices and make the next offers, without sending them. Return lines for each resource."""
+    bidding = Bidding(settings.devices, folder, ledger, home.settings.organization, alerts)
+    await bidding.try_devices()
+    with ledger.view() as view:
+        interval = offered_interval(RegionIntervals.of(view), time.time())
+    lines = defaultdict[str, list[str]](list)
+    with bidding.market(interval) as market:
+        bidding.observe(market)
+        for name, (_, level_wh) in bidding.levels().items():
+            lines[name].append(f"holds {level_wh:,.0f} Wh")
+        for name, curve in (await bidding.offers(market)).curves:
+            lines[name].append(f"offers {curve.lowest_w:,} to {curve.highest_w:,} W")
+            if curve.fixed_w > 0:
+                lines[name].append(f"injects {curve.fixed_w:,} W at any price")
+            if (planned_w := market.planned_w(name, interval.start_s)) is not None:
+                lines[name].append(f"has {planned_w:,} W in the plan for {when(interval.start_s)}")
     return lines
 
 
@@ -98,14 +136,30 @@ def _check_keys(name: str, device: DeviceSettings, ledger: RegionLedger, home: H
             raise ConfigurationError(f"devices.{name}.meters.{register}: the chain does not have this key; {remedy}")
 
 
-def _describe(name: str, device: DeviceSettings, resource: Resource, interval: Interval, folder: Path) -> Iterator[str]:
+def _check_limits(name: str, device: DeviceSettings, resource: Resource) -> None:
     control = device.control
     if control is not None and not resource.lowest_w <= control.lowest_w <= control.highest_w <= resource.highest_w:
         limits = f"its grid connection allows {resource.lowest_w} to {resource.highest_w} W"
         raise ConfigurationError(f"devices.{name}.control: {limits}; correct lowest_w and highest_w")
-    if device.offer is not None:
-        curve = checked_curve(name, device, resource, interval, folder)
-        yield f"offers {curve.lowest_w:,} to {curve.highest_w:,} W"
+    allowed = control or resource
+    if (store := device.store) and not allowed.lowest_w <= -store.charge_w <= store.discharge_w <= allowed.highest_w:
+        limits = f"the limits are {allowed.lowest_w} to {allowed.highest_w} W"
+        raise ConfigurationError(f"devices.{name}.store: {limits}; lower charge_w or discharge_w")
+
+
+def _describe(device: DeviceSettings, resource: Resource) -> Iterator[str]:
+    offer = offer_settings(device, resource.kind)
+    control = device.control
+    if offer.forecast:
+        yield f"takes its fixed power from {offer.forecast}"
+    if offer.available:
+        yield f"offers at most the power in {offer.available}"
+    if device.store and (ready := device.store.ready):
+        yield f"charges to {ready.level_wh:,} Wh by {ready.at:%H:%M} in {ready.time_zone}"
+    if offer.strategy:
+        yield f"asks the strategy {offer.strategy.class_path}"
+    if device.in_service:
+        yield "is offered only while it is in service"
     if control is not None:
         limits = f"from {control.lowest_w:,} to {control.highest_w:,} W"
         yield f"obeys instructions {limits}; runs at {control.safe_w:,} W without a valid one"

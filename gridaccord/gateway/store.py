@@ -2,7 +2,8 @@
 
 Table         Content
 readings      signed readings and their delivery status
-offers        offers that the gateway has sealed, with their salt
+offers        offers that the gateway has sealed and not opened, with their salt
+sent_offers   offers whose hash was sent without a reply so far; they may have replaced the sealed ones
 instructions  the verified set point of each resource in each interval
 limits        the verified limits of each resource's connection in each interval
 progress      height up to which the gateway has processed the chain's statements
@@ -32,6 +33,7 @@ _TABLES = (
     "readings (device TEXT, start_s INTEGER, column BLOB NOT NULL, signature BLOB NOT NULL, refusal TEXT,"
     " PRIMARY KEY (device, start_s)) WITHOUT ROWID",
     "offers (start_s INTEGER PRIMARY KEY, opened BLOB NOT NULL)",
+    "sent_offers (start_s INTEGER, opened BLOB NOT NULL, UNIQUE (start_s, opened))",
     "instructions (start_s INTEGER, resource TEXT, power_w INTEGER NOT NULL, PRIMARY KEY (start_s, resource))",
     "limits (resource TEXT, start_s INTEGER, leaf BLOB NOT NULL, PRIMARY KEY (resource, start_s))",
     "progress (one INTEGER PRIMARY KEY CHECK (one = 1), height INTEGER NOT NULL)",
@@ -112,10 +114,35 @@ class Store:
     # Offers.
 
     def add_offers(self, opened: OpenedOffers) -> None:
-        """Store offers before they are sealed. Offers are kept for a week."""
+        """Store offers that the chain has sealed. They replace all others of their interval."""
         start_s = opened.offers.interval.start_s
         self._change("INSERT OR REPLACE INTO offers VALUES (?, ?)", [(start_s, opened.encode())])
-        self._change("DELETE FROM offers WHERE start_s < ?", [(start_s - _KEPT_S,)])
+        self._change("DELETE FROM sent_offers WHERE start_s = ?", [(start_s,)])
+
+    def add_sent_offers(self, opened: OpenedOffers) -> None:
+        """Store offers before their hash is sent."""
+        self._change(
+            "INSERT OR REPLACE INTO sent_offers VALUES (?, ?)", [(opened.offers.interval.start_s, opened.encode())]
+        )
+
+    def refuse_offers(self, opened: OpenedOffers) -> None:
+        """Forget offers whose hash the chain has refused."""
+        self._change("DELETE FROM sent_offers WHERE opened = ?", [(opened.encode(),)])
+
+    def sent_offers(self, interval: Interval) -> list[OpenedOffers]:
+        """Return the offers that were sent without a reply, the newest first."""
+        rows = self._rows("SELECT opened FROM sent_offers WHERE start_s = ? ORDER BY rowid DESC", interval.start_s)
+        return [OpenedOffers.decode(opened) for (opened,) in rows]
+
+    def unopened_starts_s(self) -> list[int]:
+        """Return the start of each interval for which the chain may hold a hash, in order."""
+        rows = self._rows("SELECT start_s FROM offers UNION SELECT start_s FROM sent_offers ORDER BY 1")
+        return [start_s for (start_s,) in rows]
+
+    def forget_offers(self, until: Interval) -> None:
+        """Delete the offers for an interval and for all earlier ones."""
+        self._change("DELETE FROM offers WHERE start_s <= ?", [(until.start_s,)])
+        self._change("DELETE FROM sent_offers WHERE start_s <= ?", [(until.start_s,)])
 
     def offers(self, interval: Interval) -> OpenedOffers | None:
         """Return the offers for an interval, or None."""

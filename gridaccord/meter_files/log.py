@@ -171,6 +171,18 @@ class Log:
         self._check_current(row)
         return self._table.row(row)[self._column]
 
+    def number(self, unit: str) -> float:
+        """Return the number in the newest complete row. The column's name must not give another unit."""
+        name = self._table.names[self._column]
+        if ("percent" if "%" in name else unit_in(name)) not in (None, unit.lower()):
+            raise self._ask(f"the file says that {name!r} is not in {unit}", "unit", "percent, Wh, kWh or MWh")
+        row = self._by_time(with_open_line=False)[-1]
+        self._check_current(row)
+        newest = self._table.only(slice(row, row + 1))
+        read = self._table.number_reader(self._table.cells(self._column))
+        cells = newest.cells(self._column)
+        return float(newest.converted(cells, read)[cells.codes[0, 0]])
+
     def register_wh(self) -> int:
         """Return the newest register, or the sum of all rows if they are energies per interval."""
         if self._form.kind == "interval":

@@ -529,11 +529,11 @@ def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scen
     file = regions_file(scenario.regions)
     if "regions" in keys and file is not None:
         found["regions"] = str((base / file).resolve())
-    found |= {key: tuple(_with_code(one, base) for one in getattr(scenario, key)) for key in _WITH_CODE if key in keys}
+    found |= {key: tuple(with_code(one, base) for one in getattr(scenario, key)) for key in _WITH_CODE if key in keys}
     return scenario.model_copy(update=found)
 
 
-def _with_code(entry: OwnClass, base: Path) -> OwnClass:
+def with_code(entry: OwnClass, base: Path) -> OwnClass:
     """Return the entry with the code of its module, if the module is a file in the folder `base`."""
     file = base / f"{entry.class_path.partition(':')[0]}.py"
     if entry.code is not None or not file.is_file():

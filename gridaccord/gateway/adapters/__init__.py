@@ -5,6 +5,8 @@ csv_file        meters and set points in CSV files
 mqtt_broker     the connection to an MQTT broker
 mqtt            meters and set points on MQTT topics
 modbus          registers over Modbus TCP
+modbus_value    a level or a switch in the registers of any Modbus device
 sunspec_models  finds and decodes the SunSpec models of a device
 sunspec         inverters, batteries and meters with SunSpec models
+reports         the keys for reading the level of a store, and whether a device is in service
 """

@@ -15,6 +15,8 @@ from gridaccord_base.errors import GridAccordError
 REPEAT_S = 30
 """Seconds after which a set point is sent again, because the device may have restarted."""
 Unit = Literal["Wh", "kWh"]
+_YES = ("1", "true", "on", "yes", "online")
+_NO = ("0", "false", "off", "no", "offline")
 _WH = {"Wh": 1, "kWh": 1000}
 
 
@@ -54,6 +56,26 @@ class MessageSource(Protocol):
     def message(self) -> str:
         """Return the last message as the meter wrote it. Raises DeviceError if there is no recent message."""
         ...
+
+
+class Sensor(Protocol):
+    """A connection that tells the state of a device. Methods raise DeviceError if there is no recent value."""
+
+    def level(self, unit: str) -> float:
+        """Return how full a store is. The user has said that the device gives this in `unit`."""
+        ...
+
+    def is_in_service(self) -> bool:
+        """Return whether the device can follow instructions."""
+        ...
+
+
+def is_yes(text: str) -> bool:
+    """Convert the text of a switch. Raises DeviceError."""
+    word = text.strip().lower().removesuffix(".0")
+    if word not in (*_YES, *_NO):
+        raise DeviceError(f"{text.strip()[:40]!r} is none of {', '.join((*_YES, *_NO))}")
+    return word in _YES
 
 
 def host_and_port(address: str) -> tuple[str, int]:

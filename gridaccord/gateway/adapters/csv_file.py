@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from coordinator.node.setup.home import File, Strict
-from gridaccord.gateway.adapters.adapter import DeviceError
+from gridaccord.gateway.adapters.adapter import DeviceError, is_yes
 from gridaccord.meter_files.log import Log, open_log
 from gridaccord.meter_files.series import Kind, MeterFormat
 from topology.errors import GridError
@@ -60,6 +60,15 @@ class CsvFile:
         """Return the configured column of the newest complete row, as text."""
         with self._log() as log:
             return log.text()
+
+    def level(self, unit: str) -> float:
+        """Return the number in the newest complete row."""
+        with self._log() as log:
+            return log.number(unit)
+
+    def is_in_service(self) -> bool:
+        """Return the switch in the newest complete row."""
+        return is_yes(self.message())
 
     @contextmanager
     def _log(self) -> Iterator[Log]:

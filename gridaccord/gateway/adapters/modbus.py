@@ -47,15 +47,16 @@ class Unanswered(DeviceError):
 
 
 class Registers:
-    """The holding registers of one device, during one connection. Methods raise Refused or Unanswered."""
+    """The registers of one device, during one connection. Methods raise Refused or Unanswered."""
 
     def __init__(self, client: Any, device_id: int) -> None:
         self._client = client
         self._device_id = device_id
 
-    def read(self, address: int, count: int) -> bytes:
-        """Return two bytes for each register."""
-        values = self._call(self._client.read_holding_registers, address, count=count).registers
+    def read(self, address: int, count: int, *, is_input: bool = False) -> bytes:
+        """Return two bytes for each holding register, or for each input register."""
+        method = self._client.read_input_registers if is_input else self._client.read_holding_registers
+        values = self._call(method, address, count=count).registers
         if len(values) != count:
             raise Unanswered(f"register {address}: the answer has {len(values)} registers instead of {count}")
         return struct.pack(f">{count}H", *values)

@@ -14,7 +14,7 @@ from typing import Annotated
 from pydantic import Field, field_validator
 
 from coordinator.node.setup.home import Strict
-from gridaccord.gateway.adapters.adapter import DeviceError, Unit, register_wh
+from gridaccord.gateway.adapters.adapter import DeviceError, Unit, is_yes, register_wh
 from gridaccord.gateway.adapters.mqtt_broker import NEVER, Broker, BrokerConnection
 
 Topic = Annotated[str, Field(min_length=1, max_length=2**14 - 1, pattern=r"^[^#+]+$")]
@@ -79,6 +79,14 @@ class MqttTopic:
         """Return the latest message, or its field."""
         return "".join(self._texts())
 
+    def level(self, unit: str) -> float:
+        """Return the number in the latest message."""
+        return float(sum(map(_number, self._texts())) * self._settings.scale)
+
+    def is_in_service(self) -> bool:
+        """Return whether all switches in the latest message are on."""
+        return all(map(is_yes, self._texts()))
+
     def write(self, power_w: int) -> None:
         """Publish the power. MQTT's retain flag is off, so that late subscribers get no expired set point."""
         value = power_w / self._settings.scale
@@ -127,9 +135,9 @@ def _field(content: object, path: str) -> str:
         if key is None:
             raise DeviceError(f"the message has no number at {path}; the fields there are {', '.join(members)[:200]}")
         content, rest = members[key], rest[len(key) + 1 :]
-    if rest or not isinstance(content, str):
+    if rest or not isinstance(content, str | bool):
         raise DeviceError(f"the message has no number at {path}")
-    return content
+    return str(content)
 
 
 def _number(text: str) -> Fraction:

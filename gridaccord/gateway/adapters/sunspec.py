@@ -27,6 +27,10 @@ _FULL_POWER = {
     704: ((702, "WMax"), (702, "WMaxRtg"), (121, "WMax"), (120, "WRtg")),
 }
 """For each model of controls, the points that give the power at 100 %. A setting overrides the rating."""
+_LEVELS = {713: "SoC", 802: "SoC", 124: "ChaState"}
+"""The point of each storage model that has the state of charge in percent."""
+_FAULTS = {701: ("InvSt", 6), 802: ("State", 99), **dict.fromkeys((101, 102, 103, 111, 112, 113), ("St", 7))}
+"""The point of each model that has the operating state, and its value for a fault."""
 _REVERT_S = 4 * REPEAT_S
 _ENABLED = _IN_WATTS = 1
 _T = TypeVar("_T")
@@ -98,6 +102,14 @@ class Inverter:
         """Return the present power, with the sign that the device gives it. An inverter's injection is positive."""
         return self._exchange(lambda registers: int(self._measuring(registers).value("W")))
 
+    def level(self, unit: str) -> float:
+        """Return the state of charge in percent."""
+        return self._exchange(self._level)
+
+    def is_in_service(self) -> bool:
+        """Return whether none of the device's models reports a fault."""
+        return self._exchange(self._is_in_service)
+
     def write(self, power_w: int) -> None:
         """Set or limit the power, rounded towards zero to the device's resolution."""
         self._exchange(lambda registers: self._write(registers, power_w))
@@ -143,6 +155,22 @@ class Inverter:
             raise self._lacks(f"{direction} energy in model {model.number}, so give `model` or `direction`")
         energy_wh, self.rollover_wh = int(model.value(counter)), model.rollover(counter)
         return energy_wh
+
+    def _level(self, registers: Registers) -> float:
+        for number, point in _LEVELS.items():
+            if (model := self._model(registers, number)) and model.has(point):
+                return float(model.value(point))
+        raise self._lacks("state of charge in model 713, 802 or 124")
+
+    def _is_in_service(self, registers: Registers) -> bool:
+        faults = [
+            model.value(point) == fault
+            for number, (point, fault) in _FAULTS.items()
+            if (model := self._model(registers, number)) and model.has(point)
+        ]
+        if not faults:
+            raise self._lacks("operating state")
+        return not any(faults)
 
     def _write(self, registers: Registers, power_w: int) -> None:
         controls = self._model(registers, 704)

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from actors.fleet.bidders import ANCHOR_W, Committed, as_curve
@@ -75,6 +76,18 @@ class RunningUnit:
         wanted = [is_on or self._runs_for_free for is_on in schedule.on for _ in range(self._parts)]
         self._wanted[self._scheduled_from :] = wanted
 
+    def go_to(self, place: int, state: State, instructed_on: Mapping[int, bool]) -> None:
+        """Skip to a place of the day, in a real state. An operator's instructions, by place, replace the schedule."""
+        self.state = state
+        self.bidder.last_w = state.power_w[0] if state.power_w else None
+        self._on = [False] * place
+        self._power_w = [0] * place
+        self._wanted = [instructed_on.get(number, is_on) for number, is_on in enumerate(self._wanted)]
+
+    def is_wanted(self, place: int) -> bool:
+        """Return whether the schedule or the unit's rules ask it to run at a place of the day."""
+        return self._wanted[place] or self.model.has_to_run(place)
+
     @property
     def _place(self) -> int:
         return len(self._on)
@@ -107,7 +120,7 @@ class RunningUnit:
         """
         place = self._place
         self._corridor_w = None if error_w is None else self._corridor(error_w)
-        if self._wanted[place] or self.model.has_to_run(place):
+        if self.is_wanted(place):
             self.switch(self._may_be_on)
         else:
             runs_unplanned = (

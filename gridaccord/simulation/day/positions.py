@@ -13,6 +13,7 @@ from coordinator.commitment.bands import Band
 from coordinator.commitment.costs import day_cost_micro
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import SECONDS_PER_HOUR, Output, Unit
+from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
@@ -62,26 +63,38 @@ def positions(
     day: PlannedDay, true: Mapping[str, RegionDay], names: Collection[str], rules: MarketRules
 ) -> Iterator[tuple[str, int, Position]]:
     """Yield the position of each of these resources in each period."""
-    duration_s = day.intervals[0].duration_s
     offered = {unit.name: unit for _, unit, _ in day.units}
     for region, inputs in true.items():
-        priced = day.priced[region]
-        prices = dict(priced.prices)
         for period, offers in enumerate(inputs.offers):
-            paid = payments(priced, period * duration_s, duration_s, lambda _: 0)
             most_w = {offer.id: Curve.of(offer).highest_w for offer in offers if offer.id in names}
             most_w |= {unit.name: (unit.output(period) or Output(0)).max_w for unit in inputs.assets.units}
-            for sold in (sold for sold in priced.positions if sold.name in names):
-                position = Position(
-                    sold.power_w[period],
-                    prices[sold.site][period] << PRICE_BITS,
-                    most_w.get(sold.name, 0),
-                    paid[sold.name].reserve * SECONDS_PER_HOUR // duration_s,
-                    tolerance_w=RAMP_TOLERANCE_W,
-                )
-                if sold.name in offered and (position.power_w or sold.up_w[period]):
-                    position = _held(position, offered[sold.name].output(period) or Output(0), rules)
-                yield sold.name, period, position
+            for name, position in period_positions(day.priced[region], period, names, offered, most_w, rules):
+                yield name, period, position
+
+
+def period_positions(
+    priced: Priced,
+    period: int,
+    names: Collection[str],
+    offered: Mapping[str, Unit],
+    most_w: Mapping[str, int],
+    rules: MarketRules,
+) -> Iterator[tuple[str, Position]]:
+    """Yield the positions of some of a region's resources. `most_w` has the most power that each expected."""
+    duration_s = priced.duration_s
+    prices = dict(priced.prices)
+    paid = payments(priced, period * duration_s, duration_s, lambda _: 0)
+    for sold in (sold for sold in priced.positions if sold.name in names):
+        position = Position(
+            sold.power_w[period],
+            prices[sold.site][period] << PRICE_BITS,
+            most_w.get(sold.name, 0),
+            paid[sold.name].reserve * SECONDS_PER_HOUR // duration_s,
+            tolerance_w=RAMP_TOLERANCE_W,
+        )
+        if sold.name in offered and (position.power_w or sold.up_w[period]):
+            position = _held(position, offered[sold.name].output(period) or Output(0), rules)
+        yield sold.name, position
 
 
 def _held(position: Position, offered: Output, rules: MarketRules) -> Position:
@@ -107,18 +120,26 @@ def anchoring_units(day: PlannedDay, period: int, strategic: Collection[str]) ->
     """
     if any(inputs.curved for inputs in day.inputs.values()):
         return
-    sold = {position.name: position for priced in day.priced.values() for position in priced.positions}
-    price_at = {site: prices[period] for priced in day.priced.values() for site, prices in priced.prices}
     offered = {unit.name: unit.output(period) or Output(0) for _, unit, plan in day.units if plan.on[period]}
     offered |= {bid.id: Output.of(bid) for inputs in day.inputs.values() for bid in inputs.offers[period] if bid.steps}
+    units = {unit.name for _, unit, _ in day.units if unit.name not in strategic}
+    yield from anchors_of(day.priced.values(), period, offered, units)
+
+
+def anchors_of(
+    results: Collection[Priced], period: int, offered: Mapping[str, Output], units: Collection[str]
+) -> Iterator[str]:
+    """Yield the first running one of `units` in each region whose prices none of the `offered` outputs sets."""
+    sold = {position.name: position for priced in results for position in priced.positions}
+    price_at = {site: prices[period] for priced in results for site, prices in priced.prices}
     marginal_prices = []
     for name, output in offered.items():
         price = price_at[sold[name].site]
         low_w, high_w = _best_power_w(output, price)
         if low_w + ANCHOR_W < sold[name].power_w[period] < high_w - ANCHOR_W:
             marginal_prices.append(price)
-    for region, inputs in day.inputs.items():
-        prices = (prices[period] for _, prices in day.priced[region].prices)
+    for priced in results:
+        prices = (prices[period] for _, prices in priced.prices)
         if not any(abs(price - marginal) <= HELD_MICRO_PER_MWH for price in prices for marginal in marginal_prices):
-            running = (unit.name for unit in inputs.assets.units if sold[unit.name].power_w[period] > ANCHOR_W)
-            yield from [name for name in running if name not in strategic][:1]
+            running = (position.name for position in priced.positions if position.power_w[period] > ANCHOR_W)
+            yield from [name for name in running if name in units][:1]

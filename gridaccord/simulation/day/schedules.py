@@ -76,10 +76,10 @@ def schedules(day: PlannedDay) -> Iterator[Schedule]:
         on = dict(zip(disclosed_order(inputs), decision.on, strict=False))
         assets = joined(inputs.assets, inputs.ahead.assets) if inputs.ahead else inputs.assets
         for unit, plan in zip(assets.units, planned.plan.units, strict=True):
-            yield Schedule(unit, inputs.site_of[unit.name], on[unit.name], plan.power_w + _next_power_w(unit, plan))
+            yield Schedule(unit, inputs.site_of[unit.name], on[unit.name], plan.power_w + next_power_w(unit, plan))
 
 
-def _next_power_w(unit: Unit, plan: UnitPlan) -> tuple[int, ...]:
+def next_power_w(unit: Unit, plan: UnitPlan) -> tuple[int, ...]:
     """Return the first power of the look-ahead, if it limits the range in which the day ends."""
     last = unit.output(len(plan.on) - 1)
     if plan.end_w is None or last is None:

@@ -207,3 +207,10 @@ def test_tls_with_an_authority_of_one_s_own_and_the_causes_of_failure(tmp_path):
     for file, problem in (("users", "is not a certificate"), ("missing", "No such file")):
         with pytest.raises(ConfigurationError, match=problem):
             topic(tmp_path, port, broker={"ca_file": file})
+
+
+def test_a_car_reports_its_level_and_its_plug_in_one_message(meter, port):
+    level = meter(topic="car", field="soc", scale=100)
+    plug = meter(topic="car", field="connected")
+    publish(port, "car", '{"soc": 0.425, "connected": false}')
+    assert soon(lambda: (level.level("percent"), plug.is_in_service())) == (42.5, False)
