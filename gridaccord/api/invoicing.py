@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
 from datetime import datetime
 from functools import partial
 from os import PathLike
@@ -12,24 +13,24 @@ from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.profiles import STEPS_PER_DAY
+from coordinator.economy.supply.module import SKIPPED_MAX
 from coordinator.economy.supply.records import ENERGIES, PERIOD, Invoice, Item, Line, Month
 from coordinator.economy.terms import PPM
-from coordinator.ledger.storage.database import SHEET_METERS
 from coordinator.market.offers import MICRO
-from coordinator.node.setup.home import Home
-from gridaccord.gateway.ledger import RegionLedger
-from gridaccord.gateway.meter_keys import state_folder
-from gridaccord.invoices.ledger import InvoiceError, Ledger, open_ledger, use_node
-from gridaccord.invoices.month import METERS, Wishes, invoice_month
+from gridaccord.invoices.ledger import (
+    InvoiceError,
+    Ledger,
+    last_printed,
+    ledger_path,
+    open_ledger,
+    preview_ledger,
+    use_node,
+)
+from gridaccord.invoices.month import MonthInvoices, Wishes, invoice_month
 from gridaccord.invoices.tariffs import TariffFile, read_tariffs
-from gridaccord.invoices.validator import OwnValidator
-from gridaccord.readings.folders import import_folder
-from gridaccord.readings.own_meters import OwnMeters, Progress, time_text
-from gridaccord.web.documents.writing import check_pages, write_documents
-
-_OWN_VALUES_AT_ONCE = SHEET_METERS * 32 * STEPS_PER_DAY
-"""A month of one page of meters, which fills the ledger's sheets."""
+from gridaccord.readings.folders import import_meters
+from gridaccord.readings.own_meters import Progress, time_text
+from gridaccord.web.documents.writing import check_pages, write_documents, write_drafts
 
 
 def invoice(
@@ -42,19 +43,22 @@ def invoice(
     node: str | PathLike[str] | None = None,
     chain: str = "",
     progress: Callable[[str], None] = lambda text: None,
+    after_number: int = 0,
 ) -> dict[str, Any]:
     """Do what `gridaccord invoice` does for a month such as 2030-01, and return what it prints with `--json`."""
     if not PERIOD.fullmatch(month) or not "1971" <= month < "9998":
-        raise InvoiceError(f"--month: {month[:20]!r} is no month; write it like 2030-01")
-    if preview and reprice:
-        raise InvoiceError("--reprice changes the month's prices for good; leave out --preview")
+        raise InvoiceError(f"--month: {month[:20]!r} is no month; write it like 2030-01, or 2030-Q1 or 2030")
+    if not 0 <= after_number <= SKIPPED_MAX:
+        raise InvoiceError(f"--after-number: give the last number that is used, at most {SKIPPED_MAX:,}")
     if chain and node is None:
         raise InvoiceError("--chain names a chain of a node; give --node too")
     tariffs = read_tariffs(Path(folder))
     check_pages(Path(folder), tariffs)
     if node is not None:
         use_node(Path(folder), Path(node), chain)
-    work = _invoice(Path(folder), tariffs, tariffs.month(month), Wishes(preview, estimate, reprice), progress)
+    work = _invoice(
+        Path(folder), tariffs, tariffs.month(month), Wishes(preview, estimate, reprice, after_number), progress
+    )
     try:
         asyncio.get_running_loop()
     except RuntimeError:
@@ -68,18 +72,23 @@ def invoice(
 async def _invoice(
     folder: Path, tariffs: TariffFile, month: Month, wishes: Wishes, progress: Progress
 ) -> dict[str, Any]:
-    async with open_ledger(folder) as ledger:
-        import_meters = partial(_import, folder, ledger, tariffs.time_zone, month, progress)
-        result = await invoice_month(folder, ledger, tariffs, month, wishes, import_meters, progress)
-        if not wishes.preview:
-            progress("writing the pages")
-        files = (
-            {} if wishes.preview else await write_documents(folder, ledger, result.documents, result.warnings, progress)
-        )
+    after = wishes.after_number
+    async with preview_ledger(folder, after) if wishes.preview else open_ledger(folder, after, progress) as ledger:
+        importing = partial(_import, folder, ledger, tariffs, month, progress)
+        result = await invoice_month(folder, ledger, tariffs, month, wishes, importing, progress)
+        progress("writing the pages")
+        new = [document for document in result.documents if document.number >= result.first_new]
+        drafts = write_drafts(folder, new, result.warnings, progress) if wishes.preview else {}
+        files = {} if wishes.preview else await _write_pages(folder, ledger, result, progress)
 
         def fields(one: Invoice) -> dict[str, Any]:
             owed = ledger.books.account(one.supplier, one.customer).owed
-            return _fields(one, files) | {"new": one.number >= result.first_new, "customer_owes": owed / MICRO}
+            draft = str(drafts[one.number]) if one.number in drafts else None
+            return _fields(one, files) | {
+                "draft": draft,
+                "new": one.number >= result.first_new,
+                "customer_owes": owed / MICRO,
+            }
 
         return {
             "month": month.name,
@@ -88,21 +97,25 @@ async def _invoice(
             "invoices": list(map(fields, result.invoices)),
             "credit_notes": list(map(fields, result.credit_notes)),
             "warnings": result.warnings,
-            "ledger": str(ledger.path),
+            "outdated": list(map(asdict, result.outdated)),
+            "ledger": str(ledger_path(folder)),
         }
 
 
+async def _write_pages(folder: Path, ledger: Ledger, result: MonthInvoices, progress: Progress) -> dict[int, Path]:
+    """Write the month's pages, and those that an interrupted run for another month has not written."""
+    documents = result.documents
+    if (printed := last_printed(folder)) < result.first_new - 1:
+        every = ledger.books.invoices(ledger.supplier)
+        documents = [other for other in every if other.number > printed or other.month == result.documents[0].month]
+    return await write_documents(folder, ledger, documents, result.warnings, progress)
+
+
 async def _import(
-    folder: Path, ledger: Ledger, zone: str, month: Month, progress: Progress, meters: Collection[str]
+    folder: Path, ledger: Ledger, tariffs: TariffFile, month: Month, progress: Progress, meters: Collection[str]
 ) -> tuple[list[str], list[str]]:
     """Import the files of some meters. Return all warnings, and those about refused values of the month."""
-    if not (folder / METERS).is_dir():
-        return [], []
-    home, chain = ledger.home, ledger.genesis.name
-    own = OwnMeters(RegionLedger(Home(home), chain, needs_market=False), ledger.calls, state_folder(home, chain))
-    if isinstance(ledger.calls, OwnValidator):
-        own.values_at_once = _OWN_VALUES_AT_ONCE
-    found = await import_folder(own, folder / METERS, meters, zone, progress)
+    found = await import_meters(folder, ledger, tariffs, meters, progress)
     begins, ends = time_text(month.from_s), time_text(month.until_s)
     refused = [str(one) for one in found.left_out if one.is_error and one.last > begins and one.first <= ends]
     return [*found.warnings, *map(str, found.left_out)], refused

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime
 from functools import partial
-from itertools import pairwise
+from itertools import compress, pairwise
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 from zoneinfo import ZoneInfo
@@ -18,7 +18,8 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import checked_name
 from coordinator.market.offers import MICRO
 from gridaccord.invoices.tariffs import NO_TARIFF, TARIFFS, TariffFile, checked_id
-from topology.errors import nearest, suggestion
+from gridaccord.meter_files.reader import LARGEST_BYTES
+from topology.errors import GridError, nearest, suggestion
 from topology.tables.numbers import CellError
 from topology.tables.table import Cells, Table, header_with, is_notes, read_table
 from topology.tables.text import Notation
@@ -27,7 +28,17 @@ from topology.tables.times import TimeReader
 CUSTOMERS, PAYMENTS = "customers.csv", "payments.csv"
 _CUSTOMER_COLUMNS = ("customer", "meter", "from")
 CONTACT_COLUMNS = ("place", "language", "email", "iban", "mandate", "mandate_date")
-_OPTIONAL_COLUMNS = ("tariff", "name", "address", "community", "until", "share_percent", "operator", *CONTACT_COLUMNS)
+_OPTIONAL_COLUMNS = (
+    "tariff",
+    "name",
+    "address",
+    "community",
+    "until",
+    "share_percent",
+    "operator",
+    "only_exports",
+    *CONTACT_COLUMNS,
+)
 _PAYMENT_COLUMNS = ("customer", "date", "amount", "reference")
 _SYNONYMS = {"to": "until", "end": "until", "share": "share_percent", "share_%": "share_percent"}
 _REFERENCE_BYTES, _AMOUNT_MAX = 140, 10**9
@@ -55,6 +66,10 @@ class Customers:
     supplies: dict[str, list[Supply]]
     addresses: dict[str, Address]
     warnings: list[str] = field(default_factory=list)
+    listed_from_s: dict[str, int] = field(default_factory=dict)
+    """The time of each customer's first row. A row that ends when it begins counts here, but is no contract."""
+    producers: Collection[str] = ()
+    """The meters that never import."""
 
 
 def read_addresses(folder: Path) -> dict[str, Address]:
@@ -92,9 +107,13 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
         strict=True,
     )
     supplies, rows_of = [Supply(*cells) for cells in columns], defaultdict[str, list[int]](list)
-    for row, meter in enumerate(_column(table, "meter", partial(_name, most_bytes=METER_BYTES))):
-        rows_of[meter].append(row)
-        if supplies[row].until_s <= supplies[row].from_s:
+    meters = _column(table, "meter", partial(_name, most_bytes=METER_BYTES))
+    for row, meter in enumerate(meters):
+        if supplies[row].until_s > supplies[row].from_s:
+            rows_of[meter].append(row)
+        elif supplies[row].until_s == supplies[row].from_s:
+            warnings.append(f"{CUSTOMERS}: line {table.lines[row]}: `until` equals `from`, so nothing is supplied")
+        else:
             raise table.error(row, "`until` is not after `from`", "give the first day without supply, or nothing")
         if not supplies[row].community and not any(tariffs.tariffs[supplies[row].tariff].rates()):
             raise table.error(row, "has no community, and no tariff with prices", "give one of the two")
@@ -106,7 +125,11 @@ def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Col
                 raise table.error(later, problem, "set `until` there to this row's `from`")
     warnings += _check_shares(table, supplies, tariffs)
     return Customers(
-        {meter: [supplies[row] for row in rows] for meter, rows in rows_of.items()}, _addresses(table), warnings
+        {meter: [supplies[row] for row in rows] for meter, rows in rows_of.items()},
+        _addresses(table),
+        warnings,
+        {supply.customer: supply.from_s for supply in sorted(supplies, key=lambda supply: -supply.from_s)},
+        set(compress(meters, _column(table, "only_exports", _is_yes))),
     )
 
 
@@ -117,6 +140,8 @@ def _check_shares(table: Table, supplies: Sequence[Supply], tariffs: TariffFile)
     }
     warnings: list[str] = []
     for row, supply in enumerate(supplies):
+        if supply.from_s == supply.until_s:
+            continue
         if supply.community in changes:
             changes[supply.community].update({supply.from_s: supply.share_ppm, supply.until_s: -supply.share_ppm})
         elif supply.share_ppm and supply.community in ("", *tariffs.communities) and not warnings:
@@ -152,8 +177,8 @@ def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> t
         return text
 
     def amount(text: str) -> int:
-        if not 0 < abs(value := number(text)) < _AMOUNT_MAX:
-            raise CellError("is 0 or too large", "give the amount in currency units; a refund is negative")
+        if not abs(value := number(text)) < _AMOUNT_MAX:
+            raise CellError("is too large", "give the amount in currency units; a refund is negative")
         return round(value * MICRO)
 
     readers = {"customer": customer, "reference": reference, "date": _times(table, zone, "date"), "amount": amount}
@@ -168,6 +193,8 @@ def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> t
 
 def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) -> tuple[Table, list[str]]:
     """Read a table, and warn of unused columns. Raises GridError if one may be a misspelt column."""
+    if path.is_file() and path.stat().st_size > LARGEST_BYTES:
+        raise GridError(str(path), "", f"is larger than {LARGEST_BYTES // 10**6} MB", "check that it is the right file")
     table = read_table(path, header_with([*required, *optional]), Notation())
     absent = [name for name in (*required, *optional) if table.find(name) is None and name not in CONTACT_COLUMNS]
     unused = [key for key in table.keys if key not in (*required, *optional) and not is_notes(key)]
@@ -211,6 +238,12 @@ def _addresses(table: Table) -> dict[str, Address]:
             stated["places"] = (*known.places, (meters[row], place))
         addresses[customers[row]] = known._replace(**stated)
     return addresses
+
+
+def _is_yes(text: str) -> bool:
+    if text.lower() not in ("yes", "true", "no", "false", ""):
+        raise CellError("is neither yes nor no", "write yes, or leave it empty")
+    return text.lower() in ("yes", "true")
 
 
 def _id(text: str) -> str:

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import shutil
+import tempfile
 import time
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -20,20 +22,23 @@ import yaml
 
 from coordinator.consensus.header import decode_header
 from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.module import SKIP_NUMBERS, UsedNumbers
 from coordinator.economy.supply.records import DAY_S
+from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule, in_force
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import open_database
-from coordinator.ledger.storage.files import lock_file
+from coordinator.ledger.storage.files import lock_file, replace_file
 from coordinator.node.network.client import Client
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.consortium import Consortium, ConsortiumChain, create_consortium, unfinished
 from coordinator.node.setup.home import File, Home, Strict, read_settings
 from coordinator.node.setup.members import Organization
+from gridaccord.invoices.scratch import ScratchCalls, scratch_view
 from gridaccord.invoices.tariffs import TARIFFS
-from gridaccord.invoices.validator import OwnValidator, own_validator
-from gridaccord.results.run_ledgers import LEDGER, reading, region_ledgers, stored_view
+from gridaccord.invoices.validator import OwnValidator, has_one_validator, own_validator, upgrade
+from gridaccord.results.run_ledgers import LEDGER, open_view, reading, region_ledgers, stored_view
 from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -42,6 +47,8 @@ _YEAR_S = 366 * DAY_S
 _LIMITS = {"late_limit_s": str(30 * _YEAR_S), "early_limit_s": str(10 * _YEAR_S)}
 """The folder keeps all readings. Its only clock is that of its keeper, so it refuses none for their time."""
 _EPOCH_BLOCKS, _CERTIFICATE_DAYS = 600, 3650
+_PAGE = re.compile(r"(\d{6,10})-[\w-]+\.(?:html|pdf)", re.ASCII)
+_TABLE_ROW = re.compile(rb'^"?(\d{1,10})"?,"?(?:invoice|credit_note)\b', re.MULTILINE)
 _LOCK_WAIT_S, _POLL_S = 10.0, 0.05
 
 
@@ -63,7 +70,17 @@ class Ledger:
     home: Path
     path: Path
     view: View
-    calls: NodeCalls | OwnValidator
+    calls: NodeCalls | OwnValidator | ScratchCalls
+
+    @property
+    def is_scratch(self) -> bool:
+        return isinstance(self.calls, ScratchCalls)
+
+    @contextmanager
+    def scratch(self) -> Iterator[Ledger]:
+        """Yield this ledger with a state whose changes are thrown away."""
+        with scratch_view(self.view) as view:
+            yield replace(self, view=view, calls=ScratchCalls(view, self.supplier, self.genesis))
 
     @property
     def supplier(self) -> str:
@@ -140,30 +157,104 @@ def use_node(folder: Path, node: Path, chain: str = "") -> None:
         )
     if not known.exists():
         place = {"node": os.path.relpath(node.resolve(), folder.resolve()), "chain": choices[0]}
-        (folder / ELSEWHERE).write_text(yaml.safe_dump(place, allow_unicode=True), encoding="utf-8")
+        replace_file(folder / ELSEWHERE, yaml.safe_dump(place, allow_unicode=True).encode())
 
 
 @asynccontextmanager
-async def open_ledger(folder: Path) -> AsyncIterator[Ledger]:
-    """Open a folder's ledger for writing, and create it if there is none. Raises InvoiceError, StoreError."""
+async def open_ledger(
+    folder: Path, after_number: int = 0, on_upgrade: Callable[[str], None] | None = None
+) -> AsyncIterator[Ledger]:
+    """Open a folder's ledger for writing, and create it if there is none. Raises InvoiceError, StoreError.
+
+    New invoices get numbers above `after_number`. With `on_upgrade`, the folder's own chain gets the newest rules.
+    """
     async with AsyncExitStack() as stack:
-        stack.enter_context(await _turn(folder))
-        (home_path, chain), is_own = place_of(folder), not (folder / ELSEWHERE).exists()
-        if is_own and not (folder / OWN_LEDGER).exists():
+        stack.enter_context(await folder_lock(folder))
+        home_path, chain = place_of(folder)
+        _check_numbers(folder, home_path, chain, after_number)
+        if not (folder / ELSEWHERE).exists() and not (folder / OWN_LEDGER).exists():
             _create(folder)
-        home, path = Home(home_path), ledger_path(folder)
-        is_alone = is_own and not home.settings.peers and not _is_locked(path.with_name("sign.guard"))
+        home = Home(home_path)
+        path = ledger_path(folder)
         calls: NodeCalls | OwnValidator
-        if is_alone:
+        if _is_alone(folder):
+            if on_upgrade and path.exists() and not _has_newest_rules(path):
+                on_upgrade(
+                    f"raising the ledger to protocol version {NEWEST_VERSION}, which earlier releases cannot read"
+                )
+                await upgrade(home, chain)
             calls = await stack.enter_async_context(own_validator(home, chain))
         else:
             calls = await stack.enter_async_context(node_calls(home, chain))
         view = stored_view(stack.enter_context(closing(open_database(path, read_only=True))))
-        if not Rule.INVOICES.applies(view):
-            raise InvoiceError(
-                f"the chain {chain} has no invoices yet; its validators must signal version {Rule.INVOICES.since}"
-            )
-        yield Ledger(home_path, path, view, calls)
+        yield await _ready(Ledger(home_path, path, view, calls), after_number)
+
+
+@asynccontextmanager
+async def preview_ledger(folder: Path, after_number: int = 0) -> AsyncIterator[Ledger]:
+    """Open a scratch copy of the state that `open_ledger` would give."""
+    with await folder_lock(folder), ExitStack() as stack:
+        home_path, chain = place_of(folder)
+        _check_numbers(folder, home_path, chain, after_number)
+        if not (folder / ELSEWHERE).exists() and not ledger_path(folder).exists():
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            async with open_ledger(folder) as empty:
+                home_path = empty.home
+        home = Home(home_path)
+        path = home.chain_folder(chain) / LEDGER
+        view = stack.enter_context(scratch_view(stack.enter_context(open_view(path))))
+        if _is_alone(folder):
+            view.put(PROTOCOL, Protocol(NEWEST_VERSION, NEWEST_VERSION, NEWEST_VERSION).encode())
+        calls = ScratchCalls(view, home.settings.organization, home.genesis(chain))
+        yield await _ready(Ledger(home_path, path, view, calls), after_number)
+
+
+async def _ready(ledger: Ledger, after_number: int) -> Ledger:
+    if not Rule.INVOICES.applies(ledger.view):
+        remedy = f"its validators must signal version {Rule.INVOICES.since}"
+        raise InvoiceError(f"the chain {ledger.genesis.name} has no invoices yet; {remedy}")
+    if after_number > ledger.books.last_number(ledger.supplier):
+        await ledger.until_idle()
+        await ledger.submit([(SKIP_NUMBERS, UsedNumbers(after_number).encode())])
+    return ledger
+
+
+def _is_alone(folder: Path) -> bool:
+    """Return whether the folder's own validator is the only one, and does not run as a node."""
+    path = ledger_path(folder)
+    if (folder / ELSEWHERE).exists() or Home(place_of(folder)[0]).settings.peers:
+        return False
+    return not _is_locked(path.with_name("sign.guard")) and (not path.exists() or has_one_validator(path))
+
+
+def _has_newest_rules(path: Path) -> bool:
+    with open_view(path) as view:
+        return in_force(view, NEWEST_VERSION)
+
+
+def last_printed(folder: Path) -> int:
+    """Return the highest number among the folder's pages, or 0."""
+    names = (_PAGE.fullmatch(file.name) for file in folder.glob("invoices/*/*"))
+    return max((int(name[1]) for name in names if name), default=0)
+
+
+def _check_numbers(folder: Path, home: Path, chain: str, after_number: int) -> None:
+    """Raise InvoiceError if the pages or the table for accounting have a number that the ledger would use again."""
+    table = folder / "invoices" / "invoices.csv"
+    listed = _TABLE_ROW.findall(table.read_bytes()) if table.is_file() else []
+    used = max([last_printed(folder), *map(int, listed)])
+    path = home / "chains" / chain / LEDGER
+    issued = 0
+    if path.exists():
+        with open_view(path) as view:
+            issued = SupplyBooks.of(view).last_number(Home(home).settings.organization)
+    if used > max(issued, after_number):
+        state = f"ends with number {issued}" if path.exists() else "is missing"
+        problem = (
+            f"{folder} has invoices up to number {used}, but its ledger {state}, so their numbers would be used again"
+        )
+        lost = f"If that is lost, give `gridaccord invoice` --after-number {used}, and invoice the lost months anew"
+        raise InvoiceError(f"{problem}; restore the newest ledger. {lost}")
 
 
 @asynccontextmanager
@@ -179,9 +270,6 @@ async def node_calls(home: Home, chain: str) -> AsyncIterator[NodeCalls]:
 
 
 def _create(folder: Path) -> None:
-    if any((folder / "invoices").glob("*")):
-        problem = f"{folder} has invoices, but its ledger is missing, so their numbers would be used again"
-        raise InvoiceError(f"{problem}; restore {folder / OWN_LEDGER}, or move {folder / 'invoices'} away")
     consortium = Consortium(
         name=CHAIN,
         organizations=(Organization(name=SUPPLIER, address="127.0.0.1:7101"),),
@@ -210,7 +298,7 @@ def _is_locked(path: Path) -> bool:
         return isinstance(error, BlockingIOError)
 
 
-async def _turn(folder: Path) -> ExitStack:
+async def folder_lock(folder: Path) -> ExitStack:
     """Lock a folder against other commands. Wait a few seconds for one that runs."""
     deadline, stack = time.monotonic() + _LOCK_WAIT_S, ExitStack()
     while True:

@@ -5,29 +5,23 @@ from __future__ import annotations
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
 from itertools import pairwise
 from pathlib import Path
-from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.books import COMMUNITY, SupplyBooks
-from coordinator.economy.supply.module import INVOICE_MONTH, check_month, new_run
-from coordinator.economy.supply.pricing import Pricing
-from coordinator.economy.supply.profiles import STEPS_PER_DAY
+from coordinator.economy.supply.books import COMMUNITY
+from coordinator.economy.supply.module import INVOICE_MONTH
 from coordinator.economy.supply.records import Invoice, Month, Supply
 from coordinator.economy.supply.tariffs import Community
-from coordinator.economy.supply.usage import Gap, MonthUsage, month_usage
-from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.registry import CURRENT, committee
-from coordinator.ledger.storage.reading_store import StoredReadings
-from gridaccord.invoices.customers import CUSTOMERS, read_customers, read_payments
+from gridaccord.invoices.customers import CUSTOMERS, Customers, read_customers
+from gridaccord.invoices.gaps import judge_gaps, local_text
 from gridaccord.invoices.ledger import InvoiceError, Ledger
+from gridaccord.invoices.outdated import Outdated, due_documents, forget_checks, other_periods, outdated_warnings
+from gridaccord.invoices.payments import record_payments
 from gridaccord.invoices.prices import price_changes
-from gridaccord.invoices.tariffs import TariffFile
-from gridaccord.invoices.terms import changed_connections, new_payments, send_connections
-from gridaccord.results.run_ledgers import reading, stored_view
+from gridaccord.invoices.tariffs import TARIFFS, TariffFile
+from gridaccord.invoices.terms import Request, changed_connections, send_connections, unlisted_contracts
 
-METERS = "meters"
 ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[str], list[str]]]]
 """Imports the files of some meters. Returns all warnings, and those about refused values of the month."""
 _ONE_VALIDATOR = (
@@ -43,6 +37,7 @@ class Wishes:
     preview: bool = False
     estimate: bool = False
     reprice: bool = False
+    after_number: int = 0
 
 
 @dataclass
@@ -52,6 +47,7 @@ class MonthInvoices:
     documents: list[Invoice]
     first_new: int
     warnings: list[str] = field(default_factory=list)
+    outdated: list[Outdated] = field(default_factory=list)
 
     @property
     def invoices(self) -> list[Invoice]:
@@ -73,98 +69,88 @@ async def invoice_month(
     import_meters: ImportMeters,
     progress: Callable[[str], None],
 ) -> MonthInvoices:
-    """Bring the files to the ledger, and let it issue the invoices and credit notes that are due."""
+    """Bring the files to the ledger, and let it issue what is due. For a preview, the ledger must be a scratch copy."""
     me, books = ledger.supplier, ledger.books
     await ledger.until_idle()
-    supplies, warnings = await _send_terms(folder, ledger, tariffs, month, wishes)
-    more, refused = await import_meters({name for name, own in supplies.items() if me in (one.operator for one in own)})
-    warnings += more
-    if refused and not (wishes.estimate or wishes.preview):
-        raise InvoiceError(f"{refused[0]}. Or give --estimate to invoice without them")
+    customers, warnings = await _send_terms(folder, ledger, tariffs, month, wishes)
+    notes, refused = await import_meters(operated_meters(ledger, customers))
     progress(f"computing the energy of {month.name}")
     first_new = books.last_number(me) + 1
-    due, usage = _due(ledger, month)
-    warnings += usage.warnings
-    warnings += _gap_warnings(usage.gaps, tariffs.time_zone, may_estimate=wishes.estimate or wishes.preview or not due)
+    height = ledger.last_block()[0]
+    errors = [f"{values}. Or give --estimate to invoice without them" for values in refused]
+    due, usage = due_documents(ledger, month)
+    gap_warnings, gap_errors = judge_gaps(usage.gaps, ledger, customers, tariffs.time_zone)
+    errors += gap_errors if due else ()
+    warnings += [*notes, *usage.warnings, *gap_warnings]
+    if errors and not wishes.estimate:
+        if not wishes.preview:
+            raise InvoiceError(errors[0] + (f" (--preview lists {len(errors) - 1:,} more)" if errors[1:] else ""))
+        warnings.insert(0, f"without --preview, this stops the command: {errors[0]}")
+    if any(not document.sender for document in due if not document.cancels):
+        remedy = f"add `supplier: {{name: ..., address: ...}}` to {TARIFFS}. --reprice then replaces issued ones"
+        warnings.append(f"the invoices name no sender; {remedy}")
     if due and not wishes.preview:
         progress("the validators check it, and issue the invoices")
-        await ledger.until_idle()
-        await ledger.submit([(INVOICE_MONTH, month.encode())])
-        await ledger.until_idle()
-        if books.last_number(me) < due[-1].number and _due(ledger, month)[0]:
-            raise InvoiceError("the validators have not confirmed all invoices; check their logs, and run this again")
+        await _issue(ledger, month, due[-1].number)
     documents = books.invoices(me, month=month.name) + (due if wishes.preview else [])
     if not documents:
         raise InvoiceError(f"no customer is supplied in {month.name}; check --month, and the dates in {CUSTOMERS}")
     if first_new == 1 and len(committee(ledger.view, CURRENT).names) == 1:
         progress(_ONE_VALIDATOR)
-    return MonthInvoices(documents, first_new, warnings)
+
+    def prices(period: Month) -> list[Request]:
+        return price_changes(books, me, folder, tariffs, customers.supplies, period)[0]
+
+    outdated = await other_periods(ledger, tariffs, month, height, prices, progress)
+    return MonthInvoices(documents, first_new, [*outdated_warnings(outdated), *warnings], outdated)
+
+
+def customers_of(folder: Path, ledger: Ledger, tariffs: TariffFile) -> Customers:
+    communities = (Community.decode(value) for _, value in ledger.books.records.items(COMMUNITY))
+    of_others = {community.name for community in communities if community.manager != ledger.supplier}
+    return read_customers(folder, tariffs, ledger.supplier, of_others)
+
+
+def operated_meters(ledger: Ledger, customers: Customers) -> set[str]:
+    """Return the meters of present and former customers whose readings the supplier delivers itself."""
+    listed = ((meter, supply) for meter, supplies in customers.supplies.items() for supply in supplies)
+    contracts = *listed, *ledger.books.supplies()
+    return {meter for meter, supply in contracts if supply.operator == supply.supplier == ledger.supplier}
 
 
 async def _send_terms(
     folder: Path, ledger: Ledger, tariffs: TariffFile, month: Month, wishes: Wishes
-) -> tuple[Mapping[str, Sequence[Supply]], list[str]]:
-    """Check all files but those of the meters, and then send what is new. Return the contracts, and warnings."""
+) -> tuple[Customers, list[str]]:
+    """Send what is new in all files but those of the meters. Return the customers, and warnings."""
     books, me = ledger.books, ledger.supplier
-    communities = (Community.decode(value) for _, value in books.records.items(COMMUNITY))
-    customers = read_customers(folder, tariffs, me, {one.name for one in communities if one.manager != me})
-    payments, warnings = read_payments(
-        folder, tariffs.time_zone, lambda name: name in customers.addresses or bool(books.invoices(me, name))
-    )
+    customers = customers_of(folder, ledger, tariffs)
+    prices, warnings = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
     warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
     if month.until_s > time.time():
         warnings.append(f"{month.name} is not over yet by this computer's clock")
-    prices, notes = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
-    warnings += notes
+    warnings += await record_payments(folder, ledger, tariffs)
+    if prices and month.name in books.periods(me):
+        forget_checks(ledger)
     await ledger.submit(prices)
-    await send_connections(ledger, changed_connections(books, me, customers.supplies))
-    await ledger.submit([] if wishes.preview else new_payments(books, me, payments))
-    return customers.supplies, warnings
+    await send_connections(ledger, changed_connections(books, me, customers))
+    return customers, [*warnings, *unlisted_contracts(books, me, customers, tariffs.time_zone)]
+
+
+async def _issue(ledger: Ledger, month: Month, last_number: int) -> None:
+    await ledger.until_idle()
+    await ledger.submit([(INVOICE_MONTH, month.encode())])
+    await ledger.until_idle()
+    if ledger.books.last_number(ledger.supplier) < last_number and due_documents(ledger, month)[0]:
+        raise InvoiceError("the validators have not confirmed all invoices; check their logs, and run this again")
 
 
 def _vacancies(supplies: Mapping[str, Sequence[Supply]], month: Month, zone: str) -> list[str]:
     """Warn of meters that lose their customer within the month. An `until` may have been meant as the last day."""
     return [
-        f"{CUSTOMERS}: nobody is invoiced for {meter} from {_local(one.until_s, zone)} on; `until` is the first day"
+        f"{CUSTOMERS}: nobody is invoiced for {meter} from {local_text(one.until_s, zone)} on; `until` is the first day"
         " without supply"
         for meter, own in supplies.items()
         for one, following in pairwise([*own, None])
         if one
         and month.from_s < one.until_s < (month.until_s if following is None else min(month.until_s, following.from_s))
     ]
-
-
-def _due(ledger: Ledger, month: Month) -> tuple[list[Invoice], MonthUsage]:
-    """Return the invoices and credit notes that the chain would issue now, and the gaps in their readings."""
-    now_s, run = int(time.time()), new_run(ledger.view, ledger.supplier, month, ledger.last_block()[0], 0)
-    with reading(ledger.path) as connection:
-        view, due = stored_view(connection), list[Invoice]()
-        try:
-            check_month(view, run, now_s)
-            found = month_usage(view, run, StoredReadings(connection).registers_between)
-        except Rejected as error:
-            raise InvoiceError(error.detail) from None
-        books = SupplyBooks.of(view)
-        pricing, first = Pricing(books, run), books.last_number(run.supplier) + 1
-        for usage in found.usages:
-            due += pricing.documents(usage, first + len(due), now_s)
-    return due, found
-
-
-def _gap_warnings(gaps: Sequence[Gap], zone: str, *, may_estimate: bool) -> list[str]:
-    """Return a line for each gap. Raises InvoiceError if more than a day of a meter is missing, and it may not be."""
-
-    def text(gap: Gap) -> str:
-        span = f"between {_local(gap.from_s, zone)} and {_local(gap.until_s, zone)}"
-        return f"{gap.meter} lacks {'readings' if gap.is_total else 'its export'} for {gap.steps / 4:g} hours {span}"
-
-    long = [gap for gap in gaps if gap.is_total and gap.steps > STEPS_PER_DAY]
-    if long and not may_estimate:
-        others = f" ({len(long) - 1:,} more meters lack over a day)" if long[1:] else ""
-        remedy = f"add the files to {METERS}/, or give --estimate and correct the invoices later"
-        raise InvoiceError(f"{text(long[0])}{others}; {remedy}")
-    return [f"{text(gap)}; this energy is estimated" for gap in gaps]
-
-
-def _local(at_s: int, zone: str) -> str:
-    return f"{datetime.fromtimestamp(at_s, ZoneInfo(zone)):%Y-%m-%d %H:%M}".removesuffix(" 00:00")

@@ -4,25 +4,24 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime
 from typing import TypeVar
-from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.books import SupplyBooks, payment_key
+from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.module import (
-    ADD_PAYMENTS,
     AT_ONCE,
     SET_CONNECTIONS,
     Connections,
-    Payments,
     needed_consent,
 )
-from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Payment, Supply
+from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Supply, months_of
 from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Agreement, proposals
 from coordinator.ledger.machine.state import PROPOSE
+from gridaccord.invoices.customers import CUSTOMERS, Customers
+from gridaccord.invoices.gaps import local_text
 from gridaccord.invoices.ledger import InvoiceError, Ledger
+from topology.validation import counted
 
 Request = tuple[str, bytes]
 _T = TypeVar("_T")
@@ -32,26 +31,21 @@ def _parts(entries: Sequence[_T]) -> Iterator[tuple[_T, ...]]:
     return (tuple(entries[first : first + AT_ONCE]) for first in range(0, len(entries), AT_ONCE))
 
 
-def new_payments(books: SupplyBooks, supplier: str, payments: Sequence[Payment]) -> list[Request]:
-    new = [one for one in payments if books.records.get(payment_key(supplier, one)) != one.encode()]
-    return [(ADD_PAYMENTS, Payments(part).encode()) for part in _parts(new)]
-
-
-def changed_connections(books: SupplyBooks, supplier: str, listed: Mapping[str, Sequence[Supply]]) -> list[Connection]:
+def changed_connections(books: SupplyBooks, supplier: str, customers: Customers) -> list[Connection]:
     """Return the supplier's connections whose contracts differ from the listed ones.
 
     The list need not repeat the past. Invoiced months before a customer's first listed one keep their contracts, unless
     another customer's contract replaces them.
     """
-    known, first_s = defaultdict[str, list[Supply]](list), defaultdict[str, int](lambda: FOREVER_S)
+    listed = customers.supplies
+    known = defaultdict[str, list[Supply]](list)
+    first_s = defaultdict(lambda: FOREVER_S, customers.listed_from_s)
     for meter, supply in books.supplies():
         if supply.supplier == supplier:
             known[meter].append(supply)
-    for supply in (one for own in listed.values() for one in own):
-        first_s[supply.customer] = min(first_s[supply.customer], supply.from_s)
 
     def is_unlisted(invoice: Invoice) -> bool:
-        return invoice.month < f"{datetime.fromtimestamp(first_s[invoice.customer], ZoneInfo(invoice.time_zone)):%Y-%m}"
+        return months_of(invoice.month)[-1] < local_text(first_s[invoice.customer], invoice.time_zone)[:7]
 
     def kept(meter: str, supply: Supply) -> Iterator[Supply]:
         invoiced_s = max(
@@ -70,6 +64,21 @@ def changed_connections(books: SupplyBooks, supplier: str, listed: Mapping[str, 
     return found
 
 
+def unlisted_contracts(books: SupplyBooks, supplier: str, customers: Customers, zone: str) -> list[str]:
+    """Return a warning if the chain keeps contracts that the list lacks."""
+    kept = [
+        f"{supply.customer} from {local_text(supply.from_s, zone)} until {local_text(supply.until_s, zone)}"
+        for meter, supply in books.supplies()
+        if supply.supplier == supplier and supply not in customers.supplies.get(meter, ())
+    ]
+    remedy = "to cancel one, list it with `until` equal to `from`"
+    return (
+        [f"{CUSTOMERS}: {counted('invoiced contracts that it lacks, and that still count', kept)}; {remedy}"]
+        if kept
+        else []
+    )
+
+
 async def send_connections(ledger: Ledger, connections: Sequence[Connection]) -> None:
     """Send contracts. Raises InvoiceError if some wait for the consent of a meter operator or a community."""
     by_parties, books, me = defaultdict[tuple[str, ...], list[Connection]](list), ledger.books, ledger.supplier
@@ -85,11 +94,11 @@ async def send_connections(ledger: Ledger, connections: Sequence[Connection]) ->
                 continue
             proposed = (one.agreement for one in proposals(ledger.view).values())
             agreement = next((one for one in proposed if (one.kind, one.content) == (SET_CONNECTIONS, content)), None)
-            if agreement is None:
+            if agreement is None or ledger.is_scratch:
                 agreement = Agreement(parties, int(time.time() * 1000) + OPEN_MAX_MS // 3, SET_CONNECTIONS, content)
                 await ledger.submit([(PROPOSE, agreement.encode())])
             waiting.append(f"{' and '.join(name for name in parties if name != me)} must accept {agreement.id.hex()}")
-    if waiting:
+    if waiting and not ledger.is_scratch:
         raise InvoiceError(
             f"new contracts need consent: {'; '.join(waiting)} with `gridaccord contract accept`; then run this again"
         )

@@ -9,10 +9,13 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from coordinator.consensus.journal import CertifiedRecord
 from coordinator.ledger.errors import InvalidReadings, StoreError
 from coordinator.ledger.formats.meter_batch import MeterBatch
-from coordinator.ledger.machine.handlers import READINGS
+from coordinator.ledger.machine.handlers import READINGS, VERSION
+from coordinator.ledger.machine.registry import CURRENT, NEXT, committee, protocol
+from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.node.api.submitting import reply_of
@@ -25,10 +28,13 @@ from coordinator.node.setup.home import Home, Pace
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics
+from gridaccord.results.run_ledgers import LEDGER, open_view
+from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _ALONE = Pace(delay_ms=60_000)
 """Nobody waits for this validator, so no block may time out while the process is busy with files."""
+_HURRIED = Pace(delay_ms=60_000, heartbeat_ms=0)
 _PATIENCE_S = 120
 
 
@@ -53,23 +59,40 @@ class OwnValidator:
             raise CallFailed(str(error), is_invalid=True, refusal=error.refusal) from None
         return reply_of(await self._as_validator.submit(READINGS, wanted.commitment.SerializeToString()))
 
+    async def reach_newest_version(self) -> None:
+        """Signal each later protocol version, and wait for the two epochs after which it applies."""
+        while (versions := protocol(self._host.durable_state.view)).version < NEWEST_VERSION:
+            if versions.pending_version == versions.version:
+                version = ledger_pb2.Version(version=versions.version + 1).SerializeToString()
+                reply = reply_of(await self._as_validator.submit(SIGNAL, Change(VERSION, version).encode()))
+                if reply.code:
+                    raise StoreError(f"{self._host.writer.folder}: {reply.detail}")
+            await self._host.new_block.wait()
+
 
 @asynccontextmanager
-async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
+async def own_validator(home: Home, chain: str, pace: Pace | None = None) -> AsyncIterator[OwnValidator]:
     """Run a chain's validator while the block of code runs. Raises StoreError, also if the chain stands still."""
     signer, name, log = load_key(home.validator_key), validator_of(home.settings.organization), Log(io.StringIO())
     metrics = ChainMetrics(NodeMetrics(), chain)
     host = ChainHost(
-        home.genesis(chain), _ALONE, signer, home.chain_folder(chain), _to_nobody, _to_nobody, _to_nobody, metrics, log
+        home.genesis(chain),
+        pace or _ALONE,
+        signer,
+        home.chain_folder(chain),
+        _to_nobody,
+        _to_nobody,
+        _to_nobody,
+        metrics,
+        log,
     )
-    _undo_interrupted_start(home.chain_folder(chain), host.genesis.chain_id, signer.public_key)
+    forget_unfinished_blocks(home.chain_folder(chain), host.genesis.chain_id, signer.public_key)
     await host.open()
     own = OwnTransactions(host, signer, name)
     try:
         async with asyncio.TaskGroup() as tasks:
             duties = host.run(), Invoicing(host, own.submit, name, log).run(), _watch_progress(host)
             running = [tasks.create_task(duty) for duty in duties]
-            await _finish_recovered_blocks(host)
             yield OwnValidator(home, host, own)
             for task in running:
                 task.cancel()
@@ -79,26 +102,34 @@ async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
         await host.close()
 
 
-def _undo_interrupted_start(folder: Path, chain_id: bytes, public_key: bytes) -> None:
-    """Remove the files of a first start that ended before the ledger existed.
+async def upgrade(home: Home, chain: str) -> None:
+    """Bring a chain without other validators to the newest protocol version. Raises StoreError."""
+    async with own_validator(home, chain, _HURRIED) as validator:
+        await validator.reach_newest_version()
 
-    A node takes them as a sign of lost votes, and asks its peers. This validator has none, so it would wait forever.
+
+def has_one_validator(ledger: Path) -> bool:
+    with open_view(ledger) as view:
+        return len({*committee(view, CURRENT).names, *committee(view, NEXT).names}) == 1
+
+
+def forget_unfinished_blocks(folder: Path, chain_id: bytes, public_key: bytes) -> None:
+    """Let a chain's only validator go on from its ledger, whatever a kill or a restore has left of its votes.
+
+    A node keeps its votes because peers have seen them, and asks its peers if it has lost some. Here, nobody has seen
+    a vote for a block that the ledger lacks, and nobody could answer. Raises StoreError if the ledger itself is lost.
     """
     guard_path = folder / "sign.guard"
-    if (folder / "ledger.sqlite").exists() or not guard_path.exists():
-        return
-    with SignGuard(guard_path, chain_id, public_key) as guard:
-        if not guard.votes() and guard.floor == (0, 0):
-            (folder / "consensus.journal").unlink(missing_ok=True)
-            guard_path.unlink()
-
-
-async def _finish_recovered_blocks(host: ChainHost) -> None:
-    """Wait until the ledger has the blocks that a killed command left in the journal, so that nothing is sent twice."""
-    heights = [record.header.height for record in host.core.checkpoint() if isinstance(record, CertifiedRecord)]
-    heights.append(host.core.status.delivered.height)
-    while host.durable_state.header.height < max(heights):
-        await host.new_block.wait()
+    journal_path = folder / "consensus.journal"
+    if not (folder / LEDGER).exists() and guard_path.exists():
+        with SignGuard(guard_path, chain_id, public_key) as guard:
+            if guard.votes() or guard.floor != (0, 0):
+                raise StoreError(f"{folder / LEDGER}: is missing; restore the ledger from a backup")
+    journal_path.unlink(missing_ok=True)
+    guard_path.unlink(missing_ok=True)
+    if (folder / LEDGER).exists():
+        SignGuard.create(guard_path, chain_id, public_key).close()
+        JournalFile.create(journal_path, chain_id, public_key).close()
 
 
 async def _watch_progress(host: ChainHost) -> None:

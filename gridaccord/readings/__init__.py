@@ -5,7 +5,10 @@ naming      decides which device each series of a file belongs to
 sums        keeps running sums of interval values apart from real registers
 planning    turns a series into the readings and events that the ledger lacks
 importing   sends the series of a file, and reports what was left out
-folders     imports all files below a folder
+combining   combines the files of a register into the course that invoices should see
+folder_files  finds the meter files below a folder, and decides whose values they have
+inventory   remembers which file gave which values
+folders     makes the ledger match all files below a folder
 recording   checks an event against the readings next to it, and records it
 showing     lists meters, and one meter's readings and events
 command     the commands

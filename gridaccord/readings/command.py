@@ -17,14 +17,19 @@ from typing import Annotated, Any, TypeVar
 import typer
 from rich.table import Table
 
+from coordinator.economy.supply.courses import amendments_of
+from coordinator.economy.supply.records import FOREVER_S
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent
 from coordinator.node.setup.home import Home
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.meter_keys import state_folder
 from gridaccord.gateway.store import STORE_FILE, refused_readings
-from gridaccord.invoices.ledger import is_invoice_folder, node_calls, open_ledger, place_of
+from gridaccord.invoices.ledger import Ledger, is_invoice_folder, ledger_path, node_calls, open_ledger, place_of
+from gridaccord.invoices.month import customers_of, operated_meters
+from gridaccord.invoices.tariffs import read_tariffs
 from gridaccord.meter_files.formats import Formats, options_in
 from gridaccord.meter_files.series import WH_PER_UNIT, Direction, Kind, MeterFormat, Stamp, Unit
+from gridaccord.readings.folders import import_meters
 from gridaccord.readings.importing import Imported, import_series
 from gridaccord.readings.naming import Naming, by_device, lasting_targets
 from gridaccord.readings.own_meters import MeterError, OwnMeters, kwh_text, time_text
@@ -33,6 +38,7 @@ from gridaccord.readings.recording import last_reading_s, record_event
 from gridaccord.readings.showing import HistoryRow, MeterRow, history_rows, meter_rows
 from gridaccord.results.run_ledgers import region_ledgers
 from gridaccord.terminal import echo, table_console
+from gridaccord_base.errors import GridAccordError
 from topology.tables.text import DateOrder, DecimalMark
 
 _T = TypeVar("_T")
@@ -144,10 +150,12 @@ def import_file(
         warn(warning)
 
     async def work(own: OwnMeters) -> Imported:
-        resources = {*own.ledger.resources(), *own.ledger.metered_by(own.organization)}
+        resources = {*own.ledger.resources(), *own.ledger.metered_by(own.organization), *own.listed}
         series = by_device(found.series, naming, resources, own.ledger.devices_of(own.organization), warn)
         if new_keys:
             await own.replace_lost_keys(series)
+        for device, values in series.items():
+            _warn_if_amended(own.ledger, device, int(values.start_s[0]), int(values.end_s[-1]))
         choices = Choices(replace, with_estimates)
         return await import_series(own, series, choices, may_register=register, progress=progress)
 
@@ -187,6 +195,7 @@ def show(
     rows = (
         history_rows(ledger, device, held)[-last:] if device else meter_rows(ledger, opened.settings.organization, held)
     )
+    _warn_if_amended(ledger, device, 0, FOREVER_S)
     if as_json:
         echo(json.dumps([asdict(row) for row in rows], indent=2))
     elif rows:
@@ -313,12 +322,37 @@ def _with_node(folder: Path, chain: str, work: Callable[[OwnMeters], Awaitable[_
     async def main() -> _T:
         if is_invoice_folder(folder):
             async with open_ledger(folder) as opened:
-                return await work(OwnMeters(_ledger(home, chain), opened.calls, state_folder(home, chain)))
+                meters = OwnMeters(_ledger(home, chain), opened.calls, state_folder(home, chain))
+                meters.listed = await _import_folder(folder, opened)
+                return await work(meters)
         ledger = _ledger(home, chain)
         async with node_calls(Home(home), chain) as calls:
             return await work(OwnMeters(ledger, calls, state_folder(home, chain)))
 
     return asyncio.run(main())
+
+
+async def _import_folder(folder: Path, ledger: Ledger) -> set[str]:
+    """Import a folder's meter files, which so far only a preview may have read. Return the names of its meters."""
+    names: set[str] = set()
+    try:
+        tariffs = read_tariffs(folder)
+        names = operated_meters(ledger, customers_of(folder, ledger, tariffs))
+        await ledger.until_idle()
+        warnings = (await import_meters(folder, ledger, tariffs, names, lambda text: None)).warnings
+    except GridAccordError as error:
+        warnings = [f"the folder's meter files are not imported: {error}"]
+    for warning in warnings[:_LINES_SHOWN]:
+        echo(f"warning: {warning}", err=True)
+    return names
+
+
+def _warn_if_amended(ledger: RegionLedger, device: str, from_s: int, until_s: int) -> None:
+    with ledger.meters() as (_, facts):
+        marks = amendments_of(facts.view, device)
+    if times_s := marks["at_s"][(marks["until_s"] > from_s) & (marks["at_s"] < until_s)].tolist():
+        amended = f"{device} has {len(times_s):,} amendments, {time_text(times_s[0])} to {time_text(times_s[-1])}"
+        echo(f"warning: {amended}, which invoices use instead of readings; change them by files in meters/", err=True)
 
 
 def _place(folder: Path, chain: str) -> tuple[Path, str]:
@@ -328,9 +362,14 @@ def _place(folder: Path, chain: str) -> tuple[Path, str]:
     home, own_chain = place_of(folder)
     if chain not in ("", own_chain):
         raise MeterError(f"--chain: the meters of {folder} are on the chain {own_chain}; leave out --chain")
-    if not home.exists():
-        raise MeterError(f"{folder} has no ledger yet; run `gridaccord invoice` with --preview first")
+    if not ledger_path(folder).exists():
+        asyncio.run(_begin_ledger(folder))
     return home, own_chain
+
+
+async def _begin_ledger(folder: Path) -> None:
+    async with open_ledger(folder) as ledger:
+        await _import_folder(folder, ledger)
 
 
 def _ledger(home: Path, chain: str) -> RegionLedger:

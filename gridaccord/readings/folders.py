@@ -1,119 +1,319 @@
-"""Imports all meter files below a folder, a few at a time. Files that are in the ledger already are not read again."""
+"""Makes the course of each register match the meter files of a folder, whatever earlier runs have imported.
+
+The files give the wanted course (`combining`). All values that fit the chain's rules become signed readings. Whatever
+then still differs from the wanted course becomes an amendment. A preview makes only amendments, in a scratch state.
+"""
 
 from __future__ import annotations
 
-import hashlib
-import json
-import re
-from collections.abc import Collection, Iterator, Mapping
+import tempfile
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from fnmatch import fnmatch
+from functools import partial
+from itertools import zip_longest
 from pathlib import Path
 
-from coordinator.ledger.storage.files import replace_file
-from gridaccord.meter_files.formats import FORMATS_FILE, Formats
-from gridaccord.meter_files.series import MeterFormat, MeterSeries
-from gridaccord.readings.importing import RIVALS, Entry, Imported, import_portion, portions
-from gridaccord.readings.naming import Naming, by_device
-from gridaccord.readings.own_meters import MeterError, OwnMeters, Progress
-from gridaccord.readings.planning import DIFFERS, Choices
-from gridaccord_base.stamps import Format
-from topology.tables.text import read_bytes
-from topology.validation import counted
+import numpy as np
 
-_FORMAT, _DONE_FILE = Format("imported"), "imported.json"
-_NO_METER_FILES = (".*", "~$*", "Thumbs.db", "desktop.ini", "__MACOSX", FORMATS_FILE)
-_AFTER_THE_METER = re.compile(r"[_ ]|[-.](?=\d{4}-\d\d)|$")
-"""What may follow the name of a meter in the name of a file."""
+from coordinator.economy.supply.books import AMENDMENT, SupplyBooks, dated_key
+from coordinator.economy.supply.courses import (
+    AMENDMENT_S,
+    UNKNOWN,
+    WITHDRAWN,
+    Amendment,
+    Course,
+    amended,
+    amendments_of,
+    blank_marks,
+    recorded_course,
+    with_marks,
+)
+from coordinator.economy.supply.profiles import STEPS_PER_DAY
+from coordinator.economy.supply.records import FOREVER_S
+from coordinator.ledger.errors import Flaw, Rejected
+from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.records import Device
+from coordinator.ledger.machine.meter_log import ENTRIES_MAX, log_of
+from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.database import SHEET_METERS
+from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.setup.home import Home
+from gridaccord.gateway.ledger import RegionLedger
+from gridaccord.gateway.meter_keys import state_folder
+from gridaccord.invoices.gaps import METERS
+from gridaccord.invoices.ledger import Ledger
+from gridaccord.invoices.tariffs import TariffFile
+from gridaccord.meter_files.series import MeterSeries
+from gridaccord.readings.combining import Combination, Source, only, span_of, values_in
+from gridaccord.readings.folder_files import FolderFiles
+from gridaccord.readings.importing import (
+    NOT_AMENDED,
+    Entry,
+    Imported,
+    LeftOut,
+    exchange_warning,
+    market_interval_s,
+    plan_portion,
+    send_plans,
+)
+from gridaccord.readings.inventory import Inventory, Task
+from gridaccord.readings.own_meters import OwnMeters, Progress, time_text
+from gridaccord.readings.planning import Choices, Plan, on_the_dot
+
+_BINDING = (Flaw.TOO_LATE, Flaw.TOO_EARLY, Flaw.BEYOND_CAPACITY)
+"""These refusals are about a value itself, not about earlier imports. Such a value is not amended either."""
+_OWN_VALUES_AT_ONCE = SHEET_METERS * 32 * STEPS_PER_DAY
+"""A month of one page of meters, which fills the ledger's sheets."""
+
+
+async def import_meters(
+    folder: Path, ledger: Ledger, tariffs: TariffFile, names: Collection[str], progress: Progress
+) -> Imported:
+    """Import the files that a folder of invoices has for some meters. Raises GridAccordError."""
+    if not (folder / METERS).is_dir():
+        return Imported()
+    chain = ledger.genesis.name
+    region = RegionLedger(Home(ledger.home), chain, needs_market=False)
+    meters = OwnMeters(region, ledger.calls, state_folder(ledger.home, chain))
+    if not isinstance(ledger.calls, NodeCalls):
+        meters.values_at_once = _OWN_VALUES_AT_ONCE
+    until_s = max((tariffs.month(name).until_s for name in ledger.books.periods(ledger.supplier)), default=0)
+    files = FolderFiles(folder / METERS, names, tariffs.time_zone)
+    scratch = ledger.view if ledger.is_scratch else None
+    return await import_folder(meters, files, progress, invoiced_until_s=until_s, scratch=scratch)
 
 
 async def import_folder(
-    own: OwnMeters, folder: Path, meters: Collection[str], time_zone: str, progress: Progress = lambda text: None
+    meters: OwnMeters,
+    files: FolderFiles,
+    progress: Progress = lambda text: None,
+    *,
+    invoiced_until_s: int = FOREVER_S,
+    scratch: View | None = None,
 ) -> Imported:
-    """Register the devices of these meters, and make their values final. A changed or new file corrects earlier ones.
+    """Register the devices of the files, and make their values final. Raises GridAccordError.
 
-    A meter `M1` has the devices `M1.withdrawn` and `M1.injected`. Raises GridAccordError.
+    The values of a deleted file stay if they begin before `invoiced_until_s`. With `scratch`, only that state changes.
     """
-    files, result = _Files(own, folder, frozenset(meters), time_zone), Imported()
-    for portion in portions(files.entries(result.warnings), own.values_at_once):
-        devices = [entry.device for entry in portion]
-        new = own.unregistered(devices)
-        own.load_keys(devices)
-        await own.register(new)
-        result.registered += len(new)
-        await import_portion(own, portion, result)
-        progress(f"{len(files.devices):,} of {len(files.new):,} meter files are read")
-    files.note_done(result)
-    result.left_out = [replace(one, code=RIVALS) if one.code == DIFFERS else one for one in result.left_out]
+    with tempfile.TemporaryFile() as spool:
+        inventory = Inventory(files, meters.state, spool, partial(_punctual, market_interval_s(meters)))
+        inventory.scan(progress)
+        with meters.ledger.meters() as (_, facts):
+            tasks = inventory.tasks(meters.ledger.height, partial(_log_size, facts.view), invoiced_until_s)
+
+        def save(unfinished: Mapping[str, Sequence[tuple[int, int]]]) -> None:
+            if scratch is None:
+                with meters.ledger.meters() as (_, facts):
+                    inventory.save(meters.ledger.height, partial(_log_size, facts.view), unfinished)
+
+        save({task.device: task.taken_back for task in tasks})
+        result = Imported(warnings=inventory.warnings)
+        unfinished = {}
+        for portion in _portions(tasks, meters.values_at_once):
+            registers = _registers(meters, inventory, portion)
+            await _send_readings(meters, registers, result, scratch)
+            await _send_amendments(meters, registers, scratch)
+            for register in registers:
+                result.left_out += register.left_out
+                result.warnings += register.warnings
+                if register.is_behind or any(values.is_error for values in register.left_out):
+                    unfinished[register.device] = register.task.taken_back if register.is_behind else ()
+            result.meters += len(portion)
+            progress(f"{result.meters:,} of {len(tasks):,} registers match their files")
+        save(unfinished)
     return result
 
 
-class _Files:
-    """The files of a folder. `new` has the fingerprint of each one that must be read, by its name in the folder."""
+class _Register:
+    """One device on its way from the `recorded` course to the wanted one."""
 
-    def __init__(self, own: OwnMeters, folder: Path, meters: frozenset[str], time_zone: str) -> None:
-        self._own, self._folder, self._meters, self._time_zone = own, folder, meters, time_zone
-        self._formats = Formats(folder)
-        remembered = self._formats.path.read_bytes() if self._formats.path.exists() else b""
-        self._setting = hashlib.sha256(own.chain_id + time_zone.encode() + remembered).hexdigest()
-        path = own.state / _DONE_FILE
-        saved = _FORMAT.read_json(path) if path.exists() else {}
-        # A restored ledger may lack what was imported.
-        is_valid = saved.get("setting") == self._setting and saved["height"] <= own.ledger.height
-        known: dict[str, list[object]] = saved["files"] if is_valid else {}
-        self._done: dict[str, list[object]] = {}
-        self.new: dict[str, list[object]] = {}
-        self.devices: dict[str, list[str]] = {}
-        """The devices of each file that was read, or none if a part of the file was not used."""
-        for file in sorted(folder.rglob("*")):
-            name = file.relative_to(folder)
-            if not file.is_dir() and not any(fnmatch(part, one) for part in name.parts for one in _NO_METER_FILES):
-                before = known.get(name.as_posix(), [None])
-                now = _fingerprint(file, before)
-                (self._done if now[0] == before[0] else self.new)[name.as_posix()] = now
+    def __init__(self, task: Task, sources: Sequence[Source], view: View, recorded: Course) -> None:
+        self.task = task
+        self.device = task.device
+        self.recorded = recorded
+        self.is_behind = False
+        self._sources = sources
+        self._log = log_of(view, task.device)
+        self._amendments = amendments_of(view, task.device)
+        self._oldest_s = int(time.time()) - reading_rules(view).late_limit_s
+        self._from_s = int(recorded["at_s"][recorded["at_s"] < task.from_s].max(initial=0))
+        self._current = self._open(amended(recorded, self._amendments))
+        self._refused: list[LeftOut] = []
+        self._wanted = self._combined()
 
-    def entries(self, warnings: list[str]) -> Iterator[Entry]:
-        """Yield the series of the new files. Only the first file of a device may correct the ledger."""
-        form = MeterFormat(how_to_set=f"add to {FORMATS_FILE} beside the meter files: {{key}}: {{value}}")
-        seen = set[str]()
-        for name in self.new:
-            path = self._folder / name
-            found, used, _ = self._formats.read(path, form, self._time_zone)
-            notes = list(found.warnings)
-            targets = self._targets(Path(name), found.series)
-            if unused := sorted({one.meter or path.stem for one in found.series if one.meter not in targets}):
-                notes.append(counted("unused meters, which no customer has", unused))
-            series = [replace(one, meter=targets[one.meter]) for one in found.series if one.meter in targets]
-            naming = Naming(direction=used.direction, how_to_set=form.how_to_set)
-            try:
-                of_device = by_device(series, naming, self._meters, (), notes.append)
-            except MeterError as error:
-                raise MeterError(f"{path}: {error}") from None
-            warnings += [f"{name}: {note}" for note in notes]
-            self.devices[name] = [] if unused else list(of_device)
-            for device, one in of_device.items():
-                yield Entry(device, one, Choices(replace=device not in seen, must_continue=True))
-                seen.add(device)
+    def _open(self, course: Course) -> Course:
+        """Return the marks that the task can change."""
+        return course[np.searchsorted(course["at_s"], self._from_s) :]
 
-    def _targets(self, name: Path, series: Collection[MeterSeries]) -> Mapping[str, str]:
-        """Return the meter for each name in a file. A file's only meter may also have the name of the file."""
-        named = {one.meter: self._formats.meters.get(one.meter, one.meter) for one in series}
-        if len(named) == 1 and self._meters.isdisjoint(named.values()):
-            ends = [found.start() for found in _AFTER_THE_METER.finditer(name.stem)]
-            choice = [*(name.stem[:end] for end in reversed(ends)), *reversed(name.parent.parts)]
-            named = dict.fromkeys(named, next((one for one in choice if one in self._meters), ""))
-        return {label: meter for label, meter in named.items() if meter in self._meters}
+    def _combined(self) -> Combination:
+        return Combination(self.device, self._log, self._current, self.task.taken_back, self._sources)
 
-    def note_done(self, result: Imported) -> None:
-        """Remember the files of which nothing is left to import or to report."""
-        doubtful = {one.device for one in result.left_out if one.is_error}
-        done = {name: self.new[name] for name, own in self.devices.items() if own and doubtful.isdisjoint(own)}
-        content = {"setting": self._setting, "height": self._own.ledger.height, "files": self._done | done}
-        self._own.state.mkdir(parents=True, exist_ok=True)
-        replace_file(self._own.state / _DONE_FILE, json.dumps(_FORMAT.stamped(content)).encode())
+    @property
+    def left_out(self) -> list[LeftOut]:
+        return [*self._refused, *self._wanted.left_out]
+
+    @property
+    def warnings(self) -> list[str]:
+        return [exchange_warning(self.device, at_s) for at_s in self._wanted.exchanges]
+
+    def entries(self) -> Iterator[Entry]:
+        """Yield the wanted values that the readings lack, in the order of time."""
+        for series in sorted(self._wanted.used, key=span_of):
+            is_wanted = ~series.estimated & (values_in(self._wanted.course, series) == series.energy_wh)
+            lacking = np.flatnonzero(is_wanted & (values_in(self.recorded, series) != series.energy_wh))
+            if len(lacking):
+                is_wanted[: max(0, lacking[0] - 1)] = False
+                is_new_meter = series.start_s[0] in self._wanted.exchanges
+                yield Entry(self.device, only(series, is_wanted), Choices(replace=True, must_continue=is_new_meter))
+
+    def note_refusals(self, plan: Plan) -> None:
+        for code in _BINDING:
+            if times_s := [at_s for at_s, reason in plan.left_out.items() if reason == code]:
+                self._refuse(code, times_s)
+                self._sources = [
+                    source._replace(series=only(source.series, ~np.isin(source.series.end_s, times_s)))
+                    for source in self._sources
+                ]
+                self._wanted = self._combined()
+
+    def _refuse(self, code: str, times_s: Collection[int]) -> None:
+        self._refused.append(LeftOut(self.device, code, len(times_s), time_text(min(times_s)), time_text(max(times_s))))
+
+    def note_missing_amendments(self) -> None:
+        """Report what a chain without amendments bills otherwise than the files say."""
+        if len(marks := self._differences()):
+            self.is_behind = True
+            self._refuse(NOT_AMENDED, marks["at_s"].tolist())
+
+    def amendments(self) -> Iterator[Amendment]:
+        """Yield the amendments that must change."""
+        is_closed = (self._amendments["at_s"] < self._from_s) | (self._amendments["until_s"] < self._oldest_s)
+        wanted = _by_period(with_marks(self._amendments[is_closed], self._differences()))
+        stored = _by_period(self._amendments)
+        for from_s in sorted({*wanted, *stored}):
+            if wanted.get(from_s) != stored.get(from_s):
+                yield Amendment(self.device, from_s, wanted.get(from_s, b""))
+
+    def _differences(self) -> Course:
+        wanted = self._open(self._wanted.course)
+        recorded = self._open(self.recorded)
+        twins = np.append(recorded, blank_marks([FOREVER_S])).take(np.searchsorted(recorded["at_s"], wanted["at_s"]))
+        is_same = np.all([wanted[name] == twins[name] for name in ("at_s", "until_s", "energy_wh", "flags")], axis=0)
+        for side in ("before_wh", "after_wh"):
+            is_same &= (wanted[side] == twins[side]) | (wanted[side] == UNKNOWN)
+        withdrawn = blank_marks(np.setdiff1d(recorded["at_s"], wanted["at_s"], assume_unique=True))
+        withdrawn["until_s"] = withdrawn["at_s"] + 1
+        withdrawn["flags"] = WITHDRAWN
+        marks = with_marks(withdrawn, wanted[~is_same])
+        return marks[marks["until_s"] >= self._oldest_s]
 
 
-def _fingerprint(file: Path, known: list[object]) -> list[object]:
-    """Return the hash, the size and the time of a file. The known hash counts while size and time stay the same."""
-    status: list[object] = [file.stat().st_size, file.stat().st_mtime_ns]
-    return known if known[1:] == status else [hashlib.sha256(read_bytes(file)).hexdigest(), *status]
+def _registers(meters: OwnMeters, inventory: Inventory, portion: Sequence[Task]) -> list[_Register]:
+    with meters.ledger.meters() as (_, facts):
+        # Where amendments reach the new values, the last readings do not show how the course ends.
+        tasks = [
+            task._replace(from_s=0)
+            if (amendments_of(facts.view, task.device)["until_s"] >= task.from_s).any()
+            else task
+            for task in portion
+        ]
+        recorded = _recorded(meters, tasks)
+        return [_Register(task, list(inventory.sources(task)), facts.view, recorded[task.device]) for task in tasks]
+
+
+def _recorded(meters: OwnMeters, tasks: Sequence[Task]) -> dict[str, Course]:
+    from_s = max(0, min(task.from_s for task in tasks) - 1)
+    with meters.ledger.meters() as (stored, facts):
+        readings = stored.registers_between([task.device for task in tasks], from_s, FOREVER_S, INT64_MAX)
+        return {
+            device: recorded_course(facts.life(device), times_s, values_wh) for device, times_s, values_wh in readings
+        }
+
+
+async def _send_readings(
+    meters: OwnMeters, registers: Sequence[_Register], result: Imported, scratch: View | None
+) -> None:
+    by_device = {register.device: register for register in registers if register.task.parts}
+    new = meters.unregistered(by_device)
+    result.registered += len(new)
+    if scratch is None:
+        meters.load_keys(by_device)
+        await meters.register(new)
+    else:
+        for device in new:
+            scratch.put(Device.key(device), Device(meters.organization, meters.organization, bytes(32)).encode())
+    for entries in zip_longest(*(list(register.entries()) for register in registers)):
+        plans = plan_portion(meters, list(filter(None, entries)))
+        if scratch is None:
+            with meters.ledger.meters() as (_, facts):
+                fitting = {device: plan for device, plan in plans.items() if _fits_log(facts.view, device, plan)}
+            await send_plans(meters, fitting)
+        for device, series, _ in filter(None, entries):
+            by_device[device].note_refusals(plans[device])
+            result.imported += len(series.end_s) - plans[device].unchanged - len(plans[device].left_out)
+
+
+async def _send_amendments(meters: OwnMeters, registers: Sequence[_Register], scratch: View | None) -> None:
+    recorded = _recorded(meters, [register.task for register in registers])
+    with meters.ledger.meters() as (_, facts):
+        may_amend = scratch is not None or Rule.AMENDMENTS.applies(facts.view)
+    amendments: list[Amendment] = []
+    for register in registers:
+        register.recorded = recorded[register.device]
+        if may_amend:
+            amendments += register.amendments()
+        else:
+            register.note_missing_amendments()
+    if scratch is None:
+        await meters.amend(amendments)
+    else:
+        for amendment in amendments:
+            SupplyBooks.of(scratch).records.put(
+                dated_key(AMENDMENT, amendment.device, amendment.from_s), amendment.marks
+            )
+
+
+def _fits_log(view: View, device: str, plan: Plan) -> bool:
+    """Return whether a meter's log takes the events of a plan, and keeps half of its room for people."""
+    if plan.events and _log_size(view, device) + len(plan.events) > ENTRIES_MAX // 2:
+        return False
+    try:
+        log_of(view, device).life.with_events(device, plan.events)
+    except Rejected:
+        return False
+    return True
+
+
+def _log_size(view: View, device: str) -> int:
+    return len(log_of(view, device).entries)
+
+
+def _punctual(market_s: int, series: MeterSeries) -> MeterSeries:
+    if series.kind == "interval":
+        return series
+    times_s = on_the_dot(series.end_s, market_s)
+    return replace(series, start_s=times_s, end_s=times_s)
+
+
+def _by_period(marks: Course) -> dict[int, bytes]:
+    starts_s, firsts = np.unique(marks["at_s"] // AMENDMENT_S * AMENDMENT_S, return_index=True)
+    return {from_s: part.tobytes() for from_s, part in zip(starts_s.tolist(), np.split(marks, firsts)[1:], strict=True)}
+
+
+def _portions(tasks: Sequence[Task], most_values: int) -> Iterator[list[Task]]:
+    """Yield the tasks in groups that fill at most a sheet. One file of each must fit into a block."""
+    portion: list[Task] = []
+    values = 0
+    for task in tasks:
+        size = max((part.values for part in task.parts.values()), default=0)
+        if portion and (values + size > most_values or len(portion) == SHEET_METERS):
+            yield portion
+            portion = []
+            values = 0
+        portion.append(task)
+        values += size
+    if portion:
+        yield portion

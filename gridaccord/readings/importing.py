@@ -28,10 +28,14 @@ from gridaccord.readings.planning import (
 _QUARTER_HOUR_S = 900
 """Takes the place of the market's interval on a chain without a market."""
 RIVALS = "rivals"
+OVERRULED = "overruled"
+NOT_AMENDED = "not_amended"
 _AGAIN = "with `gridaccord readings`, and import again"
 _ADVICE: Mapping[str, str] = {
     DIFFERS: "the ledger has other values; give --replace to correct them",
-    RIVALS: "another file has other values for that time; remove the wrong ones",
+    RIVALS: "the two files have different values for that time; remove the wrong ones",
+    OVERRULED: "the second file came later, and corrects the first; remove the wrong values",
+    NOT_AMENDED: "substitute values and this correction need protocol version 4; ask the validators to signal it",
     UNPLACED: "interval values do not fit between the meter's readings and events; import the values in between too",
     ESTIMATED: "the file marks them as estimates; give --with-estimates to bill them as measured",
     SUMMED: "the meter has interval values for that time, which count instead of these registers",
@@ -58,7 +62,7 @@ class LeftOut:
 
     @property
     def is_error(self) -> bool:
-        return self.code not in (ESTIMATED, SUMMED)
+        return self.code not in (ESTIMATED, SUMMED, OVERRULED, NOT_AMENDED)
 
     def __str__(self) -> str:
         which = (
@@ -82,14 +86,15 @@ class Imported:
         self.meters += 1
         self.unchanged += plan.unchanged
         self.imported += max(0, values - plan.unchanged - len(plan.left_out))
-        for at_s in (event.at_s for event in plan.events if event.reason == BEGINS_ANEW):
-            recorded = (
-                f"an exchange at {time_text(at_s)} was recorded; if there was none, use `gridaccord readings cancel`"
-            )
-            self.warnings.append(f"{device}: {BEGINS_ANEW}, so {recorded}")
+        self.warnings += [exchange_warning(device, event.at_s) for event in plan.events if event.reason == BEGINS_ANEW]
         for code in dict.fromkeys(plan.left_out.values()):
             times_s = sorted(at_s for at_s, reason in plan.left_out.items() if reason == code)
             self.left_out.append(LeftOut(device, code, len(times_s), time_text(times_s[0]), time_text(times_s[-1])))
+
+
+def exchange_warning(device: str, at_s: int) -> str:
+    recorded = f"an exchange at {time_text(at_s)} was recorded; if there was none, use `gridaccord readings cancel`"
+    return f"{device}: {BEGINS_ANEW}, so {recorded}"
 
 
 class Entry(NamedTuple):
@@ -115,25 +120,29 @@ async def import_series(
     await own.register(new, progress)
     result = Imported(registered=len(new))
     for portion in portions((Entry(device, one, choices) for device, one in series.items()), own.values_at_once):
-        await import_portion(own, portion, result)
+        plans = plan_portion(own, portion)
+        await send_plans(own, plans)
+        for entry in portion:
+            result.add(entry.device, len(entry.series.end_s), plans[entry.device])
         progress(f"{result.meters:,} of {len(series):,} meters are final")
     return result
 
 
-async def import_portion(own: OwnMeters, portion: Sequence[Entry], result: Imported) -> None:
-    """Send the values of different registered devices, whose keys are loaded, and count them in `result`."""
-    market_s = own.ledger.parameters.duration_s if own.ledger.has_market else _QUARTER_HOUR_S
+def market_interval_s(own: OwnMeters) -> int:
+    return own.ledger.parameters.duration_s if own.ledger.has_market else _QUARTER_HOUR_S
+
+
+def plan_portion(own: OwnMeters, portion: Sequence[Entry]) -> dict[str, Plan]:
+    """Return what to send for the values of different devices."""
+    market_s = market_interval_s(own)
     with own.ledger.meters() as (stored, facts):
-        plans = {
+        return {
             device: Planner(stored, facts, market_s, int(time.time()), choices).plan(device, series)
             for device, series, choices in portion
         }
-    await _send(own, plans)
-    for device, series, _ in portion:
-        result.add(device, len(series.end_s), plans[device])
 
 
-async def _send(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
+async def send_plans(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
     """Send events and readings. Add the readings that the chain would refuse to the plans' `left_out`."""
     await own.record([(device, event) for device, plan in plans.items() for event in plan.events])
     columns: list[Column] = []
@@ -150,10 +159,10 @@ async def _send(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
 
 
 def portions(entries: Iterable[Entry], most_values: int) -> Iterator[list[Entry]]:
-    """Yield the entries in their order, with no device twice in a portion. Large portions fill whole sheets."""
+    """Yield the entries of different devices in their order. Large portions fill whole sheets."""
     waiting, values = dict[str, Entry](), 0
     for entry in entries:
-        while entry.device in waiting or (waiting and values + len(entry.series.end_s) > most_values):
+        while waiting and values + len(entry.series.end_s) > most_values:
             count = len(waiting) // SHEET_METERS * SHEET_METERS or len(waiting)
             yield [waiting.pop(device) for device in list(waiting)[:count]]
             values = sum(len(one.series.end_s) for one in waiting.values())

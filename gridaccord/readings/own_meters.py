@@ -12,12 +12,16 @@ from pathlib import Path
 from typing import Protocol
 
 from coordinator.consensus.signing import Ed25519Signer
+from coordinator.economy.supply.courses import Amendment
+from coordinator.economy.supply.module import AMEND, AT_ONCE, Amendments
 from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.records import Device, checked_name
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.meter_log import EVENTS_AT_ONCE, METER_EVENTS, MeterEvent, MeterEvents
+from coordinator.ledger.machine.registry import BYTES_AT_ONCE, participant_of
+from coordinator.ledger.machine.state import allowance
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH
 from coordinator.node.setup.errors import CallFailed
 from gridaccord.gateway.ledger import RegionLedger
@@ -29,6 +33,7 @@ Progress = Callable[[str], None]
 _REGISTERED_AT_ONCE = 250
 _VALUES_AT_ONCE = 25_000
 """The validators check this many readings well within the time that a block may take."""
+_AMENDED_BYTES = 2**19
 _LEDGER_LAG_S, _POLL_S = 60, 0.1
 
 
@@ -64,6 +69,8 @@ class OwnMeters:
         self.organization, self.chain_id = calls.organization, calls.genesis.chain_id
         self._secret = meter_secret(state.absolute().parents[1], self.chain_id)
         self._keys: dict[str, Ed25519Signer] = {}
+        self.listed: Collection[str] = ()
+        """The connections in a folder of invoices, whose contracts the chain may not have yet."""
 
     def unregistered(self, devices: Collection[str]) -> list[str]:
         """Return the devices that the chain does not know. Raises MeterError if one belongs to somebody else."""
@@ -118,6 +125,22 @@ class OwnMeters:
             content = MeterEvents(tuple(events[first : first + EVENTS_AT_ONCE])).encode()
             height = await self._confirm(await self._calls.send(METER_EVENTS, content))
         return height
+
+    async def amend(self, amendments: Sequence[Amendment]) -> None:
+        """Send amendments. Wait for new blocks whenever half of the organization's allowance of bytes is used."""
+        largest_bytes = max((len(amendment.marks) for amendment in amendments), default=0)
+        count = min(AT_ONCE, max(1, _AMENDED_BYTES // (largest_bytes + 1)))
+        for first in range(0, len(amendments), count):
+            while self._allowance_bytes() < BYTES_AT_ONCE // 2:
+                await self._reach(self.ledger.height + 1)
+            content = Amendments(tuple(amendments[first : first + count])).encode()
+            await self._confirm(await self._calls.send(AMEND, content))
+
+    def _allowance_bytes(self) -> int:
+        with self.ledger.meters() as (_, facts):
+            participant = participant_of(facts.view, self.organization)
+        assert participant is not None, "it has registered meters"
+        return allowance(participant, self.ledger.height)
 
     async def deliver(self, columns: Sequence[Column]) -> None:
         """Sign columns, and return once they are final."""

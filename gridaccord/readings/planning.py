@@ -18,7 +18,7 @@ import numpy as np
 from coordinator.interval.metering.sieve import InColumns, columns_of
 from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Column, Reading
-from coordinator.ledger.machine.meter_log import SUM_ORIGIN_WH, Happened, Mark, MeterEvent, MeterFacts, is_sum
+from coordinator.ledger.machine.meter_log import SUM_ORIGIN_WH, Happened, Life, Mark, MeterEvent, MeterFacts, is_sum
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.storage.reading_store import StoredReadings
 from gridaccord.meter_files.series import MeterSeries
@@ -80,10 +80,10 @@ class Planner:
     def plan(self, device: str, series: MeterSeries) -> Plan:
         values = np.column_stack((series.start_s, series.end_s, series.energy_wh))
         if series.kind == "register":
-            values[:, 0] = values[:, 1] = self._on_the_dot(series.end_s)
+            values[:, 0] = values[:, 1] = on_the_dot(series.end_s, self.market_s)
         line, rules = _TimeLine(self, device, values), reading_rules(self.facts.view)
         oldest_s = self.now_s - rules.late_limit_s + line.duration_s + min(_ON_THE_WAY_S, rules.late_limit_s // 10)
-        plan, values = line.plan, line.in_service(values)
+        plan, values = line.plan, cut_to_service(self.facts.life(device), values)
         is_new = ~line.has(values)
         plan.unchanged = len(values) - int(is_new.sum())
         values = plan.leave_out(values[is_new], series.estimated[is_new] & (not self.choices.with_estimates), ESTIMATED)
@@ -95,11 +95,27 @@ class Planner:
             (line.add_registers if series.kind == "register" else line.add_intervals)(values)
         return line.finished()
 
-    def _on_the_dot(self, times_s: IntArray) -> IntArray:
-        """Let a register that was read just before or after the end of an interval count for that end."""
-        near_s = min(_NEAR_S, np.diff(times_s).min(initial=self.market_s) // 10)
-        ends_s = (times_s + self.market_s // 2) // self.market_s * self.market_s
-        return np.where(abs(ends_s - times_s) <= near_s, ends_s, times_s)
+
+def on_the_dot(times_s: IntArray, market_s: int) -> IntArray:
+    """Let a register that was read just before or after the end of an interval count for that end."""
+    near_s = min(_NEAR_S, np.diff(times_s).min(initial=market_s) // 10)
+    ends_s = (times_s + market_s // 2) // market_s * market_s
+    return np.where(abs(ends_s - times_s) <= near_s, ends_s, times_s)
+
+
+def cut_to_service(life: Life, values: IntArray) -> IntArray:
+    """Return the values. An interval in which the meter was installed or removed is cut to its time in service."""
+    for event in life.events:
+        if event.kind in (Happened.INSTALLED, Happened.REMOVED):
+            is_within = (values[:, 0] < event.at_s) & (event.at_s < values[:, 1])
+            values[is_within, int(event.kind is Happened.REMOVED)] = event.at_s
+    return values
+
+
+def is_new_meter(old_wh: int, registers_wh: IntArray) -> bool:
+    """Return whether registers begin below the meter's last one, and their first step shows no typo."""
+    steps_wh = np.diff(registers_wh)
+    return bool(registers_wh[0] <= old_wh and 0 <= steps_wh[0] <= steps_wh[1:].max(initial=-1))
 
 
 class _TimeLine:
@@ -130,14 +146,6 @@ class _TimeLine:
     def is_marked(self, times_s: IntArray) -> BoolArray:
         return np.isin(times_s, self._times_s)
 
-    def in_service(self, values: IntArray) -> IntArray:
-        """Return the values. An interval in which the meter was installed or removed is cut to its time in service."""
-        for event in self._life.events:
-            if event.kind in (Happened.INSTALLED, Happened.REMOVED):
-                is_within = (values[:, 0] < event.at_s) & (event.at_s < values[:, 1])
-                values[is_within, int(event.kind is Happened.REMOVED)] = event.at_s
-        return values
-
     def has(self, values: IntArray) -> BoolArray:
         """Return for each value whether the ledger has it, or an event that replaces it."""
         found = np.isin(values[:, 1], [*self._marks, *self._stored])
@@ -164,9 +172,9 @@ class _TimeLine:
         self._registers.append(self.plan.leave_out(values, is_stored & (not self._choices.replace), DIFFERS)[:, 1:])
 
     def _begins_anew(self, registers_wh: IntArray) -> bool:
-        """Plan an exchange if registers begin below the meter's last one, and their first step shows no typo."""
-        old_wh, steps_wh = self._stored[self._first_s].register_wh, np.diff(registers_wh)
-        if registers_wh[0] > old_wh or not 0 <= steps_wh[0] <= steps_wh[1:].max(initial=-1):
+        """Plan an exchange if these are the registers of a new meter."""
+        old_wh = self._stored[self._first_s].register_wh
+        if not is_new_meter(old_wh, registers_wh):
             return False
         self._put_event(MeterEvent(Happened.EXCHANGED, self._first_s, old_wh, int(registers_wh[0]), BEGINS_ANEW))
         return True

@@ -16,7 +16,8 @@ from numpy.typing import NDArray
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy.supply.books import AMENDMENT, SupplyBooks, key_of
-from coordinator.economy.supply.records import DAY_S, FOREVER_S
+from coordinator.economy.supply.records import DAY_S, FOREVER_S, meter_of_part
+from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.ledger.formats.codec import Height, Long, Record
 from coordinator.ledger.machine.meter_log import SUM_ORIGIN_WH, Life, log_of
 from coordinator.ledger.machine.view import View
@@ -64,6 +65,11 @@ class Amendment(Record):
             if min(values_wh) < UNKNOWN or max(values_wh) >= SUM_ORIGIN_WH or flags > WITHDRAWN:
                 raise DecodeError("a mark of an amendment has an impossible value")
             earliest_s = at_s + 1
+
+
+def meter_of(device: str) -> str:
+    """Return the connection of a register. Any other name stays as it is."""
+    return meter_of_part(device) or (parse_register_name(device) or (device,))[0]
 
 
 def blank_marks(times_s: IntArray | Sequence[int]) -> Course:

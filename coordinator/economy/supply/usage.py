@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass, field, replace
+from enum import Enum, auto
 
 import numpy as np
 
@@ -36,15 +37,29 @@ from topology.arrays import IntArray
 from topology.validation import counted
 
 
+class Lack(Enum):
+    READINGS = auto()
+    """The import is estimated, or the export of a connection that imports nothing."""
+    SOME_EXPORT = auto()
+    ALL_EXPORT = auto()
+    """The export has earlier values, but none in this period."""
+    FIRST_EXPORT = auto()
+    """The export counts as 0 before its first value, although no installation is recorded."""
+    ALL_IMPORT = auto()
+    """The import counts as 0, because only the export has ever had values."""
+    MEASUREMENT = auto()
+    """The operator has given substitute values."""
+
+
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Steps in which a connection's energy is estimated. `is_total` means that its main register is unknown."""
+    """Steps in which a connection's energy is not measured."""
 
     meter: str
     from_s: int
     until_s: int
     steps: int
-    is_total: bool
+    lack: Lack
 
 
 @dataclass(slots=True)
@@ -96,7 +111,7 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
         _share(books, name, members[name], calendar, measuring)
     usages = [_usage(customer, own, measuring, calendar) for customer, own in sorted(by_customer.items())]
     warnings = [f"{counted('meters', sorted(meters))}: {text}" for text, meters in measuring.warnings.items()]
-    return MonthUsage(usages, [gap for one in flows if (gap := _gap(one, calendar))], warnings)
+    return MonthUsage(usages, [gap for one in flows for gap in _gaps(one, calendar)], warnings)
 
 
 def _flows(
@@ -147,12 +162,20 @@ def _part(profile: Profile, steps: slice) -> Profile:
     )
 
 
-def _gap(flows: _Flows, calendar: Calendar) -> Gap | None:
+def _gaps(flows: _Flows, calendar: Calendar) -> Iterator[Gap]:
     has_imports = flows.imports.is_unknown.any() or flows.imports.energy_wh.any()
     main, other = (flows.imports, flows.exports) if has_imports else (flows.exports, flows.imports)
-    is_total = bool(main.is_unknown.any())
-    starts_s = calendar.edges_s[flows.steps][(main if is_total else other).is_unknown].tolist()
-    return Gap(flows.meter, starts_s[0], starts_s[-1] + STEP_S, len(starts_s), is_total) if starts_s else None
+    steps = np.arange(len(main.is_unknown))
+    lacks = {
+        Lack.READINGS: main.is_unknown,
+        Lack.ALL_EXPORT if other.is_unknown.all() else Lack.SOME_EXPORT: other.is_unknown & ~main.is_unknown,
+        Lack.FIRST_EXPORT: (steps < flows.exports.first) & (flows.exports.first < len(steps)) & ~main.is_unknown,
+        Lack.ALL_IMPORT: (steps < flows.imports.first) & ~flows.imports.is_unknown,
+        Lack.MEASUREMENT: main.is_substitute | other.is_substitute,
+    }
+    for lack, is_lacking in lacks.items():
+        if starts_s := calendar.edges_s[flows.steps][is_lacking].tolist():
+            yield Gap(flows.meter, starts_s[0], starts_s[-1] + STEP_S, len(starts_s), lack)
 
 
 def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: Calendar, measuring: Measuring) -> None:

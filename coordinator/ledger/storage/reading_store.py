@@ -251,6 +251,14 @@ class StoredReadings:
         (rows,) = self._connection.execute(f"SELECT count(*) FROM {self._rows}").fetchone()
         return int(rows) + (self._sheets.count() if self._sheets else 0)
 
+    def times_since(self, height: int) -> list[int]:
+        """Return the different times of the readings in the blocks above `height`."""
+        tables = (self._rows, "reading_sheets") if self._sheets else (self._rows,)
+        query = " UNION ".join(
+            f"SELECT DISTINCT start_s + duration_s FROM {table} WHERE height > :height" for table in tables
+        )
+        return [at_s for (at_s,) in self._connection.execute(query, {"height": height})]
+
     def histories(self) -> Iterator[tuple[str, History]]:
         """Yield each device with its readings."""
         execute = self._connection.execute

@@ -12,15 +12,18 @@ from rich.table import Table
 
 from gridaccord.api import invoicing
 from gridaccord.terminal import echo, table_console
-from gridaccord.web.documents.writing import INVOICES
+from gridaccord.web.documents.writing import DRAFTS, INVOICES
 
 _LINES_SHOWN = 20
 
 
 def invoice(
     folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="Has customers.csv, tariffs.yaml and meters/.")],
-    month: Annotated[str, typer.Option(metavar="YYYY-MM", help="The month to invoice.")],
-    preview: Annotated[bool, typer.Option("--preview", help="Show the invoices, but issue none.")] = False,
+    month: Annotated[
+        str,
+        typer.Option("--month", "--period", metavar="YYYY-MM", help="A month, or a quarter or year: 2030-Q1, 2030."),
+    ],
+    preview: Annotated[bool, typer.Option("--preview", help="Write drafts, and change nothing else.")] = False,
     estimate: Annotated[bool, typer.Option("--estimate", help="Estimate meters that lack more than a day.")] = False,
     reprice: Annotated[bool, typer.Option("--reprice", help="Apply changed prices to an invoiced month.")] = False,
     node: Annotated[
@@ -29,10 +32,12 @@ def invoice(
     chain: Annotated[str, typer.Option(help="The chain of --node. Default: its only region or chain.")] = "",
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    after_number: Annotated[int, typer.Option(metavar="N", help="Numbers up to N are used outside this ledger.")] = 0,
 ) -> None:
     """Turn a folder of meter files into invoices.
 
-    A final invoice never changes. Run the command again after a correction, and it issues credit notes.
+    A final invoice never changes. Run the command again after a correction, and it issues credit notes. It names
+    all other months that are out of date.
     """
 
     def progress(text: str) -> None:
@@ -40,7 +45,15 @@ def invoice(
             echo(text, err=True)
 
     result = invoicing.invoice(
-        folder, month, preview=preview, estimate=estimate, reprice=reprice, node=node, chain=chain, progress=progress
+        folder,
+        month,
+        preview=preview,
+        estimate=estimate,
+        reprice=reprice,
+        node=node,
+        chain=chain,
+        progress=progress,
+        after_number=after_number,
     )
     for warning in result["warnings"][:_LINES_SHOWN]:
         echo(f"warning: {warning}", err=True)
@@ -69,4 +82,6 @@ def _show(result: Mapping[str, Any], folder: Path) -> None:
     if more := len(shown[_LINES_SHOWN:]):
         echo(f"and {more:,} more; --json lists all")
     where = f"see {folder / INVOICES}" if result["final"] else "this preview has issued none"
+    if not result["final"] and (invoices or notes):
+        where += f"; see {folder / DRAFTS}"
     echo(f"{result['month']}: new invoices: {len(invoices):,}, new credit notes: {len(notes):,}; {where}")

@@ -127,7 +127,7 @@ def test_after_moves_late_files_and_exchanges_everybody_pays_for_its_own_energy(
 @slow
 def test_new_prices_reach_an_invoiced_month_only_on_request(folder):
     previewed = invoice(folder, "2025-06", "--preview")
-    assert not books_of(folder).invoices("supplier")
+    assert not (folder / "ledger").exists()
     june = totals(invoice(folder, "2025-06"))
     assert june == totals(previewed)
     edit(folder / "tariffs.yaml", "per_day: 0.30", "per_day: 1.30")
@@ -231,14 +231,17 @@ def test_a_command_that_is_killed_between_two_writes_can_be_repeated(folder, tmp
 
 
 @slow
-@pytest.mark.parametrize("lost", ["consensus.journal", "ledger.sqlite"])
-def test_a_ledger_that_cannot_grow_ends_the_command_with_one_line(folder, lost, monkeypatch):
+def test_a_ledger_that_cannot_grow_ends_the_command_with_one_line(folder, monkeypatch):
     invoice(folder, "2025-06")
-    ledger_path(folder).with_name(lost).unlink()
-    monkeypatch.setattr("gridaccord.invoices.validator._PATIENCE_S", 1)
-    ran = invoice(folder, "2025-07")
-    assert (ran.code, ran.err.count("\n")) == (1, 1)
-    assert "has made no block" in ran.err
+    ledger_path(folder).with_name("consensus.journal").unlink()
+    with monkeypatch.context() as patch:
+        patch.setattr("gridaccord.invoices.validator.forget_unfinished_blocks", lambda *arguments: None)
+        patch.setattr("gridaccord.invoices.validator._PATIENCE_S", 1)
+        ran = invoice(folder, "2025-07")
+    assert (ran.code, ran.err.count("\n"), "has made no block" in ran.err) == (1, 1, True)
+    assert invoice(folder, "2025-07").code == 0
+    ledger_path(folder).unlink()
+    assert "its ledger is missing" in invoice(folder, "2025-07").err
 
 
 @slow

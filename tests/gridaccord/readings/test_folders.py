@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from gridaccord.meter_files import reader
+from gridaccord.readings.folder_files import FolderFiles
 from gridaccord.readings.folders import import_folder
 from topology.errors import GridError
 
@@ -23,7 +24,7 @@ def street(utility):
         (folder / name).write_text(header + "".join(f"\n{site.time(step)},{one}" for step, one in values.items()))
 
     def load():
-        result = asyncio.run(import_folder(site.own, folder, ["M1", "M2"], "Europe/Vienna"))
+        result = asyncio.run(import_folder(site.own, FolderFiles(folder, ["M1", "M2"], "Europe/Vienna")))
         site.settle()
         return result
 
@@ -44,7 +45,7 @@ def test_files_are_found_by_their_names_and_read_once(street, monkeypatch):
     opened, read_bytes = [], reader.read_bytes
     monkeypatch.setattr(reader, "read_bytes", lambda path: opened.append(path.name) or read_bytes(path))
     assert not street.load().left_out
-    assert opened == ["first.csv", "M3.csv", "M1_november.csv"]
+    assert opened == ["first.csv", "M1_november.csv"]
     assert [street.billed_wh(name) for name in street.loads] == [[10, 20, 30, 40], [7, 6, 4, 3]]
     street.check()
 
