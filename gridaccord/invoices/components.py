@@ -186,14 +186,14 @@ class _DatedSettings(Strict):
 
 
 def _succeeded(records: Sequence[_Dated], kinds: Sequence[object]) -> tuple[_Dated, ...]:
-    """End each record that has no end where a later one of its kind begins, unless that is an exception above it."""
+    """End each record that has no end where the next such record of its kind begins."""
 
     def end_s(place: int) -> int:
         starts_s = (
             other.from_s
             for other_place, other in enumerate(records)
             if kinds[other_place] == kinds[place] and other.from_s > records[place].from_s
-            if other.until_s == FOREVER_S or other_place > place
+            if other.until_s == FOREVER_S
         )
         return min(starts_s, default=FOREVER_S)
 

@@ -53,11 +53,14 @@ def _parsed_prices(content: bytes, source: str, rate: RateSettings, zone: str) -
     how_to_set = "write in tariffs.yaml, beside `price`: {key}: {value}"
     notation = Notation(rate.decimal, rate.date_order, rate.time_zone or zone, rate.encoding, how_to_set)
     table = parse_table(content, source, _above_first_date, notation)
+    if len(table) and not any(map(_DATE.match, units := table.row(0))) and "wh" in "".join(units).lower():
+        names = tuple(f"{name} {unit}".strip() for name, unit in zip(table.names, units, strict=True))
+        table = replace(table.only(slice(1, None)), names=names)
     if not len(table):
         raise table.error(None, "has no prices", "add rows with a time and a price")
     starts, ends = _time_cells(table)
     if not rate.time_zone and re.search(r"UTC(?! ?[-+])", starts.names[0].upper()):
-        table = replace(table, notation=replace(notation, time_zone="UTC"))
+        table = replace(table, notation=notation._replace(time_zone="UTC"))
     column = _price_column(table, rate)
     name = table.names[column]
     per_mwh = _PER_MWH[rate.unit or _unit_in(name)]
@@ -85,9 +88,8 @@ def _above_first_date(rows: Sequence[Sequence[str]]) -> Header | None:
     """Find the names above the first row that has a date and a number. A row of units may lie between them."""
     for place, row in enumerate(rows):
         if any(map(_DATE.match, row)) and any(meanings(cell) or cell.lower() in _NO_VALUE[1:] for cell in row):
-            filled = sum(map(bool, row))
-            named = [above for above in range(place) if sum(map(bool, rows[above])) >= max(2, filled - 1)]
-            named = [above for above in named if not any(map(_DATE.match, rows[above]))]
+            widths = [0 if any(map(_DATE.match, above)) else sum(map(bool, above)) for above in rows[:place]]
+            named = [above for above, width in enumerate(widths) if width >= max(2, *widths)]
             return Header(2, named[-1]) if named else Header(1, place, has_names=False)
     return header_with(["start", "time", "price"])(rows)
 

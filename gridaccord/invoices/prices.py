@@ -26,6 +26,7 @@ from coordinator.economy.supply.module import (
 from coordinator.economy.supply.records import MONTH, STEP_S, Item, Month, Supply, months_of
 from coordinator.economy.supply.series import step_means
 from coordinator.economy.supply.tariffs import (
+    IMPORT_ITEMS,
     KWH_PER_MWH,
     NO_PRICE,
     Community,
@@ -184,7 +185,8 @@ class _Changes:
         is_renamed = any(
             _is_dated(old) != _is_dated(new) and _basis(old) == _basis(new) for old in gone for new in come
         )
-        return kept if is_renamed else merged
+        has_import = [any(component.item in IMPORT_ITEMS for component in side) for side in (kept, merged)]
+        return kept if is_renamed or has_import == [True, False] else merged
 
     @property
     def _max_per_kwh(self) -> tuple[float, float]:

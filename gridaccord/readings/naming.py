@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from coordinator.economy.supply.records import PARTS, part_device
 from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from gridaccord.meter_files.parts import completed, total_of
 from gridaccord.meter_files.series import SHARED, Direction, MeterFormat, MeterSeries
@@ -57,6 +58,24 @@ def by_device(
         if one.rate != SHARED:
             found.setdefault(_device(one, naming, resources, points), []).append(one)
     return {device: some[0] if len(some) == 1 else _added(device, some, naming, warn) for device, some in found.items()}
+
+
+def parts_by_device(series: Sequence[MeterSeries], naming: Naming, meters: Collection[str]) -> dict[str, MeterSeries]:
+    """Return the series that divide a meter's total for invoices: its rates, if it has several, and its shared part."""
+    of_total: dict[str, list[MeterSeries]] = {}
+    for part in series:
+        if part.rate:
+            of_total.setdefault(_device(part, naming, meters, {}), []).append(part)
+    devices = {}
+    for total, parts in of_total.items():
+        meter, point, sign = parse_register_name(total) or ("", "", 0)
+        by_name = {"3" if part.rate == "shoulder" else part.rate: part for part in parts}
+        if meter and not point and len(by_name) == len(parts):
+            names = PARTS if len(by_name.keys() - {SHARED}) > 1 else (SHARED,)
+            devices |= {
+                part_device(meter, name, is_export=sign > 0): by_name[name] for name in names if name in by_name
+            }
+    return devices
 
 
 def _added(device: str, series: Sequence[MeterSeries], naming: Naming, warn: Callable[[str], None]) -> MeterSeries:

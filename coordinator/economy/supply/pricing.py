@@ -215,10 +215,10 @@ class Pricing:
         not_earlier = (self._books.valid_invoice(supplier, name, customer) for name in self._periods_from_now)
         invoiced_before = account.invoiced - sum(invoice.total for invoice in not_earlier if invoice)
         payments = self._books.payments(supplier, customer)
-        paid_before = sum(payment.amount for payment in payments if payment.paid_s < month.from_s)
-        paid_within = sum(payment.amount for payment in payments if month.from_s <= payment.paid_s < month.until_s)
-        meant = max(max(0, paid_before - invoiced_before) + paid_within, replaced.total if replaced else 0)
-        return max(0, min(meant, account.paid - invoiced_before, account.paid))
+        paid_until_end = sum(payment.amount for payment in payments if payment.paid_s < month.until_s)
+        paid_later = account.paid - paid_until_end
+        instalments = paid_until_end - invoiced_before
+        return max(0, min(max(instalments, replaced.total if replaced else 0), instalments + paid_later, account.paid))
 
     @cached_property
     def _periods_from_now(self) -> list[str]:

@@ -133,6 +133,10 @@ class Measuring:
     ) -> Iterator[tuple[_Timetable, Metered, BoolArray]]:
         """Yield the energy of each register of a rate, and then the rest, each with its prices and its steps."""
         by_register = _steps_by_register(component, metered)
+        for name, profile in metered.rates.items():
+            if (is_lacking := by_register & profile.is_unknown & ~metered.total.is_unknown).any():
+                self.warn(metered.meter, f"the clock chooses the rate while register {name} lacks readings; add them")
+                by_register &= ~is_lacking
         if by_register.any():
             is_named = names_any(component, metered.rates)
             timetables = {name: self._timetable(basis, number, name, is_named) for name in metered.rates}
@@ -207,11 +211,10 @@ def _steps_by_register(component: Component, metered: Metered) -> BoolArray:
     has_times = any(replace(rate, season=None).when for rate in component.rates)
     if not (metered.rates and has_times and component.item.is_energy):
         return np.zeros_like(total.is_unknown)
-    steps: BoolArray = total.is_unknown | ~np.any([part.is_unknown for part in metered.rates.values()], axis=0)
-    if not names_any(component, metered.rates):
-        is_spread = total.is_guessed[:-1] | total.is_guessed[1:]
-        steps &= is_spread | (total.is_unknown & is_spread.any())
-    return steps
+    if names_any(component, metered.rates):
+        return np.ones_like(total.is_unknown)
+    is_spread = total.is_guessed[:-1] | total.is_guessed[1:]
+    return is_spread | (total.is_unknown & is_spread.any())
 
 
 def _exact_product(energy_wh: IntArray, prices: IntArray) -> int:

@@ -238,7 +238,7 @@ class Invoice(Record):
     lines: tuple[Line, ...]
     days: tuple[Day, ...]
     taxes: tuple[Tax, ...] = ()
-    """Empty if all lines have their usual rate; see `vat_by_rate`."""
+    """Those on charges come first. It is empty if all lines have their usual rate; see `vat_by_rate`."""
     registers: tuple[Register, ...] = ()
     paid: Int64 = 0
     """The instalments and other payments that counted towards this invoice when it was issued."""

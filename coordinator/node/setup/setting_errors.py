@@ -93,6 +93,8 @@ def _place(error: ErrorDetails, content: Any) -> tuple[int | str, ...]:
             else isinstance(part, int) and isinstance(content, list | tuple)
         ):
             content = content[part]
+        elif isinstance(content, Mapping if isinstance(part, int) else list):
+            continue  # A short form has left out a list around one group, or a key above a list.
         elif error["type"] != "missing":
             break
         place.append(part)

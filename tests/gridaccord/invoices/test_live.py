@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
+import subprocess
+import sys
 import time
 from datetime import UTC, datetime, timedelta
 
@@ -10,12 +13,20 @@ import pytest
 import yaml
 
 from actors.cluster.machines.ports import free_ports
+from benchmarks.meter_import import wait_for_bills
 from benchmarks.processes import SERVE, Forked
 from benchmarks.street import Street
+from coordinator.interval.chain.region import OFFERS, TARGET
+from coordinator.interval.statements.schedules import Curve, Offers
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.market.offers import MICRO, Step
+from coordinator.node.network.node_calls import NodeCalls
 from gridaccord.invoices import ledger
 from gridaccord.results.run_ledgers import read_ledger
-from tests.gridaccord.invoices.support import assert_books_add_up, assert_right, edit, invoice
+from gridaccord.web import verify
+from tests.gridaccord.invoices.priced import hours, table, write_folder
+from tests.gridaccord.invoices.support import assert_books_add_up, assert_right, edit, invoice, totals
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import ROOT
 
@@ -37,7 +48,7 @@ def serve(tmp_path):
         node.wait()
 
 
-def test_a_region_with_four_validators_and_another_meter_operator(tmp_path, serve):
+def start_consortium(tmp_path, serve, **intervals):
     names = ("werk", "grid", "town", "bank")
     common = {"assets": [{"name": "EUR"}], "pace": {"delay_ms": 1000, "heartbeat_ms": 500}}
     region = {**common, "role": "region", "limits": {"EUR": 10**9}, "parameters": {"late_limit_s": "9000000"}}
@@ -55,11 +66,16 @@ def test_a_region_with_four_validators_and_another_meter_operator(tmp_path, serv
             "opens": "2020-01-01T00:00:00Z",
             "stepper": "grid",
             "owners": {"coast": "grid", "valley": "grid"},
+            **intervals,
         },
     }
     (tmp_path / "consortium.yaml").write_text(yaml.safe_dump(consortium))
     succeed("init", tmp_path / "consortium.yaml", "-o", tmp_path / "nodes")
     serve(*(tmp_path / "nodes" / name for name in names))
+
+
+def test_a_region_with_four_validators_and_another_meter_operator(tmp_path, serve):
+    start_consortium(tmp_path, serve)
     street, folder, grid = Street.draw(LAST_MONTH, 3, 1, step_s=3600), tmp_path / "street", tmp_path / "nodes/grid"
     street.write(folder)
     edit(folder / "customers.csv", "\n", ",\n")
@@ -76,6 +92,40 @@ def test_a_region_with_four_validators_and_another_meter_operator(tmp_path, serv
     time.sleep(2)
     assert_right(invoice(folder, LAST_MONTH), street, LAST_MONTH)
     assert not (folder / "ledger").exists()
+    assert_books_add_up(folder)
+
+
+async def clear_market(home, interval, per_mwh, count):
+    """Let each region serve itself. In the valley, the diesel unit sets the price."""
+    diesel = Curve(0, (Step(10**8, per_mwh * MICRO),))
+    offers = {
+        "coast": (("unit-steam", Curve(0, (Step(10**8, 900 * MICRO),))),),
+        "valley": (("load-ridge", Curve(-(10**6), ())), ("unit-diesel", diesel)),
+    }
+    for region, curves in offers.items():
+        calls = NodeCalls(home, region)
+        await calls.send_all([(OFFERS, Offers(interval, curves).encode()), (TARGET, interval.encode())])
+        await calls.close()
+    wait_for_bills(home.with_name("werk"), lambda billed_wh: len(billed_wh) == count)
+
+
+def test_an_invoice_at_the_markets_price_has_a_proof(tmp_path, serve):
+    times = hours(f"{LAST_MONTH}-01", f"{datetime.now(UTC):%Y-%m}-01")[-3:]
+    start_consortium(tmp_path, serve, opens=times[0].isoformat(), duration_s=3600, collateral=10**9)
+    folder = tmp_path / "street"
+    folder.mkdir()
+    meter = table("import usage kWh,export usage kWh", lambda at: f"{10 * (at.hour - 20)},5", times)
+    home = "{per_kwh: {price: market, plus: 0.02}, feed_in_per_kwh: {price: market, resource: load-ridge, plus: -0.01}}"
+    write_folder(folder, home, customers=[f"A,M1,home,,{times[0]:%Y-%m-%d %H:%M}"], M1=meter)
+    for count, (at, per_mwh) in enumerate(zip(times, (40, 100, 250), strict=True), 1):
+        early = invoice(folder, LAST_MONTH, "--node", tmp_path / "nodes/werk", "--chain", "valley")
+        assert f"the market has no price for {at:%Y-%m-%d %H:%M}" in early.err
+        asyncio.run(clear_market(tmp_path / "nodes/grid", Interval(int(at.timestamp()), 3600), per_mwh, count))
+    ran = invoice(folder, LAST_MONTH)
+    assert totals(ran) == {"A": 11.52}  # (10 * 0.06 + 20 * 0.12 + 30 * 0.27) * 1.2 - 5 * (0.03 + 0.09 + 0.24)
+    command = [sys.executable, "-I", verify.__file__, ran.json["invoices"][0]["file"]]
+    proven = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert "mean price) 60.000 kWh at 0.185 EUR/kWh: 11.10 EUR" in proven
     assert_books_add_up(folder)
 
 

@@ -22,7 +22,7 @@ from coordinator.economy.supply.records import (
     Payment,
     Supply,
 )
-from coordinator.economy.supply.tariffs import Community, PriceList, Rate, SharingKey, Tariff
+from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries, Rate, SharingKey, Tariff, constant
 from coordinator.economy.terms import Offset
 from coordinator.ledger.errors import BooksBroken
 from coordinator.ledger.machine.agreements import Accepted, Agreement
@@ -146,3 +146,19 @@ def test_the_work_that_a_participant_can_ask_for_is_limited(chain, monkeypatch):
 
 def test_earlier_versions_know_none_of_this():
     assert Market(version=2).send("price_list", PRICES) == "unknown_kind"
+
+
+@pytest.mark.parametrize("version", [3, 4])
+def test_version_3_refuses_all_that_its_release_cannot_decode(version):
+    chain = Market(version=version)
+    quarter = Month("2030-Q1", FROM_S - 60 * DAY_S, MONTH.until_s, (Offset(FROM_S - 60 * DAY_S, 0),))
+    usage = Usage("C1", quantities=(Quantity(Item.MONTHS, "M1", "home", 0, 1, 0),))
+    sent = [
+        chain.send("price_list", replace(PRICES, tariffs=(Tariff.of("home", [constant(Item.MONTHS, 1)]),))),
+        chain.send("community", Community.of("street", "alice", 0, SharingKey.BY_OPERATOR, ())),
+        chain.send("invoice_month", quarter),
+        chain.send("signal", Change("invoices", Confirmed("alice", MONTH.name, 1, (usage,), True).encode()), "v0"),
+    ]
+    assert sent == (["malformed"] * 4 if version == 3 else ["", "", "too_late", "no_run"])
+    assert bool(chain.send("price_series", PriceSeries("p.csv", FROM_S, (1,)))) == (version == 3)
+    assert Tariff.of("home", PRICES.tariffs[0].components) == PRICES.tariffs[0], "simple tariffs keep their encoding"
