@@ -10,6 +10,7 @@ escrow/      payments between chains: either all parts of a payment happen, or n
 interval/    one market interval, from offers to bills
 day_ahead/   the day-ahead stage on chains: rounds, plans, fitted offers and side payments
 economy/     contracts between participants, with payments computed from bills
+treasury/    debts, bank payments, and the surplus of neutral accounts
 format2/     reads the chains of the first release, and carries their books over
 simulation/  simulated chains with random faults, reproducible from a seed
 node/        the process that an organization runs, with its gRPC services

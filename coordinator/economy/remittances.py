@@ -110,7 +110,7 @@ def _send_money(books: RegionIntervals, request: Shipment, most: int) -> int:
     """Send up to the requested amount, without touching money needed for unpaid bills. Return the amount sent."""
     view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
     owner = present_name(view, request.party)
-    free = accounts.available(view, owner, asset) + min(0, books.owed(owner))
+    free = accounts.after_bills(view, owner, asset)
     amount = min(request.amount, most, free, INT64_MAX - accounts.balance(view, neutral, asset))
     party = participant_of(view, owner)
     if amount <= 0 or party is None or party.frozen:

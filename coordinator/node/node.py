@@ -24,10 +24,19 @@ from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import GenesisError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.api.alerts import Alert, AlertReporter, Kind, alerts, certificate_alerts, meter_alerts
+from coordinator.node.api.alerts import (
+    Alert,
+    AlertReporter,
+    Kind,
+    alerts,
+    certificate_alerts,
+    meter_alerts,
+    money_alerts,
+)
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.gateway_alerts import gateway_alerts
 from coordinator.node.api.member_alerts import AbsentPeers, RefusedOffers, conviction_alerts, uncoupled_alerts
+from coordinator.node.api.money import money_of
 from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
@@ -345,6 +354,7 @@ class Node:
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,
             *self._member_alerts(now),
+            *money_alerts([*self._hosts.values(), *self._followed.values()]),
             *gateway_alerts(self._home.path, now),
             *(alert for chain, one in self._intakes.items() for alert in meter_alerts(self._hosts[chain], one.held)),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
@@ -383,6 +393,7 @@ class Node:
             found = pb.ChainStatus()
             await reader.fill_status(found, chains[chain_id].durable_state.header.state_root)
             metrics.set_settlements(chains[chain_id].genesis.name, found)
+            money_of(chains[chain_id]).show(metrics, self._settings.organization)
         self._interregional.show(metrics)
         await self._health.set("", serving if all(chain.is_healthy for chain in chains.values()) else failing)
         for link in self._transport.links.values():

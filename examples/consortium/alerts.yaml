@@ -18,6 +18,10 @@ groups:
         expr: gridaccord_alerts{kind!~"certificate|authority"} > 0
         for: 5m
         annotations: {summary: "{{ $labels.instance }} has the alert {{ $labels.kind }}: `gridaccord status` names the remedy"}
+      - alert: GridAccordDebtNearLimit
+        expr: max by (region, asset) (gridaccord_region_debt / gridaccord_region_limit) > 0.8
+        for: 5m
+        annotations: {summary: "{{ $labels.region }} owes over 80 % of its limit: settle what `gridaccord bank statement` lists"}
       - alert: GridAccordPeerMissing
         expr: gridaccord_peer_connected == 0
         for: 10m

@@ -64,6 +64,7 @@ COMMANDS = {
     "openadr": (DEVICES, "gridaccord.openadr.command"),
     "invoice": (ACCOUNTS, "gridaccord.cli.accounts.invoice"),
     "bills": (ACCOUNTS, "gridaccord.cli.accounts.bills"),
+    "bank": (ACCOUNTS, "gridaccord.cli.accounts.bank"),
     "pay": (ACCOUNTS, "gridaccord.cli.accounts.pay"),
     "contract": (ACCOUNTS, "gridaccord.cli.accounts.contract"),
     "party": (ACCOUNTS, "gridaccord.cli.accounts.party"),

@@ -36,6 +36,7 @@ from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Interval, Step, Topic, exchange_nonce, netting_nonce
 from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.public import PublicNetwork
@@ -175,6 +176,16 @@ class HubHistory:
     """The results of the day-ahead market that regions have signed."""
     has_outages: bool = False
     """Whether a region has announced that it disconnects or reconnects a tie-line."""
+    first_positions: dict[tuple[str, str], int] | None = None
+    view: View | None = None
+    """The state after the last block that was executed. `first_positions` are those after the first."""
+
+    def follow(self, books: HubIntervals) -> None:
+        """Take note of the state after a block."""
+        self.shipments.follow(books)
+        self.view = books.context.view
+        if self.first_positions is None:
+            self.first_positions = books.escrow.positions()
 
     @property
     def hubs(self) -> dict[str, HubHistory]:
@@ -205,7 +216,7 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
         books = HubIntervals.of(applied.state.view)
         transcript.add([(entry.block, applied.receipts)])
         duty.follow(applied.state.view)
-        record.shipments.follow(books)
+        record.follow(books)
         known = len(record.ended)
         reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
         record.ended[known:] = [
@@ -269,7 +280,7 @@ def _read_part(chain: ChainFile, tree: PublicTree, agreements: dict[Interval, di
                     place = f"{chain.name}, height {entry.header.height}"
                     raise RunError(f"{place}: {statement.topic} does not follow from the chain: {error}") from None
                 agreements.setdefault(running.interval, {})[chain.name] = checked
-        record.shipments.follow(books)
+        record.follow(books)
         reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
     return record
 

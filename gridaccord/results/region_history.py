@@ -35,6 +35,7 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import snapshot_height
 from coordinator.node.setup.modules import MODULES
+from coordinator.treasury.surplus import SURPLUS_EVENT, PaidOut
 from gridaccord.results.ledger_blocks import LedgerBlock, blocks_of
 from gridaccord.results.run_ledgers import ChainFile, read_view
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -118,6 +119,8 @@ class RegionHistory:
     """If the ledger began as a snapshot, the history has only what is needed to check the bills after this height."""
     deficits_micro: dict[Interval, int] = field(default_factory=dict)
     """The deficit of the neutral account that the owners of each interval have covered."""
+    payouts: list[tuple[int, PaidOut]] = field(default_factory=list)
+    """The payouts of a surplus, each after the number of bills that came before it."""
 
     @staticmethod
     def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
@@ -183,6 +186,9 @@ class RegionHistory:
                 self.registered[pb.NewDevice.FromString(transaction.content).device] = found.header.height
             elif transaction.kind == STATEMENT:
                 self._add_statement(found, Statement.decode(transaction.content), receipt)
+            for payout in (PaidOut.decode(event.payload) for event in receipt.events if event.kind == SURPLUS_EVENT):
+                self.payouts.append((len(self.bills), payout))
+                self.recovered_micro -= payout.amount
             for change in (event for event in receipt.events if event.kind == NEW_RULES_EVENT):
                 self.parameters = NewRules.decode(change.payload).after
         for event in (event for receipt in found.receipts for event in receipt.events):

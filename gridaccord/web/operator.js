@@ -24,6 +24,26 @@ function showNodes(nodes) {
   ])));
 }
 
+function showMoney(nodes) {
+  // Several nodes can have a chain. Each line comes from the one with the newest block.
+  const chains = nodes.flatMap((node) => node.chains).sort((first, second) => first.height - second.height);
+  const newest = (entries) => [...new Map(entries).values()];
+  const lines = (field, name) => newest(chains.flatMap((chain) => chain[field].map((row) => [`${chain.name} ${row[name]} ${row.asset}`, { ...row, chain: chain.name }])));
+  const units = (micro) => number(micro / 1e6, 2);
+  const state = (row) => pill(row.low ? "bad" : "good", row.low ? "low" : "covered");
+  const regions = lines("collateral", "region");
+  const accounts = lines("accounts", "owner");
+  byId("money").hidden = !regions.length && !accounts.length;
+  put("collateral", el("div", { class: "rows" }, grid(["Region", "State", "Debt", "Reserved", "Free", "Limit"], regions.map((row) => [
+    `${row.region} (${row.asset})`, state(row), ...[row.debt_micro, row.reserved_micro, row.free_micro, row.limit_micro].map(units)]), "tsnnnn")),
+  note(withCode("A negative debt is a claim. `gridaccord bank statement` says who pays whom.")));
+  put("accounts", el("div", { class: "rows" }, grid(["Account", "State", "Balance", "Unpaid bills", "Free"], accounts.map((row) => [
+    `${row.chain}:${row.owner} (${row.asset})`, state(row), ...[row.balance_micro, row.debt_micro, row.free_micro].map(units)]), "tsnnn")),
+  newest(chains.map((chain) => [chain.name, chain])).flatMap((chain) => [
+    chain.more_short_accounts ? note(`${number(chain.more_short_accounts)} more accounts in ${chain.name} are low.`) : [],
+    chain.surplus_micro ? note(`A surplus of ${units(chain.surplus_micro)} can be paid out in ${chain.name}.`) : []].flat()));
+}
+
 function showMetering({ held, held_total, suspects, suspects_total }) {
   put("held", held.length ? [
     note(withCode("These readings are not billed yet. `gridaccord readings show HOME METER` shows the meter's history. Then record its exchange or rollover, or correct the reading.")),
@@ -54,6 +74,7 @@ function showStatus(status) {
   tile("Suspected meters", number(status.suspects_total), "", "show too little", status.suspects_total));
   whenChanged("alerts", [alerts, nodes.length], () => showAlerts(alerts, nodes.length));
   whenChanged("nodes", nodes, () => showNodes(nodes));
+  whenChanged("money", nodes, () => showMoney(nodes));
   whenChanged("metering", [status.held, status.held_total, status.suspects], () => showMetering(status));
   whenChanged("events", status.events, () => showEvents(status.events));
 }
@@ -78,7 +99,7 @@ function enter(token) {
   });
 }
 
-entitle("Operator", `Health, alerts and meters · times in ${ZONE}`);
+entitle("Operator", `Health, alerts, money and meters · times in ${ZONE}`);
 byId("door").addEventListener("submit", attempt(() => enter(byId("token").value.trim())));
 byId("leave").addEventListener("click", () => { sessionStorage.removeItem("token"); location.reload(); });
 addEventListener("hashchange", () => location.reload());

@@ -1,4 +1,4 @@
-"""What only the operator may see: the health of the nodes, alerts with remedies, held readings and suspected meters."""
+"""The operator's page: the health of the nodes, alerts with remedies, debts, held readings and suspected meters."""
 
 from __future__ import annotations
 
@@ -44,11 +44,19 @@ async def _node(home: Path) -> Json:
             "role": "follows" if chain.followed else "votes" if chain.may_vote else "does not vote yet",
             "waiting": chain.waiting_transactions,
             "finality_ms": chain.finality_p50_us / 1000 if chain.finality_samples else None,
+            "collateral": [_fields(region) for region in chain.collateral],
+            "accounts": [_fields(account) for account in chain.accounts],
+            "more_short_accounts": chain.more_short_accounts,
+            "surplus_micro": chain.surplus_micro,
         }
         for chain in status.chains
     ]
     peers = [{"name": peer.name, "connected": peer.connected} for peer in status.peers]
     return {"name": status.node, "answers": True, "alerts": list(alerts(status)), "chains": chains, "peers": peers}
+
+
+def _fields(message: pb.Collateral | pb.Funds) -> Json:
+    return {field.name: getattr(message, field.name) for field in message.DESCRIPTOR.fields}
 
 
 def alerts(status: pb.StatusReply) -> Iterator[Json]:

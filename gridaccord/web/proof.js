@@ -414,7 +414,7 @@ const Proof = (() => {
   }
 
   // Each kind of proof derives its sentence. `get` reads an entry, and `receipt` returns the proven receipt.
-  function sentences({ get, receipt, isOld }) {
+  function sentences({ get, has, receipt, isOld }) {
     function interval(when) {
       const rules = get([REGION, "parameters"], isOld ? "asset:t _:32 _:t _:8 duration:u4 _:16" : PARAMETERS), start = startOf(when);
       return { at: join(uint(start, 8), uint(rules.duration, 4), uint(1, 4)), period: during(start, rules.duration), asset: rules.asset };
@@ -435,8 +435,16 @@ const Proof = (() => {
     }
     const ofBothFormats = {
       account(owner, asset) {
-        const { balance, limit } = get(["account/", owner, [0], asset], ACCOUNT);
-        return `the account of ${owner} had a balance of ${money(balance, asset)}${limit ? ` and a credit limit of ${money(limit, asset)}` : ""}`;
+        const key = [owner, [0], asset];
+        const owed = !isOld && has([REGION, "owed/", ...key]) ? get([REGION, "owed/", ...key], "owed:i16").owed : 0n;
+        const facts = [];
+        if (!owed || has(["account/", ...key])) {
+          const { balance, limit } = get(["account/", ...key], ACCOUNT);
+          facts.push(`a balance of ${money(balance, asset)}`);
+          if (limit) facts.push(`a credit limit of ${money(limit, asset)}`);
+        }
+        if (owed) facts.push(owed < 0n ? `unpaid bills of ${money(-owed, asset)}` : `unpaid earnings of ${money(owed, asset)}`);
+        return `the account of ${owner} had ${facts.join(" and ")}`;
       },
       bill(resource, when) {
         const { at, period, asset } = interval(when);
@@ -508,7 +516,8 @@ const Proof = (() => {
       return record(entry.value, layout);
     }
     const receipt = () => (need(shown.outcome, "outcome: the file has no receipt"), shown.receipt);
-    const kinds = sentences({ get, receipt, isOld: shown.format === OLD_FORMAT });
+    const has = (key) => shown.entries.some((entry) => same(entry.key, join(...key)));
+    const kinds = sentences({ get, has, receipt, isOld: shown.format === OLD_FORMAT });
     need(Object.hasOwn(kinds, kind) && kinds[kind].length === subject.length, "kind: unknown, or with the wrong subject");
     const block = `height ${shown.header.height}, ${iso(shown.header.timeMs / 1000n).slice(0, 19).replace("T", " ")} UTC`;
     const text = `${await kinds[kind](...subject)}, on chain ${shown.chain.name} (id ${hex(shown.chain.id)}) at ${block}`;

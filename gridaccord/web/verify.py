@@ -481,9 +481,15 @@ def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_o
     name = subject[0].encode()
     match kind, *subject:
         case "account", owner, asset:
-            one = get(b"account/" + name + b"\0" + asset.encode(), "balance:q limit:q")
-            limit = f" and a credit limit of {money(one.limit, asset)}" if one.limit else ""
-            return f"the account of {owner} had a balance of {money(one.balance, asset)}{limit}"
+            key = name + b"\0" + asset.encode()
+            owed = 0 if is_old else int.from_bytes(entries.pop(REGION + b"owed/" + key, b""), "big", signed=True)
+            facts = []
+            if not owed or b"account/" + key in entries:
+                one = get(b"account/" + key, "balance:q limit:q")
+                facts.append(f"a balance of {money(one.balance, asset)}")
+                facts += [f"a credit limit of {money(one.limit, asset)}"] if one.limit else []
+            facts += [f"unpaid {'bills' if owed < 0 else 'earnings'} of {money(abs(owed), asset)}"] if owed else []
+            return f"the account of {owner} had {' and '.join(facts)}"
         case "bill", resource, when:
             at, period, asset = interval(when)
             layout = "_:16s version:I energy:q estimated:? credited:q" if is_old else POSITION

@@ -77,7 +77,7 @@ def test_rules_and_dashboard_use_metrics_of_a_node() -> None:
         rule for group in yaml.safe_load((FOLDER / "alerts.yaml").read_text())["groups"] for rule in group["rules"]
     ]
     expressions = [rule["expr"] for rule in rules] + dashboard_queries()
-    assert len(expressions) == 16
+    assert len(expressions) == 21
     used = {name for expression in expressions for name in METRIC.findall(expression)}
     assert used <= known, f"no node has {sorted(used - known)}"
 

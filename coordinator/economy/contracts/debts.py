@@ -97,8 +97,5 @@ def _transfer_part(view: View, asset: str, debtor: str, creditor: str, amount: i
     if free == possible or escrow is None:
         return amount - free
     taken = min(possible - free, escrow.amount)
-    accounts.release(view, collateral, debtor)
-    accounts.transfer(view, asset, debtor, creditor, taken)
-    if escrow.amount > taken:
-        accounts.lock(view, collateral, asset, debtor, escrow.amount - taken)
+    accounts.release_part(view, collateral, creditor, taken)
     return amount - free - taken

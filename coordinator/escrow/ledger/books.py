@@ -170,6 +170,25 @@ class HubLedger:
     def limit(self, region: str, asset: str) -> int:
         return money(self.records, money_key(b"limit/", region.encode(), asset))
 
+    def positions(self) -> dict[tuple[str, str], int]:
+        """Return the positions that are not zero, by region and asset."""
+        return self._amounts(b"position/")
+
+    def limits(self) -> dict[tuple[str, str], int]:
+        """Return the limits that are not zero, by region and asset."""
+        return self._amounts(b"limit/")
+
+    def own_accounts(self) -> dict[tuple[str, str], int]:
+        """Return the balances of the hub's own accounts that are not zero, by name and asset."""
+        return self._amounts(b"account/")
+
+    def _amounts(self, kind: bytes) -> dict[tuple[str, str], int]:
+        amounts = {}
+        for key, value in self.records.items(kind):
+            name, _, asset = key.removeprefix(kind).decode().rpartition("\0")
+            amounts[name, asset] = int.from_bytes(value, signed=True)
+        return amounts
+
     def claim(self, region: str, asset: str) -> int:
         """Return what a region owes the hub for payments from its collateral account. Negative if the hub owes."""
         return money(self.records, money_key(b"claim/", region.encode(), asset))
@@ -305,7 +324,8 @@ class RegionLedger:
         return accounts.balance(self.context.view, account.decode(), asset)
 
     def credit_limit(self, account: bytes, asset: str) -> int:
-        return accounts.account(self.context.view, account.decode(), asset).credit_limit
+        """Return the credit limit, less the money that is withheld for unpaid bills. The result can be negative."""
+        return accounts.available(self.context.view, account.decode(), asset) - self.free(account, asset)
 
     def can_take(self, account: bytes, asset: str, amount: int) -> bool:
         """Return whether an account stays within its credit limit if it receives an amount, which may be negative."""

@@ -6,7 +6,7 @@ In each asset, the collateral of a region limits what the region may owe:
 
 Before a coupling, the hub reserves collateral for the netting that will follow. The sum above must not include this
 money twice. For example, if 100 EUR are reserved and the netting debits 120 EUR, only the remaining 20 EUR count as an
-undecided debit.
+undecided debit. Likewise, a repayment to the region's collateral account is already part of its net debit.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from coordinator.escrow.protocol import guards
 from coordinator.escrow.protocol.books import HubBooks
 from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.records import HubRecord, HubTransition, Reservation
+from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, INDEX_MAX, Kind, Open, Opening, SettlementId
 
 ASSETS_MAX = 8
@@ -100,7 +101,7 @@ def check_netting(books: HubBooks, opening: Opening, height: int) -> None:
         )
     for region in content.participants:
         for asset in content.assets:
-            if content.net(region, asset) < 0 and not books.reserved(content.nonce, region, asset):
+            if _new_debt(content, region, asset) > 0 and not books.reserved(content.nonce, region, asset):
                 raise InvalidSettlement("H1", f"no collateral of {region} is reserved; reserve it before coupling")
     _check_amounts(books, content, unclosed)
 
@@ -132,7 +133,7 @@ def _check_collateral(books: HubBooks, content: Open, region: str, asset: str, u
     if gross > AMOUNT_MAX or books.position(region, asset) + credits + max(0, net) > AMOUNT_MAX:
         raise InvalidSettlement("H1", f"the amounts of {region} in {asset} exceed int64; settle less at once")
     needed = _exposure(books, region, asset, undecided) + _uncovered(books, content, region, asset)
-    if net < 0 and not guards.covered(needed, books.limit(region, asset)):
+    if _new_debt(content, region, asset) > 0 and not guards.covered(needed, books.limit(region, asset)):
         raise InvalidSettlement(
             "H1",
             f"{region} would owe {needed} micro-{asset}, but its limit is {books.limit(region, asset)}; "
@@ -172,7 +173,14 @@ def reserve(books: HubBooks, nonce: bytes, region: str, asset: str, amount: int)
 def _uncovered(books: HubBooks, content: Open, region: str, asset: str) -> int:
     """Return the part of the region's debit that its reserved collateral does not cover."""
     reserved = books.reserved(content.nonce, region, asset) if content.kind is Kind.NETTING else 0
-    return max(0, -content.net(region, asset) - reserved)
+    return max(0, _new_debt(content, region, asset) - reserved)
+
+
+def _new_debt(content: Open, region: str, asset: str) -> int:
+    """Return a region's debit, without the part that refills its own collateral account."""
+    account = (collateral_account(region), asset)
+    repaid = sum(leg.amount for leg in content.legs_of(HUB) if (leg.account, leg.asset) == account)
+    return -content.net(region, asset) - max(0, repaid)
 
 
 def _records(books: HubBooks) -> Iterator[HubRecord]:

@@ -20,6 +20,7 @@ from coordinator.escrow.protocol.types import HUB, NEUTRAL, Leg
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Amount, Interval, Step, Topic, claim_nonce
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine.versions import Rule
 
 _REPAID = b"repaid/"
 
@@ -49,7 +50,7 @@ def on_repayment(books: HubIntervals, topic: Topic, number: int, message: bytes)
     nonce = nonce_of(books, topic.interval, name)
     legs = (Leg(HUB, collateral_account(name), asset, -amount), Leg(name, NEUTRAL, asset, amount))
     try:
-        if amount < 0:
+        if amount < 0 and not Rule.REPAYMENT_WITHOUT_COLLATERAL.applies(books.context.view):
             books.escrow.apply(reserve(books.escrow, nonce, name, asset, -amount))
         books.escrow.apply(open_netting(books.escrow, nonce, tuple(sorted(legs)), books.now.height))
     except InvalidSettlement as error:

@@ -3,9 +3,9 @@
 The packages `escrow` and `interval` add modules with their own transactions and end-of-block rules.
 
 view             how transactions read and write the state
-accounts         money: accounts, escrows, minting and burning
 registry         participants, devices, keys and validators
 versions         the protocol version whose rules are in force
+accounts         money: accounts, escrows, minting and burning
 agreements       actions that need the consent of several participants
 invariants       checks after each block that all money adds up
 state            applies blocks

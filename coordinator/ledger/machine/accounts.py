@@ -13,12 +13,14 @@ from __future__ import annotations
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
 from coordinator.ledger.formats.records import Account, Asset, Escrow, checked_asset
+from coordinator.ledger.machine.registry import QUORUM as QUORUM
+from coordinator.ledger.machine.registry import ROUNDING_OWNER as ROUNDING_OWNER
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 
-ROUNDING_OWNER = "rounding"
-"""Owner of the rounding account, which absorbs rounding differences. No participant can register this name."""
-QUORUM = "quorum"
-"""When a quorum of validators makes a change, this name is used as the signer. No participant can register it."""
+OWED = b"interval_region/owed/"
+"""The prefix under which a market keeps its open bills. From protocol version 4 on, no debit takes the money that an
+owner needs for them, whichever module makes it."""
 
 
 def account(view: View, owner: str, asset: str) -> Account:
@@ -32,9 +34,35 @@ def balance(view: View, owner: str, asset: str) -> int:
 
 
 def available(view: View, owner: str, asset: str) -> int:
-    """Return the balance plus the credit limit, in micro-units. The owner can spend this much."""
+    """Return the balance plus the credit limit, less `withheld`, in micro-units. The owner can spend this much."""
     found = account(view, owner, asset)
-    return found.balance + found.credit_limit
+    return found.balance + found.credit_limit - withheld(view, owner, asset)
+
+
+def open_bill(view: View, owner: str, asset: str) -> int:
+    """Return what the market still owes an owner, in micro-units. It is negative if the owner is in debt."""
+    return int.from_bytes(view.get(OWED + owner.encode() + b"\0" + asset.encode()) or b"", signed=True)
+
+
+def withheld(view: View, owner: str, asset: str) -> int:
+    """Return how much an owner must keep for its unpaid bills, in micro-units."""
+    debt = -open_bill(view, owner, asset)
+    return debt if debt > 0 and Rule.DEBTS_FIRST.applies(view) else 0
+
+
+def after_bills(view: View, owner: str, asset: str) -> int:
+    """Return how much an owner could spend after paying its bills, under any protocol version."""
+    entry = account(view, owner, asset)
+    return entry.balance + entry.credit_limit + min(0, open_bill(view, owner, asset))
+
+
+def open_bills(view: View) -> dict[tuple[str, str], int]:
+    """Return each `open_bill` that is not zero, by owner and asset."""
+    owed = {}
+    for key, value in view.items(OWED):
+        owner, _, asset = key.removeprefix(OWED).decode().rpartition("\0")
+        owed[owner, asset] = int.from_bytes(value, signed=True)
+    return owed
 
 
 def asset_of(view: View, name: str) -> Asset:
@@ -106,6 +134,18 @@ def release(view: View, escrow_id: bytes, payee: str) -> Escrow:
     return escrow
 
 
+def release_part(view: View, escrow_id: bytes, payee: str, amount: int) -> None:
+    """Pay some or all of an escrow to `payee`. The rest stays locked."""
+    escrow = _existing(view, escrow_id)
+    if not 0 < amount <= escrow.amount:
+        raise Rejected("bad_amount", f"the amount is {amount}; it must be from 1 to {escrow.amount}")
+    _store(view, payee, escrow.asset, _credited(view, payee, escrow.asset, amount))
+    if amount == escrow.amount:
+        view.delete(Escrow.key(escrow_id))
+    else:
+        view.put(Escrow.key(escrow_id), Escrow(escrow.owner, escrow.asset, escrow.amount - amount).encode())
+
+
 def burn_escrow(view: View, escrow_id: bytes) -> Escrow:
     """Remove an escrow from the chain, because the money is paid out on another chain."""
     escrow = _existing(view, escrow_id)
@@ -150,6 +190,8 @@ def _changed(view: View, owner: str, asset: str, amount: int) -> Account:
 
 def _debited(view: View, owner: str, asset: str, amount: int) -> Account:
     after = _changed(view, owner, asset, -amount)
+    if (debt := withheld(view, owner, asset)) and after.balance + after.credit_limit < debt:
+        raise Rejected("insufficient_balance", f"{owner} must first pay {debt} micro-units of unpaid bills")
     _check_limit(after, owner)
     return after
 

@@ -27,9 +27,12 @@ from coordinator.ledger.formats.records import (
     checked_name,
     reputation_key,
 )
-from coordinator.ledger.machine.accounts import QUORUM, ROUNDING_OWNER
 from coordinator.ledger.machine.view import View
 
+ROUNDING_OWNER = "rounding"
+"""Owner of the rounding account, which absorbs rounding differences. No participant can register this name."""
+QUORUM = "quorum"
+"""When a quorum of validators makes a change, this name is used as the signer. No participant can register it."""
 PREVIOUS, CURRENT, NEXT, PENDING = "previous", "current", "next", "pending"
 BYTES_AT_ONCE, BYTES_PER_BLOCK = 16 * 2**20, 64 * 2**10
 """A participant may send up to 16 MiB of transactions at once. Each block refills this allowance by 64 KiB."""

@@ -62,6 +62,12 @@ class Rule(Enum):
     DAY_AHEAD_SHEDDING = 4, "Demand that is shed a day ahead gets no position, nor does curtailed fixed injection."
     FINE_STORED_ENERGY = 4, "A plan can carry fractions of a Wh in a store from one interval to the next."
     AMENDMENTS = 4, "Invoices follow substitute values, withdrawn readings and corrected payments; numbers can skip."
+    DEBTS_FIRST = 4, "A bill is paid as far as the money goes, and the rest before any other payment."
+    REPAYMENT_WITHOUT_COLLATERAL = 4, "A region needs no free collateral to refill its collateral account."
+    BANK_PAYMENTS = 4, "Payees record bank payments, and chains state their balances once a day."
+    SURPLUS_PAYOUT = 4, "A quorum can pay out the surplus of a neutral account to the owners."
+    WITHDRAWAL_WITHOUT_COVER = 4, "An owner needs no money to replace or withdraw its sealed offers."
+    PENALTY_BY_SIZE = 4, "The default penalty for unopened offers follows the power of the resources."
     LONG_DAYS = 4, "A plan may have 300 intervals, so that five-minute intervals fill a day of 25 hours."
     TARIFF_COMPONENTS = 4, "Tariffs have components. Invoices may cover a year, and state registers and instalments."
 

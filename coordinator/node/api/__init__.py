@@ -1,5 +1,6 @@
 """The public API of a node over gRPC.
 
+money           debts and free money, for status, metrics and alerts
 alerts          conditions that an operator must act on
 gateway_alerts  the file through which a gateway passes its alerts to its node
 member_alerts   absent nodes, uncoupled regions, refused offers and convicted validators

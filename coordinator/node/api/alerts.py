@@ -16,6 +16,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import ALONE
 from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.registry import protocol
+from coordinator.node.api.money import money_of
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.identity import Credentials
@@ -54,6 +55,10 @@ class Kind(enum.StrEnum):
     PEER = "peer"
     UNCOUPLED = "uncoupled"
     CONVICTED = "convicted"
+    COLLATERAL_LOW = "collateral_low"
+    COLLATERAL_USED_UP = "collateral_used_up"
+    FUNDS_LOW = "funds_low"
+    UNPAID_BILLS = "unpaid_bills"
     GATEWAY = "gateway"
     FORECAST = "forecast"
     LEVEL = "level"
@@ -131,6 +136,12 @@ def alerts(
     by_chain |= {chain.genesis.name: _of_version(chain) for chain in followed}
     for name, problems in by_chain.items():
         yield from (Alert(kind, f"chain {name} {text}", name) for kind, text in problems)
+
+
+def money_alerts(chains: Collection[ChainHost | FollowedChain]) -> Iterator[Alert]:
+    """Yield the alerts about debts, and about limits that are near."""
+    for money in map(money_of, chains):
+        yield from (Alert(Kind(kind), text, subject) for kind, text, subject in money.warnings())
 
 
 def meter_alerts(host: ChainHost, held: Mapping[str, tuple[int, str]]) -> Iterator[Alert]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 import grpc
@@ -13,6 +14,7 @@ from coordinator.escrow.ledger.registration import is_hub, region_section
 from coordinator.ledger.errors import InvalidReadings, InvalidTransaction
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.node.api.batch_intake import BatchIntake
+from coordinator.node.api.money import money_of
 from coordinator.node.api.queries import NotFound, Queries
 from coordinator.node.api.recent_results import RecentResults
 from coordinator.node.api.submitting import TRANSACTIONS_PER_CALL, reply_of, submit_all
@@ -84,14 +86,19 @@ class LedgerService:
         settings. The `owner` of the data may always read it.
         """
         host = await self._host(chain_id, context)
-        region = host.genesis.name
         try:
             caller = self._identify(context.auth_context())
         except PeerRefused as refusal:
             await context.abort(grpc.StatusCode.UNAUTHENTICATED, str(refusal))
             raise
+        if reason := self._refusal(host, caller, owner):
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, reason)
+
+    def _refusal(self, host: ChainHost, caller: Identity, owner: str = "") -> str:
+        """Return why a caller may not read data of a chain, or an empty text."""
         if region_section(host.genesis) is None:
-            return
+            return ""
+        region = host.genesis.name
         organization, reason = caller.organization, ""
         seated = (link.peer.organization for link in self._transport.links.values() if host.serves(link.key))
         if organization not in (owner, self._settings.organization, *seated, *self._readers_of[region]):
@@ -102,8 +109,7 @@ class LedgerService:
         elif not _has_key(host, caller):
             reason = f"the key in the certificate of {caller.name} is not registered to {organization} in {region}"
             reason += "; renew the certificate"
-        if reason:
-            await context.abort(grpc.StatusCode.PERMISSION_DENIED, reason)
+        return reason
 
     async def _read(self, chain_id: bytes, context: Any, name: str, *arguments: object) -> Any:
         await self._host(chain_id, context)
@@ -158,18 +164,23 @@ class LedgerService:
             organization=self._settings.organization,
             public_key=self._key,
             chains=[
-                await self._with_settlements(found)
+                await self._with_money(found, context)
                 for found in (*map(chain_status, self._hosts.values()), *map(followed_status, self._followed.values()))
             ],
             peers=peers,
             alerts=self._alerts(),
         )
 
-    async def _with_settlements(self, found: pb.ChainStatus) -> pb.ChainStatus:
+    async def _with_money(self, found: pb.ChainStatus, context: Any) -> pb.ChainStatus:
         reader = self._escrow_readers.get(found.chain_id)
         if reader is not None:
             chain = self._hosts.get(found.chain_id) or self._followed[found.chain_id]
             await reader.fill_status(found, chain.durable_state.header.state_root)
+            money_of(chain).fill_regions(found)
+            host = self._hosts.get(found.chain_id)
+            with suppress(PeerRefused):
+                if host is not None and not self._refusal(host, self._identify(context.auth_context())):
+                    money_of(host).fill_accounts(found, self._settings.organization)
         return found
 
     async def settlement(self, request: pb.SettlementRequest, context: Any) -> Any:

@@ -31,9 +31,10 @@ from coordinator.node.network.access import Bucket, Malformed, Trust, tolerant
 from coordinator.node.parties.excerpts import make_page
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, authenticate
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
+from coordinator.treasury.bank import BANK_PAYMENT
 from protos.gridaccord.v1 import service_pb2 as pb
 
-KINDS = (ACCEPT, END, PAY_DEBT)
+KINDS = (ACCEPT, END, PAY_DEBT, BANK_PAYMENT)
 """The kinds of transactions that SubmitOwn takes."""
 _CALLS_PER_S, _BURST_S = 200.0, 4
 _CONNECTIONS_MAX = 256

@@ -192,8 +192,9 @@ class IntervalSettings(Strict):
     """How long a bill waits for missing meter readings after its interval ends. Later readings correct the bill."""
     opening_s: Seconds = 30
     """Owners must reveal their sealed offers within this many seconds after gate closure."""
-    unopened_penalty: Micro = 10**9
-    """Penalty for an owner that does not reveal its sealed offers for an interval, in micro-units."""
+    unopened_penalty: Micro = sealing.DEFAULT_PENALTY
+    """Penalty for an owner that does not reveal its sealed offers for an interval, in micro-units. If the key is left
+    out, the penalty is 100 units per MW of the owner's resources and hour, and the default is only its cap."""
     stepper: Name | dict[str, Name] | None = None
     owners: dict[str, Name] = Field(default_factory=dict)
     resources: tuple[ExtraResource, ...] = ()
@@ -275,6 +276,13 @@ class CutGrid:
         links = [{"name": link, "from": near, "to": far} for link, (near, far) in public.joining_links.items()]
         return {"ties": ties, "links": links, **({} if meters is None else {"tie_meters": meters.model_dump()})}
 
+    def _sealing(self) -> dict[str, object]:
+        settings = self.settings
+        section: dict[str, object] = {"opening_s": settings.opening_s, "penalty": settings.unopened_penalty}
+        if settings.unopened_penalty == sealing.DEFAULT_PENALTY and "unopened_penalty" in settings.model_fields_set:
+            section["is_fixed"] = True
+        return section
+
     def _tie_ends(self) -> tuple[list[str], list[str]]:
         """Return the regions at the from-ends of all tie-lines, and those at the other ends."""
         public = self.cut.interconnection
@@ -296,7 +304,7 @@ class CutGrid:
             own[CONNECTION_LIMITS] = asdict(settings.connection_limits.rules)
         return {
             region.NAME: {**self._common(), **times, **rules, **own},
-            sealing.NAME: {"opening_s": settings.opening_s, "penalty": settings.unopened_penalty},
+            sealing.NAME: self._sealing(),
             recovery.NAME: {"threshold": settings.recovery_threshold},
             contracts.NAME: self._contracts(name),
             origin.NAME: {

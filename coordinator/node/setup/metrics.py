@@ -59,6 +59,17 @@ class NodeMetrics:
             "gridaccord_alerts", "Alerts; status lists their remedies", ["kind"], registry=self.registry
         )
         self.in_doubt = Gauge("gridaccord_escrows_in_doubt", "Undecided escrows", chain, registry=self.registry)
+        region = ["chain", "region", "asset"]
+        self.region_debt = Gauge("gridaccord_region_debt", "Debt to other regions", region, registry=self.registry)
+        self.region_limit = Gauge("gridaccord_region_limit", "Largest allowed debt", region, registry=self.registry)
+        self.free_collateral = Gauge(
+            "gridaccord_free_collateral", "Limit less debt and reservations", region, registry=self.registry
+        )
+        self.free_money = Gauge(
+            "gridaccord_free_money", "Balance and credit less debt", ["chain", "owner", "asset"], registry=self.registry
+        )
+        self.unpaid_bills = Gauge("gridaccord_unpaid_bills", "Sum of unpaid bills", chain, registry=self.registry)
+        self.surplus = Gauge("gridaccord_surplus", "Surplus that can be paid out", chain, registry=self.registry)
 
     def set_settlements(self, chain: str, status: pb.ChainStatus) -> None:
         """Update the number of a chain's settlements by state."""

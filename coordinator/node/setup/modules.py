@@ -22,6 +22,7 @@ from coordinator.interval.chain.region.recovery import RECOVERY
 from coordinator.interval.chain.region.sealing import SEALING
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
+from coordinator.treasury.module import TREASURY
 
 GROUP = "gridaccord.modules"
 
@@ -50,6 +51,7 @@ MODULES = (
     CONSENT,
     DAY_AHEAD_HUB,
     DAY_AHEAD,
+    TREASURY,
     PREDECESSOR,
     *installed_modules(),
 )

@@ -3,6 +3,8 @@
 pay       `gridaccord pay`, `outcome`
 party     `gridaccord party`, and the way to a region whose ledger is elsewhere
 bills     `gridaccord bills`
+statement  who owes whom at the bank
+bank      `gridaccord bank`
 contract  `gridaccord contract`
 origin    `gridaccord origin`
 invoice   `gridaccord invoice`

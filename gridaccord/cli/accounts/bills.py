@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from typing import Annotated
 
@@ -44,6 +44,7 @@ class Row:
     without the region's ledger, because the list of suspects names other owners too.
 
     A row of another `kind` than `energy` has only money, and its `resource` describes it in brackets.
+    `owed` is the part of `paid` that has not moved yet, because the payer lacks the money. Old bills are served first.
     """
 
     interval: str
@@ -56,6 +57,7 @@ class Row:
     suspected: bool | None
     paid: float | None
     kind: str = _ENERGY
+    owed: float = 0.0
 
 
 def bills(
@@ -74,11 +76,17 @@ def bills(
         if owner not in ("", own.party):
             raise RunError(f"--owner {owner}: without a seat, you can read only your own bills; leave out --owner")
         owner, rows = own.party, _rows(own.view, own.whole.chain.name, own.party, last, is_excerpt=True)
+        owed = {own.whole.chain.name: RegionIntervals.of(own.view).owed(owner)}
     else:
         opened = Home(home)
         owner, chain = owner or opened.settings.organization, chain and own_region(opened, chain)
         files = [file for file in region_ledgers(opened) if chain in ("", file.parent.name)]
-        rows = [row for file in files for row in _rows(read_ledger(file), file.parent.name, owner, last)]
+        rows = []
+        owed = {}
+        for file in files:
+            view = read_ledger(file)
+            rows += _rows(view, file.parent.name, owner, last)
+            owed[file.parent.name] = RegionIntervals.of(view).owed(owner)
         scores = scores_of(opened, owner)
     if not rows:
         problem = f"no region of this node has a schedule for {owner}"
@@ -87,6 +95,12 @@ def bills(
         echo(json.dumps([asdict(row) for row in rows if with_contracts or row.kind != _CONTRACT], indent=2))
     else:
         _show(rows)
+        for region, amount in owed.items():
+            if amount:
+                debtor, creditor = (owner, region) if amount < 0 else (region, owner)
+                echo(
+                    f"{debtor} owes {creditor} {abs(amount) / MICRO:,.2f} in all; this is paid as soon as it has money"
+                )
         for region, score in scores.items():
             echo(f"score of {owner} in {region}: {score} of {BEST}")
 
@@ -98,7 +112,18 @@ def _rows(view: View, region: str, owner: str, last: int, *, is_excerpt: bool = 
     for interval, kind, name, amount in _other_payments(view, owner, intervals, is_excerpt):
         if amount:
             rows.append(Row(_time(interval), region, f"({name})", 0.0, 0.0, 0.0, False, None, amount / MICRO, kind))
-    return sorted(rows, key=lambda row: row.interval)
+    return _with_debt(sorted(rows, key=lambda row: row.interval), RegionIntervals.of(view).owed(owner))
+
+
+def _with_debt(rows: list[Row], owed: int) -> list[Row]:
+    """Assign what is owed, in micro-units, to the newest rows in the same direction."""
+    marked = []
+    for row in reversed(rows):
+        amount = 0 if row.kind == _CONTRACT else round((row.paid or 0.0) * MICRO)
+        part = min(amount, owed, key=abs) if amount * owed > 0 else 0
+        owed -= part
+        marked.append(replace(row, owed=part / MICRO))
+    return marked[::-1]
 
 
 def _other_payments(
@@ -148,15 +173,17 @@ def _show(rows: list[Row]) -> None:
     table = Table(box=None, pad_edge=False)
     for name in ("interval (UTC)", "region", "resource"):
         table.add_column(name, no_wrap=True)
-    for name in (f"scheduled {unit}", "price per MWh", f"metered {unit}h", "paid"):
+    money = ("paid", "owed") if any(row.owed for row in rows) else ("paid",)
+    for name in (f"scheduled {unit}", "price per MWh", f"metered {unit}h", *money):
         table.add_column(name, justify="right", no_wrap=True)
     for row in rows:
         mark = " suspected" if row.suspected else " estimated" if row.estimated else ""
         metered = "" if row.metered_mwh is None else f"{row.metered_mwh * factor:,.3f}{mark}"
-        paid = "" if row.paid is None else f"{row.paid:,.{places}f}"
+        paid = "" if row.paid is None else f"{row.paid - row.owed:,.{places}f}"
+        owed = [f"{row.owed:,.{places}f}"] if row.owed else []
         place = (row.interval.removesuffix("+00:00"), row.region, row.resource)
         energy = f"{row.scheduled_mw * factor:,.3f}", f"{row.price_per_mwh:,.2f}", metered
-        table.add_row(*place, *(energy if row.kind == _ENERGY else ("",) * 3), paid)
+        table.add_row(*place, *(energy if row.kind == _ENERGY else ("",) * 3), paid, *owed)
     table_console(140).print(table)
     billed = sum(row.paid or 0.0 for row in rows if row.kind != _CONTRACT)
     echo(f"sum of the bills: {billed:,.2f}; negative if the owner pays")

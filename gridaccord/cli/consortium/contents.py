@@ -26,6 +26,7 @@ from coordinator.ledger.machine.state import Change
 from coordinator.market.offers import Step
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.setting_errors import explain
+from coordinator.treasury.surplus import Payout
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 SEALED_KINDS = ("sealed_offers", "open_offers")
@@ -65,6 +66,7 @@ _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "coupling_rules": CouplingChange,
     "day_ahead_rules": BoardChange,
     "region": RegionChange,
+    "surplus": Payout,
     "resource": NamedResource,
 }
 

@@ -124,7 +124,7 @@ def status(
     ] = False,
     as_json: AsJson = False,
 ) -> None:
-    """Show the status of a node: heights, views, peers and finality latency, and the scores of its organization."""
+    """Show the status of a node: heights, peers, finality latency, debts, free collateral and its own scores."""
     from gridaccord.results.run_ledgers import scores_of
     from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -237,6 +237,7 @@ async def submit_once(
     key: str,
     purpose: bytes = b"",
     tries: int = 8,
+    by_validator: bool = False,
 ) -> pb.SubmitReply:
     """Sign a transaction, print its digest, submit it, and return the reply once it is final.
 
@@ -248,7 +249,7 @@ async def submit_once(
     attempt. In that case, pass a `purpose` that stays the same. The call then compares `purpose`, not the content.
 
     A node signs statements with the validator's key too. If one takes the sequence number, the call signs again,
-    up to `tries` times in all.
+    up to `tries` times in all. With `by_validator`, that key signs a transaction of any kind.
     """
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
     from coordinator.ledger.storage.files import replace_file
@@ -261,7 +262,7 @@ async def submit_once(
     if "/" in key:
         raise ConfigurationError(f"--key {key}: a key must not contain a slash; use letters, digits, - and _")
     wanted = hashlib.sha256(kind.encode() + b"\0" + (purpose or content)).digest()
-    by_validator = kind in _BY_VALIDATORS
+    by_validator = by_validator or kind in _BY_VALIDATORS
     name = validator_of(home.settings.organization) if by_validator else home.settings.organization
     known = await client.call("GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=name))
     signed = None
@@ -288,7 +289,7 @@ async def submit_once(
         if error.is_invalid and not was_sent_before:
             raise
         if by_validator and tries > 1 and await _was_displaced(client, chain_id, signed):
-            return await submit_once(client, home, genesis, kind, content, key, purpose, tries - 1)
+            return await submit_once(client, home, genesis, kind, content, key, purpose, tries - 1, by_validator)
         until = signed.transaction.valid_until_height
         again = f"with --key {key}" if key else f"only if the transaction is still not final after height {until}"
         raise CallFailed(
@@ -452,6 +453,7 @@ def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
             f"  finality p50 {chain.finality_p50_us / 1000:.1f} ms"
         )
         lines += _settlement_lines(chain)
+        lines += _money_lines(chain)
     lines += [
         f"  peer {peer.name:<12} {'connected' if peer.connected else 'NOT connected: ' + peer.reason}"
         for peer in reply.peers
@@ -476,4 +478,28 @@ def _settlement_lines(chain: pb.ChainStatus) -> list[str]:
         lines.append(f"    in doubt     {item.sid} since height {item.since_height:,}, {since:%Y-%m-%d %H:%M:%S} UTC")
     if chain.in_doubt_total > len(chain.in_doubt):
         lines.append(f"    in doubt     {chain.in_doubt_total - len(chain.in_doubt):,} more")
+    return lines
+
+
+def _money_lines(chain: pb.ChainStatus) -> list[str]:
+    def units(micro: int) -> str:
+        return f"{micro / 1e6:z,.2f}"
+
+    lines = []
+    for region in chain.collateral:
+        debt = f"{'is owed' if region.debt_micro < 0 else 'owes'} {units(abs(region.debt_micro))} {region.asset}"
+        free = (
+            f"{units(region.reserved_micro)} reserved, {units(region.free_micro)} of {units(region.limit_micro)} free"
+        )
+        lines.append(f"    collateral   {region.region} {debt}, {free}{'  LOW' * region.low}")
+    for account in chain.accounts:
+        balance = f"{printable(account.owner)} has {units(account.balance_micro)} {printable(account.asset)}"
+        debt = f", owes {units(account.debt_micro)} in unpaid bills" if account.debt_micro else ""
+        lines.append(f"    account      {balance}{debt}, {units(account.free_micro)} free{'  LOW' * account.low}")
+    if chain.more_short_accounts:
+        lines.append(f"    account      {chain.more_short_accounts:,} more are LOW; see `gridaccord bank statement`")
+    if chain.surplus_micro:
+        lines.append(
+            f"    surplus      {units(chain.surplus_micro)} can be paid out ({chain.surplus_micro} micro-units)"
+        )
     return lines

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -26,6 +26,7 @@ from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.formats.state_tree import StateTree
+from coordinator.ledger.machine.accounts import open_bill
 from coordinator.ledger.machine.genesis import ChainIdentity, Format2Identity
 from coordinator.ledger.machine.handlers import READINGS_COMMITTED
 from coordinator.ledger.machine.meter_log import is_sum, shown_wh
@@ -195,10 +196,19 @@ def _existing(found: _T | None, problem: str) -> _T:
 
 
 def _account(shown: Shown, owner: str, asset: str) -> str:
-    found = shown.state.find(Account.key(owner, asset), Account)
-    account = _existing(found, f"{owner} has no account in {asset}")
-    limit = f" and a credit limit of {money(account.credit_limit, asset)}" if account.credit_limit else ""
-    return f"the account of {owner} had a balance of {money(account.balance, asset)}{limit}"
+    """A proof cannot show that an entry is absent. So it may lack the debt, or the account if that is empty."""
+    owed = 0
+    account = None
+    with suppress(InvalidProof):
+        owed = 0 if isinstance(shown.chain, Format2Identity) else open_bill(shown.state, owner, asset)
+    with suppress(InvalidProof) if owed else nullcontext():
+        account = _existing(shown.state.find(Account.key(owner, asset), Account), f"{owner} has no account in {asset}")
+    facts = [f"a balance of {money(account.balance, asset)}"] if account else []
+    if account and account.credit_limit:
+        facts.append(f"a credit limit of {money(account.credit_limit, asset)}")
+    if owed:
+        facts.append(f"unpaid {'bills' if owed < 0 else 'earnings'} of {money(abs(owed), asset)}")
+    return f"the account of {owner} had {' and '.join(facts)}"
 
 
 def _bill(shown: Shown, resource: str, time: str) -> str:

@@ -12,7 +12,9 @@ from functools import cached_property
 from math import floor
 
 from coordinator.day_ahead.results import Result
-from coordinator.escrow.protocol.types import NEUTRAL, Leg, Outcome
+from coordinator.escrow.protocol.renetting import collateral_owner
+from coordinator.escrow.protocol.types import HUB, NEUTRAL, Leg, Outcome
+from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
@@ -22,6 +24,9 @@ from coordinator.ledger.formats.records import ESCROW, Escrow
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
+from coordinator.treasury.balances import HUB_ACCOUNT
+from coordinator.treasury.bank import recorded_payments
+from coordinator.treasury.surplus import PaidOut
 from gridaccord.results.checks.bill_rules import credit_micro
 from gridaccord.results.checks.contract_rules import settled_intervals
 from gridaccord.results.checks.day_ahead.market_rules import transfers_in_two_stages
@@ -87,6 +92,7 @@ class MoneyChecks:
                 self._legs(part, netting)
             netted = [leg for one in part.nettings.values() if one.purpose is Purpose.SHIPMENTS for leg in one.legs]
             check_shipped_money(self.transfers, part.shipments, netted)
+            self._debts(part)
         for chain, region in zip(self._record.folder.regions, self._record.regions, strict=True):
             self._region(chain, region)
             history = settled_intervals(region)
@@ -165,6 +171,23 @@ class MoneyChecks:
             self.exchange.add_deviation(abs(due[name] - amount), interval, name, "metered exchange")
         self.zero_sum.add_deviation(abs(sum(found.amounts)), interval, "", "metered exchange")
 
+    def _debts(self, hub: HubHistory) -> None:
+        """Check that settlements and bank payments explain each region's debt."""
+        if hub.view is None:
+            return
+        due = Counter(hub.first_positions)
+        committed = [netting.legs for netting in hub.nettings.values() if netting.outcome is Outcome.COMMIT]
+        for leg in (leg for legs in (*committed, *hub.payments.values()) for leg in legs):
+            party = (collateral_owner(leg.account) or HUB) if leg.region == HUB else leg.region
+            due[party, leg.asset] += leg.amount
+        for payment in (entry.payment for entry in recorded_payments(hub.view)):
+            for party, amount in ((payment.payer, payment.amount), (payment.payee, -payment.amount)):
+                due[HUB if party.startswith(HUB_ACCOUNT) else party, payment.asset] += amount
+        books = HubIntervals.of(hub.view).escrow
+        for name, asset in sorted({*due, *books.positions()}):
+            miss = abs(books.position(name, asset) - due[name, asset])
+            self.transfers.add_deviation(miss, None, name, f"debt in {asset} after bank payments")
+
     # Within a region.
 
     def _region(self, chain: ChainFile, region: RegionHistory) -> None:
@@ -183,6 +206,7 @@ class MoneyChecks:
                 refund = region.loss_refunds_micro.get(bill.interval, 0)
                 self.paid.add_deviation(abs(refund - due), bill.interval, region.name, "surplus of loss prices")
         self._shares(region)
+        self._payouts(region)
         check_energy(self.metered, chain, region)
         self._neutral(view, region)
 
@@ -216,6 +240,23 @@ class MoneyChecks:
                     miss = floor(abs(due - (lines[owner].amount if owner in lines else 0)))
                     self.paid.add_deviation(miss, interval, region.name, f"{reason.text} of {owner}")
 
+    def _payouts(self, region: RegionHistory) -> None:
+        """Check that each surplus went to the owners by the energy that had been billed by then."""
+        books = RegionIntervals.of(region.view)
+        for last in sorted({payout.last for _, payout in region.payouts if not books.is_settled(payout.last)}):
+            payouts = [(count, payout) for count, payout in region.payouts if payout.last == last]
+            paid = Counter({owner: line.amount for owner, line in charges(books, Reason.SURPLUS, last).items()})
+            miss = abs(paid.total() - sum(payout.amount for _, payout in payouts))
+            self.paid.add_deviation(miss, last, region.name, "payout of the surplus")
+            first = Interval(min(payout.from_s for _, payout in payouts), last.duration_s)
+            if region.snapshot_height or books.is_settled(first):
+                continue  # The owners of that time are no longer known.
+            shares = [_surplus_shares(region, region.bills[:count], payout) for count, payout in payouts]
+            for owner in sorted(set(paid).union(*shares)):
+                due = sum(share.get(owner, Fraction()) for share in shares)
+                miss = abs(due - paid[owner]) // len(payouts)
+                self.paid.add_deviation(miss, last, region.name, f"surplus of {owner}")
+
     def _bill(self, region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> None:
         """Check the money paid for a bill. A corrected bill must pay only the difference from its previous version."""
         interval, moved = bill.interval, 0
@@ -243,6 +284,16 @@ class MoneyChecks:
         paid += sum(map(region.for_positions_micro, region.day_ahead.settled))
         held = balance(view, owner, asset) + _in_escrow(view, owner, asset)
         self.neutral.add_deviation(abs(held - (received - paid)), None, region.name, "neutral account")
+
+
+def _surplus_shares(region: RegionHistory, bills: list[Bill], payout: PaidOut) -> dict[str, Fraction]:
+    spanned = (bill for bill in bills if bill.interval.start_s >= payout.from_s)
+    latest_wh = {(bill.interval, row.resource): row.energy_wh for bill in spanned for row in bill.rows}
+    energies_wh = Counter[str]()
+    for (interval, resource), energy_wh in latest_wh.items():
+        energies_wh[region.owner_in(interval, resource)] += abs(energy_wh)
+    total_wh = energies_wh.total()
+    return {owner: Fraction(payout.amount * energy_wh, total_wh) for owner, energy_wh in (+energies_wh).items()}
 
 
 def _amount(legs: tuple[Leg, ...], region: str) -> int:

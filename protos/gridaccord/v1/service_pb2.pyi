@@ -213,7 +213,7 @@ class StatusReply(_message.Message):
     def __init__(self, node: _Optional[str] = ..., organization: _Optional[str] = ..., public_key: _Optional[bytes] = ..., chains: _Optional[_Iterable[_Union[ChainStatus, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., alerts: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ChainStatus(_message.Message):
-    __slots__ = ("name", "chain_id", "height", "time_ms", "epoch", "view", "final_view", "may_vote", "healthy", "waiting_transactions", "finality_p50_us", "finality_p99_us", "finality_samples", "transactions", "tip", "sync_p50_us", "settlements", "in_doubt", "in_doubt_total", "regions", "followed", "sources", "fault", "ended_until_s")
+    __slots__ = ("name", "chain_id", "height", "time_ms", "epoch", "view", "final_view", "may_vote", "healthy", "waiting_transactions", "finality_p50_us", "finality_p99_us", "finality_samples", "transactions", "tip", "sync_p50_us", "settlements", "in_doubt", "in_doubt_total", "regions", "followed", "sources", "fault", "ended_until_s", "collateral", "accounts", "more_short_accounts", "surplus_micro")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
     HEIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -238,6 +238,10 @@ class ChainStatus(_message.Message):
     SOURCES_FIELD_NUMBER: _ClassVar[int]
     FAULT_FIELD_NUMBER: _ClassVar[int]
     ENDED_UNTIL_S_FIELD_NUMBER: _ClassVar[int]
+    COLLATERAL_FIELD_NUMBER: _ClassVar[int]
+    ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    MORE_SHORT_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    SURPLUS_MICRO_FIELD_NUMBER: _ClassVar[int]
     name: str
     chain_id: bytes
     height: int
@@ -262,7 +266,45 @@ class ChainStatus(_message.Message):
     sources: _containers.RepeatedScalarFieldContainer[str]
     fault: str
     ended_until_s: int
-    def __init__(self, name: _Optional[str] = ..., chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., time_ms: _Optional[int] = ..., epoch: _Optional[int] = ..., view: _Optional[int] = ..., final_view: _Optional[int] = ..., may_vote: _Optional[bool] = ..., healthy: _Optional[bool] = ..., waiting_transactions: _Optional[int] = ..., finality_p50_us: _Optional[int] = ..., finality_p99_us: _Optional[int] = ..., finality_samples: _Optional[int] = ..., transactions: _Optional[int] = ..., tip: _Optional[bytes] = ..., sync_p50_us: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[SettlementCount, _Mapping]]] = ..., in_doubt: _Optional[_Iterable[_Union[InDoubt, _Mapping]]] = ..., in_doubt_total: _Optional[int] = ..., regions: _Optional[_Iterable[str]] = ..., followed: _Optional[bool] = ..., sources: _Optional[_Iterable[str]] = ..., fault: _Optional[str] = ..., ended_until_s: _Optional[int] = ...) -> None: ...
+    collateral: _containers.RepeatedCompositeFieldContainer[Collateral]
+    accounts: _containers.RepeatedCompositeFieldContainer[Funds]
+    more_short_accounts: int
+    surplus_micro: int
+    def __init__(self, name: _Optional[str] = ..., chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., time_ms: _Optional[int] = ..., epoch: _Optional[int] = ..., view: _Optional[int] = ..., final_view: _Optional[int] = ..., may_vote: _Optional[bool] = ..., healthy: _Optional[bool] = ..., waiting_transactions: _Optional[int] = ..., finality_p50_us: _Optional[int] = ..., finality_p99_us: _Optional[int] = ..., finality_samples: _Optional[int] = ..., transactions: _Optional[int] = ..., tip: _Optional[bytes] = ..., sync_p50_us: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[SettlementCount, _Mapping]]] = ..., in_doubt: _Optional[_Iterable[_Union[InDoubt, _Mapping]]] = ..., in_doubt_total: _Optional[int] = ..., regions: _Optional[_Iterable[str]] = ..., followed: _Optional[bool] = ..., sources: _Optional[_Iterable[str]] = ..., fault: _Optional[str] = ..., ended_until_s: _Optional[int] = ..., collateral: _Optional[_Iterable[_Union[Collateral, _Mapping]]] = ..., accounts: _Optional[_Iterable[_Union[Funds, _Mapping]]] = ..., more_short_accounts: _Optional[int] = ..., surplus_micro: _Optional[int] = ...) -> None: ...
+
+class Collateral(_message.Message):
+    __slots__ = ("region", "asset", "limit_micro", "debt_micro", "reserved_micro", "free_micro", "low")
+    REGION_FIELD_NUMBER: _ClassVar[int]
+    ASSET_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_MICRO_FIELD_NUMBER: _ClassVar[int]
+    DEBT_MICRO_FIELD_NUMBER: _ClassVar[int]
+    RESERVED_MICRO_FIELD_NUMBER: _ClassVar[int]
+    FREE_MICRO_FIELD_NUMBER: _ClassVar[int]
+    LOW_FIELD_NUMBER: _ClassVar[int]
+    region: str
+    asset: str
+    limit_micro: int
+    debt_micro: int
+    reserved_micro: int
+    free_micro: int
+    low: bool
+    def __init__(self, region: _Optional[str] = ..., asset: _Optional[str] = ..., limit_micro: _Optional[int] = ..., debt_micro: _Optional[int] = ..., reserved_micro: _Optional[int] = ..., free_micro: _Optional[int] = ..., low: _Optional[bool] = ...) -> None: ...
+
+class Funds(_message.Message):
+    __slots__ = ("owner", "asset", "balance_micro", "debt_micro", "free_micro", "low")
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    ASSET_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_MICRO_FIELD_NUMBER: _ClassVar[int]
+    DEBT_MICRO_FIELD_NUMBER: _ClassVar[int]
+    FREE_MICRO_FIELD_NUMBER: _ClassVar[int]
+    LOW_FIELD_NUMBER: _ClassVar[int]
+    owner: str
+    asset: str
+    balance_micro: int
+    debt_micro: int
+    free_micro: int
+    low: bool
+    def __init__(self, owner: _Optional[str] = ..., asset: _Optional[str] = ..., balance_micro: _Optional[int] = ..., debt_micro: _Optional[int] = ..., free_micro: _Optional[int] = ..., low: _Optional[bool] = ...) -> None: ...
 
 class SettlementCount(_message.Message):
     __slots__ = ("state", "count")

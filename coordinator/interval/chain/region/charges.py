@@ -20,10 +20,11 @@ from coordinator.interval.chain.region.books import OWED_KEY, RegionIntervals
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import Height, Int128, Record
+from coordinator.ledger.formats.codec import INT64_MAX, Height, Int128, Record
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import View
 
 CHARGE_KEY = b"charge/"
 
@@ -36,6 +37,7 @@ class Reason(IntEnum):
     UNOPENED_OFFER = 5
     POSITIONS = 6
     RESERVE = 7
+    SURPLUS = 8
 
     @property
     def text(self) -> str:
@@ -58,19 +60,30 @@ class Charge(Record):
 def pay(books: RegionIntervals, owner: str, amount: int) -> None:
     """Transfer an amount between the neutral account and an owner, together with any earlier unpaid bills.
 
-    A positive amount goes to the owner. If the payer cannot afford the whole sum, nothing is paid and the debt remains.
+    A positive amount goes to the owner. The payer pays as much as it can, and owes the rest. Before protocol version 4,
+    it pays all or nothing.
     """
     view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
     owner = present_name(view, owner)
     due = amount + books.owed(owner)
     payer, payee = (neutral, owner) if due > 0 else (owner, neutral)
-    still_owed = 0
-    if due:
-        try:
-            accounts.transfer(view, asset, payer, payee, abs(due))
-        except Rejected:
-            still_owed = due
-    set_sum(books.records, money_key(OWED_KEY, owner.encode(), asset), still_owed)
+    key = money_key(OWED_KEY, owner.encode(), asset)
+    books.records.delete(key)  # This frees the money that was withheld for the debt.
+    if not due or _transferred(view, asset, payer, payee, abs(due)):
+        return
+    if Rule.DEBTS_FIRST.applies(view):
+        part = min(abs(due), accounts.available(view, payer, asset), INT64_MAX)
+        if _transferred(view, asset, payer, payee, part):
+            due -= part if due > 0 else -part
+    set_sum(books.records, key, due)
+
+
+def _transferred(view: View, asset: str, payer: str, payee: str, amount: int) -> bool:
+    try:
+        accounts.transfer(view, asset, payer, payee, amount)
+    except Rejected:
+        return False
+    return True
 
 
 def charge_key(reason: Reason, interval: Interval, owner: str = "") -> bytes:

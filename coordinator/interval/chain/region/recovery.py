@@ -12,7 +12,7 @@ From protocol version 3 on, corrections of a bill settle this again. The interva
 What a correction brings in goes back to those who covered a deficit: first in that interval, then in later ones, then
 in earlier ones. What it costs is charged to the owners of its own interval, if the deficit then exceeds `threshold`.
 
-A surplus stays on the account and covers later deficits. This surplus is the congestion rent of the region's lines.
+A surplus covers later deficits, unless it is paid out. This surplus is the congestion rent of the region's lines.
 Holders of transmission rights are paid from this rent, and the event `rent_paid` reports how much they got.
 
 An owner owes a penalty if it submits a sealed (secret) offer and never reveals it. This penalty counts as income only
@@ -56,7 +56,7 @@ from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import Rule
-from coordinator.ledger.machine.view import Context
+from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "recovery"
 RECOVERED_EVENT, RENT_EVENT = "recovered", "rent_paid"
@@ -148,6 +148,17 @@ def _recover(context: Context, interval: Interval, deficit: int) -> None:
         accounts.transfer(context.view, asset, owner, NEUTRAL.decode(), due)
     _add_to_position(context, sum(paying.values()))
     context.emit(RECOVERED_EVENT, Paid(interval, sum(paying.values())).encode())
+
+
+def earned_micro(view: View) -> int:
+    """Return the account's income less its payments, without the money that must still be given back."""
+    records = Records(view, RECOVERY.prefix)
+    return money(records, _POSITION) - money(records, _RETURNABLE)
+
+
+def spend(context: Context, amount: int) -> None:
+    """Note that the account has paid out some of its surplus."""
+    _add_to_position(context.of_module(RECOVERY.prefix), -amount)
 
 
 def _add_to_position(context: Context, amount: int) -> None:

@@ -21,6 +21,8 @@ barred/<interval><owner>    present if the owner may not sell, because its score
 opened/<interval><name>     marks that an offer for this resource has been opened
 at_gate/<interval><name>    Resource, as it was at gate closure, if it has changed since
 closing                     Closing: the latest gate closure; kept only while offers remain unopened
+fixed                       present if the members have chosen a fixed penalty that equals `DEFAULT_PENALTY`
+size/<signer>               the power of the resources for which a participant may offer, in W; for the default penalty
 
 When an owner submits new hashes, they replace its earlier hashes. The region makes no schedule while offers can still
 be opened. An owner that does not open its offers in time pays a penalty, and the interval goes on without these offers.
@@ -28,16 +30,22 @@ Without the penalty, an owner could read the offers of others and then withdraw 
 Likewise, only the first opened offer for a resource counts, so an owner cannot switch offers after reading those of
 competitors. A penalty that the owner cannot pay remains as a debt.
 
+From protocol version 4 on, the default penalty is in proportion to the signer's resources, and `DEFAULT_PENALTY` is its
+cap. A resource counts with the limit of its connection, or else with its largest offer, as of the last schedule.
+
 The chain ignores an offer unless the resource's owner or agent has signed it. The chain also ignores an offer to sell
 if the owner's score is too low.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.interval.chain.region.books import SEALED, SEALING_NAME, Paid, RegionIntervals
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
+from coordinator.interval.chain.region.books import DISPATCH_EVENT, SEALED, SEALING_NAME, Paid, RegionIntervals
+from coordinator.interval.chain.region.ceilings import ceilings_of
 from coordinator.interval.chain.region.charges import Charge, Reason, note, pay
 from coordinator.interval.chain.region.connections import AT_GATE, resource_at_gate
 from coordinator.interval.chain.region.gates import check_open
@@ -45,7 +53,7 @@ from coordinator.interval.chain.region.offers import put_offers
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.statements.changes import SealingChange, changed
 from coordinator.interval.statements.moment import Moment
-from coordinator.interval.statements.schedules import Offers
+from coordinator.interval.statements.schedules import RESOURCE_MAX_W, Offers
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
@@ -55,12 +63,18 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import SMALL, number_of
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 NAME = SEALING_NAME
 SEAL, OPEN, UNOPENED_EVENT, COLLECTED_EVENT = "sealed_offers", "open_offers", "unopened", "collected"
 _IGNORED_EVENT = "ignored"
 _RULES, _BARRED, _OPENED, _CLOSING = b"rules", b"barred/", b"opened/", b"closing"
+_FIXED = b"fixed"
+_SIZE = b"size/"
+DEFAULT_PENALTY = 10**9
+_PENALTY_MICRO_PER_WH = 100
+_LEAST_SIZE_W = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +104,53 @@ def _rules(context: Context) -> Rules:
 
 
 def _change_rules(context: Context, content: bytes) -> None:
-    context.records.put(_RULES, changed(_rules(context), SealingChange.decode(content)).encode())
+    change = SealingChange.decode(content)
+    context.records.put(_RULES, changed(_rules(context), change).encode())
+    if change.unopened_penalty == DEFAULT_PENALTY:
+        _fix_penalty(context)
+
+
+def _fix_penalty(context: Context) -> None:
+    if Rule.PENALTY_BY_SIZE.applies(context.view):
+        context.records.put(_FIXED, b"\x01")
+
+
+def _is_by_size(context: Context, rules: Rules) -> bool:
+    is_default = rules.unopened_penalty == DEFAULT_PENALTY and context.records.get(_FIXED) is None
+    return is_default and Rule.PENALTY_BY_SIZE.applies(context.view)
+
+
+def _penalty_micro(context: Context, rules: Rules, signer: str) -> int:
+    if not _is_by_size(context, rules):
+        return rules.unopened_penalty
+    size_w = max(_LEAST_SIZE_W, int.from_bytes(context.records.get(_SIZE + signer.encode()) or b""))
+    energy_ws = size_w * RegionIntervals(context).parameters.duration_s
+    return min(DEFAULT_PENALTY, energy_ws * _PENALTY_MICRO_PER_WH // WATT_SECONDS_PER_WH)
+
+
+def cover_micro(books: RegionIntervals, signer: str) -> int:
+    """Return the money that a participant needs to seal offers: its penalty, or more if its score is low."""
+    context = books.context.of_module(SEALING.prefix)
+    rules = context.records.find(_RULES, Rules)
+    return 0 if rules is None else _penalty_micro(context, rules, signer) * BEST // max(1, books.scores.score(signer))
+
+
+def _update_sizes(context: Context, _event: bytes = b"") -> None:
+    """Store the size of each owner and agent, so that sealing an offer need not read all resources."""
+    if not _is_by_size(context, _rules(context)):
+        return
+    sizes_w = Counter[bytes]()
+    for name, resource in RegionIntervals(context).resources().items():
+        limit_w = max(-resource.lowest_w, resource.highest_w)
+        size_w = limit_w if limit_w < RESOURCE_MAX_W else ceilings_of(context.view, name).offered_w
+        for signer in sorted({resource.owner, resource.agent} - {""}):
+            sizes_w[_SIZE + signer.encode()] += size_w
+    stored_w = {key: int.from_bytes(value) for key, value in context.records.items(_SIZE)}
+    for key in sorted(stored_w.keys() | (+sizes_w).keys()):
+        if not sizes_w[key]:
+            context.records.delete(key)
+        elif sizes_w[key] != stored_w.get(key):
+            context.records.put(key, sizes_w[key].to_bytes(16))
 
 
 def _on_seal(context: Context, content: bytes) -> None:
@@ -100,9 +160,10 @@ def _on_seal(context: Context, content: bytes) -> None:
         remedy = "sign with the new one, because penalties are charged to it"
         raise Rejected("bad_name", f"{context.signer} has a new pseudonym; {remedy}")
     score = region.scores.score(context.signer)
-    cover = _rules(context).unopened_penalty * BEST // max(1, score)
-    available = accounts.available(context.view, context.signer, region.parameters.asset)
-    if available + min(0, region.owed(context.signer)) < cover:
+    cover = cover_micro(region, context.signer)
+    has_sealed = context.records.get(SEALED + sealed.interval.encode() + context.signer.encode()) is not None
+    adds_no_risk = (has_sealed or not sealed.hashes) and Rule.WITHDRAWAL_WITHOUT_COVER.applies(context.view)
+    if not adds_no_risk and accounts.after_bills(context.view, context.signer, region.parameters.asset) < cover:
         need = f"its debts plus {cover} micro-units, in case it must pay the penalty for unopened offers"
         raise Rejected("no_cover", f"the account of {context.signer} must cover {need}")
     _put_hashes(context, sealed.interval, context.signer, sealed.hashes)
@@ -187,17 +248,18 @@ def _end_of_block(context: Context) -> None:
         if unopened:
             context.records.put(_CLOSING, Closing(gate, now, rules).encode())
     elif not unopened or now.waited_ms(closing.since) >= 1000 * closing.rules.opening_s:
-        for owner in unopened:
-            books, penalty = RegionIntervals(context), Charge(-closing.rules.unopened_penalty, gate.start_s)
-            pay(books, owner, penalty.amount)
-            note(books, Reason.UNOPENED_OFFER, gate, owner, penalty)
+        books = RegionIntervals(context)
+        penalties = {owner: _penalty_micro(context, closing.rules, owner) for owner in unopened}
+        for owner, penalty in penalties.items():
+            pay(books, owner, -penalty)
+            note(books, Reason.UNOPENED_OFFER, gate, owner, Charge(-penalty, gate.start_s))
             _put_hashes(context, gate, owner, ())
         if unopened:
             # Each event covers all owners. An event per owner could exceed the receipt's limit, and code at
             # the end of a block must not fail.
-            paying = sum(RegionIntervals(context).owed(owner) >= 0 for owner in unopened)
-            for kind, owners in ((UNOPENED_EVENT, len(unopened)), (COLLECTED_EVENT, paying)):
-                context.emit(kind, Paid(gate, min(closing.rules.unopened_penalty * owners, INT64_MAX)).encode())
+            collected = sum(penalty for owner, penalty in penalties.items() if books.owed(owner) >= 0)
+            for kind, amount in ((UNOPENED_EVENT, sum(penalties.values())), (COLLECTED_EVENT, collected)):
+                context.emit(kind, Paid(gate, min(amount, INT64_MAX)).encode())
         context.records.delete(_CLOSING)
 
 
@@ -213,6 +275,9 @@ def _forget_before(context: Context, gate: Interval) -> None:
 def _genesis(context: Context, section: Mapping[str, object]) -> None:
     opening_s, penalty = number_of(section, "opening_s", NAME, most=SMALL), number_of(section, "penalty", NAME, least=0)
     context.records.put(_RULES, Rules(opening_s, penalty).encode())
+    if section.get("is_fixed"):
+        _fix_penalty(context)
+    _update_sizes(context)
 
 
 SEALING = Module(
@@ -221,5 +286,6 @@ SEALING = Module(
     changes={"sealing_rules": _change_rules},
     end_of_block=_end_of_block,
     genesis=_genesis,
+    listeners={DISPATCH_EVENT: _update_sizes},
 )
 """The ledger module. It needs the module `interval_region`."""

@@ -1,0 +1,126 @@
+"""Shows a chain's debts and free money in the node's status and metrics, and words the warnings about them.
+
+Any member may read alerts and metrics, but a region's accounts are private. So neither names another owner.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from weakref import WeakKeyDictionary
+
+from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.region.recovery import RECOVERY
+from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.records import ACCOUNT
+from coordinator.ledger.machine.accounts import OWED
+from coordinator.market.offers import MICRO
+from coordinator.node.between.following import FollowedChain
+from coordinator.node.chain.host import ChainHost
+from coordinator.node.setup.metrics import NodeMetrics
+from coordinator.treasury.cover import NOTICE_DAYS, AccountCover, account_covers, region_covers
+from coordinator.treasury.surplus import surplus_micro
+from protos.gridaccord.v1 import service_pb2 as pb
+
+_SOURCES = (ESCROW_HUB.prefix, RECOVERY.prefix, ACCOUNT, OWED)
+_SHORT_ACCOUNTS_MAX = 20
+_RECORD = "let the payee run `gridaccord bank record`"
+
+
+class Money:
+    """The money on a chain in one state."""
+
+    def __init__(self, chain: ChainHost | FollowedChain) -> None:
+        view = chain.durable_state.view
+        self.chain = chain.genesis.name
+        self.sources = [view.tree.part(prefix) for prefix in _SOURCES]
+        self.regions = region_covers(view) if chain.genesis.has_module(ESCROW_HUB.name) else []
+        self.surplus_micro = surplus_micro(view)
+        covers = account_covers(view) if chain.genesis.has_module(ESCROW_REGION.name) else []
+        self.debtors = sorted((cover for cover in covers if cover.debt), key=lambda cover: -cover.debt)
+        self.low = [cover for cover in covers if cover.is_low and not cover.debt]
+        self._by_owner: dict[str, list[AccountCover]] = {}
+        for cover in covers:
+            self._by_owner.setdefault(cover.owner, []).append(cover)
+
+    def warnings(self) -> Iterator[tuple[str, str, str]]:
+        """Yield the kind, text and subject of each alert."""
+        for cover in (cover for cover in self.regions if cover.is_low):
+            left = f"{max(0, cover.limit - cover.debt) / MICRO:,.2f} {cover.asset}"
+            problem = f"region {cover.region} has {left} left under its limit of {cover.limit / MICRO:,.2f}"
+            if cover.needed:
+                effect = "is not coupled without" if cover.is_used_up else "each coupling needs"
+                problem += f", and {effect} {cover.needed / MICRO:,.2f}"
+            remedy = "raise the limit with `gridaccord signal HOME region` on the hub"
+            if cover.debt > 0:
+                remedy = f"pay what `gridaccord bank statement` lists and {_RECORD}, or {remedy}"
+            yield "collateral_used_up" if cover.is_used_up else "collateral_low", f"{problem}: {remedy}", cover.region
+        remedy = f"find the owners in `gridaccord status`, ask them to pay the region at the bank, and {_RECORD}"
+        for kind, covers, problem in (
+            ("unpaid_bills", self.debtors, "unpaid bills"),
+            ("funds_low", self.low, f"money for less than {NOTICE_DAYS} days"),
+        ):
+            if covers:
+                count = f"{len(covers):,} accounts" if covers[1:] else "an account"
+                yield kind, f"chain {self.chain} has {count} with {problem}: {remedy}", self.chain
+
+    def fill_regions(self, status: pb.ChainStatus) -> None:
+        """Add the members of a hub to its status."""
+        for cover in self.regions:
+            status.collateral.add(
+                region=cover.region,
+                asset=cover.asset,
+                limit_micro=cover.limit,
+                debt_micro=min(cover.debt, INT64_MAX),
+                reserved_micro=min(cover.reserved, INT64_MAX),
+                free_micro=min(cover.free, INT64_MAX),
+                low=cover.is_low,
+            )
+
+    def fill_accounts(self, status: pb.ChainStatus, organization: str) -> None:
+        """Add the organization's accounts, the neutral account, and the first of those that are short of money."""
+        short = [*self.debtors, *self.low]
+        listed = dict.fromkeys((*self._usual_accounts(organization), *short[:_SHORT_ACCOUNTS_MAX]))
+        status.surplus_micro = self.surplus_micro
+        status.more_short_accounts = sum(cover not in listed for cover in short)
+        for cover in listed:
+            status.accounts.add(
+                owner=cover.owner,
+                asset=cover.asset,
+                balance_micro=cover.balance,
+                debt_micro=min(cover.debt, INT64_MAX),
+                free_micro=min(cover.free, INT64_MAX),
+                low=cover.is_low or cover.debt > 0,
+            )
+
+    def show(self, metrics: NodeMetrics, organization: str) -> None:
+        """Set the chain's metrics."""
+        for region in self.regions:
+            labels = (self.chain, region.region, region.asset)
+            metrics.region_debt.labels(*labels).set(region.debt / MICRO)
+            metrics.region_limit.labels(*labels).set(region.limit / MICRO)
+            metrics.free_collateral.labels(*labels).set(region.free / MICRO)
+        for account in self._usual_accounts(organization):
+            metrics.free_money.labels(self.chain, account.owner, account.asset).set(account.free / MICRO)
+        if self._by_owner:
+            metrics.unpaid_bills.labels(self.chain).set(sum(cover.debt for cover in self.debtors) / MICRO)
+            metrics.surplus.labels(self.chain).set(self.surplus_micro / MICRO)
+
+    def _usual_accounts(self, organization: str) -> list[AccountCover]:
+        neutral = self._by_owner.get(NEUTRAL.decode(), [])
+        # The state has no entry for an empty account.
+        empty = {cover.asset: AccountCover(organization, cover.asset, 0, 0, 0, 0) for cover in neutral}
+        by_asset = empty | {cover.asset: cover for cover in self._by_owner.get(organization, ())}
+        return [*by_asset.values(), *neutral]
+
+
+_latest: WeakKeyDictionary[ChainHost | FollowedChain, Money] = WeakKeyDictionary()
+
+
+def money_of(chain: ChainHost | FollowedChain) -> Money:
+    """Return the money in a chain's durable state. It is computed again only after money has moved."""
+    money = _latest.get(chain)
+    tree = chain.durable_state.tree
+    if money is None or any(tree.part(key) is not part for key, part in zip(_SOURCES, money.sources, strict=True)):
+        money = _latest[chain] = Money(chain)
+    return money

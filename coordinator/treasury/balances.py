@@ -1,0 +1,91 @@
+"""The balances that are settled at a bank, and their daily closing.
+
+The parties on a hub are its members and its own accounts, such as those of link owners. The parties in a region are the
+owners of accounts. The first block of each UTC day states their balances in events, so that a statement for a past
+period needs no replay, and the state does not grow.
+
+Key  entry
+day  the number of the last block's day, in 8 bytes
+
+Event: `closing`, with a part of the balances
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+
+from coordinator.escrow.ledger.books import HubLedger
+from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.protocol.renetting import collateral_owner
+from coordinator.escrow.protocol.types import HUB, NEUTRAL
+from coordinator.ledger.formats.codec import Int128, Record
+from coordinator.ledger.formats.records import ACCOUNT, ESCROW, Account, Escrow, account_owner
+from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.view import Context, View, reading_context
+
+NAME = "treasury"
+PREFIX = NAME.encode() + b"/"
+CLOSING_EVENT = "closing"
+DAY_MS = 86_400_000
+HUB_ACCOUNT = ":"
+"""As a party, one of a hub's own accounts has this mark before its name."""
+NOT_OWNERS = (NEUTRAL.decode(), accounts.ROUNDING_OWNER, accounts.QUORUM)
+BALANCES_MAX = 100_000
+"""A chain with more balances makes no closing, because they might not fit into a receipt."""
+_BALANCES_PER_EVENT = 200
+_DAY = b"day"
+
+
+@dataclass(frozen=True, slots=True)
+class Closing(Record):
+    """The event `closing`. Each row has a party, an asset, and a balance in micro-units."""
+
+    rows: tuple[tuple[str, str, Int128], ...]
+
+
+def is_hub(view: View) -> bool:
+    return any(view.items(ESCROW_HUB.prefix))
+
+
+def is_region(view: View) -> bool:
+    return any(view.items(ESCROW_REGION.prefix))
+
+
+def balances_micro(view: View) -> Counter[tuple[str, str]]:
+    """Return the balances by party and asset. That of an owner includes its escrows and unpaid bills."""
+    return _on_hub(view) if is_hub(view) else _in_region(view)
+
+
+def _on_hub(view: View) -> Counter[tuple[str, str]]:
+    books = HubLedger(reading_context(view).of_module(ESCROW_HUB.prefix))
+    balances = Counter({key: amount for key, amount in books.positions().items() if key[0] != HUB})
+    for (name, asset), amount in books.own_accounts().items():
+        if collateral_owner(name.encode()) is None:  # A region's position includes its collateral account.
+            balances[HUB_ACCOUNT + name, asset] = amount
+    return balances
+
+
+def _in_region(view: View) -> Counter[tuple[str, str]]:
+    balances = Counter(accounts.open_bills(view))
+    for key, value in view.items(ACCOUNT):
+        balances[account_owner(key)] += Account.decode(value).balance
+    for _, value in view.items(ESCROW):
+        escrow = Escrow.decode(value)
+        balances[escrow.owner, escrow.asset] += escrow.amount
+    return Counter({key: amount for key, amount in balances.items() if amount and key[0] not in NOT_OWNERS})
+
+
+def close_day(context: Context) -> None:
+    """State all balances, if this block is the first of a day."""
+    today = (context.block.time_ms // DAY_MS).to_bytes(8)
+    last_day = context.records.get(_DAY)
+    if last_day == today or not (is_hub(context.view) or is_region(context.view)):
+        return
+    context.records.put(_DAY, today)
+    if last_day is None:
+        return
+    rows = sorted((party, asset, amount) for (party, asset), amount in balances_micro(context.view).items())
+    if len(rows) <= BALANCES_MAX:
+        for first in range(0, max(1, len(rows)), _BALANCES_PER_EVENT):
+            context.emit(CLOSING_EVENT, Closing(tuple(rows[first : first + _BALANCES_PER_EVENT])).encode())

@@ -1,0 +1,183 @@
+"""Records a payment that was made at a bank: the payer's balance rises, and the payee's falls.
+
+No chain can see a bank, so only the payee can confirm a payment. A false confirmation then harms only its author.
+
+Payee                       confirmed by                    effect
+a member of a hub           a quorum of its validators      its position falls, at most to its limit
+one of a hub's accounts     a quorum of the hub             the account falls, at most to zero
+a region's issuer           the issuer, maybe a quorum      the paying owner gets new money
+an owner in a region        the owner                       its money is burned
+
+Transaction: `bank_payment`
+
+Key                             entry
+payment/<id>                    Recorded; kept for ever, so that no payment counts twice
+confirmed/<id><public key>      the BankPayment that a validator has confirmed, until a quorum has
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Annotated
+
+from coordinator.consensus.validators import ValidatorSet
+from coordinator.escrow.ledger.books import HubLedger
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB
+from coordinator.escrow.protocol.admission import exposure
+from coordinator.escrow.protocol.hub_record import takes_part
+from coordinator.escrow.protocol.records import Change, HubTransition
+from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, AssetName
+from coordinator.interval.statements.groups import LARGER_GROUP
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import Height, Int64, Record, Size
+from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.registry import CURRENT, participant_of, present_name, validator_set
+from coordinator.ledger.machine.view import Context, View
+from coordinator.treasury.balances import HUB_ACCOUNT, NOT_OWNERS, PREFIX, balances_micro, is_hub, is_region
+
+BANK_PAYMENT = "bank_payment"
+ALREADY_RECORDED = "already_recorded"
+ISSUER = ""
+"""In a region, this party is the issuer of the asset, which keeps the region's account at the bank."""
+GROUP_ACCOUNT = f"{HUB_ACCOUNT}owner/{LARGER_GROUP}"
+"""On the chain of a group, this party is the group itself."""
+REFERENCE_BYTES_MAX = 140
+_PAYMENT = b"payment/"
+_CONFIRMED = b"confirmed/"
+_BALANCE_MAX = AMOUNT_MAX // 2
+"""A payment leaves room in the payer's balance, because undecided settlements may still credit it."""
+
+
+@dataclass(frozen=True, slots=True)
+class BankPayment(Record):
+    """A payment in micro-units. A deposit settles no debt: it stays with the payee until it is paid back."""
+
+    payer: str
+    payee: str
+    reference: Annotated[str, Size(1, REFERENCE_BYTES_MAX)]
+    asset: AssetName
+    amount: Int64
+    is_deposit: bool = False
+
+    @property
+    def id(self) -> bytes:
+        """The same for all payments with these parties, this reference and this asset."""
+        return hashlib.sha256(replace(self, amount=0, is_deposit=False).encode()).digest()
+
+
+@dataclass(frozen=True, slots=True)
+class Recorded(Record):
+    """A payment, and the height of the block that recorded it."""
+
+    payment: BankPayment
+    height: Height
+
+
+def recorded_payments(view: View) -> list[Recorded]:
+    """Return all recorded payments, oldest first."""
+    entries = (Recorded.decode(value) for _, value in view.items(PREFIX + _PAYMENT))
+    return sorted(entries, key=lambda entry: entry.height)
+
+
+def payment_key(payment: BankPayment) -> bytes:
+    """Return the key under which the state has a payment, once it is recorded."""
+    return PREFIX + _PAYMENT + payment.id
+
+
+def on_bank_payment(context: Context, content: bytes) -> None:
+    """Count the signer's confirmation, and record the payment if no other is needed. Raises Rejected."""
+    payment = BankPayment.decode(content)
+    if payment.amount <= 0 or payment.payer == payment.payee:
+        raise Rejected("bad_amount", "a payment needs a positive amount and two different parties")
+    if earlier := context.view.find(payment_key(payment), Recorded):
+        problem = f"block {earlier.height} has recorded {earlier.payment.amount} micro-units under this reference"
+        if earlier.payment == payment:
+            raise Rejected(ALREADY_RECORDED, problem)
+        raise Rejected("reference_taken", f"{problem}; another payment needs another reference")
+    if is_hub(context.view):
+        is_recorded = _record_on_hub(context, payment)
+    elif is_region(context.view):
+        is_recorded = _record_in_region(context, payment)
+    else:
+        raise Rejected("unexpected", "only hubs and regions record bank payments; use `mint` and `burn`")
+    if is_recorded:
+        context.view.put(payment_key(payment), Recorded(payment, context.block.height).encode())
+
+
+def _record_on_hub(context: Context, payment: BankPayment) -> bool:
+    books = HubLedger(context.of_module(ESCROW_HUB.prefix))
+    balances = balances_micro(context.view)
+    asset = payment.asset
+    for party in (payment.payer, payment.payee):
+        if (party, asset) not in balances and (party.startswith(HUB_ACCOUNT) or books.region(party) is None):
+            raise Rejected("unknown_region", f"the hub has no party {party[:60]!r}; see `gridaccord bank statement`")
+    if balances[payment.payer, asset] + payment.amount > _BALANCE_MAX:
+        raise Rejected("overflow", f"the balance of {payment.payer} would be too large")
+    region = None if payment.payee.startswith(HUB_ACCOUNT) else books.region(payment.payee)
+    if region is None:
+        validators = _own_validators(context)
+        free = balances[payment.payee, asset]
+    elif takes_part(region):
+        validators = books.chains.validators(region.chain_id, region.epoch)
+        free = books.limit(region.name, asset) - exposure(books, region.name, asset)
+    else:
+        raise Rejected("frozen_region", f"{region.name} is frozen or not active, so it cannot confirm a payment")
+    if payment.amount > free:
+        raise Rejected("no_collateral", f"{payment.payee} can confirm at most {max(0, free)} micro-{asset} now")
+    if not _has_quorum(context, payment, validators):
+        return False
+    _book_on_hub(books, (Change(payment.payer, asset, payment.amount), Change(payment.payee, asset, -payment.amount)))
+    return True
+
+
+def _book_on_hub(books: HubLedger, changes: Sequence[Change]) -> None:
+    view = books.context.view
+    for change in changes:
+        if change.name.startswith(HUB_ACCOUNT):
+            on_account = replace(change, name=change.name.removeprefix(HUB_ACCOUNT))
+            books.apply(HubTransition(positions=(replace(change, name=HUB),), accounts=(on_account,)))
+        else:
+            books.apply(HubTransition(positions=(change,)))
+        # A group's neutral account pays the hub above it for its members, so their payments must refill it.
+        if change.name == GROUP_ACCOUNT and any(view.items(ESCROW_GROUP.prefix)):
+            move = accounts.mint if change.amount < 0 else accounts.burn
+            move(view, change.asset, NEUTRAL.decode(), abs(change.amount))
+
+
+def _record_in_region(context: Context, payment: BankPayment) -> bool:
+    view = context.view
+    if ISSUER not in (payment.payer, payment.payee):
+        raise Rejected("unexpected", "owners settle with their region, not with each other; use `transfer`")
+    owner = present_name(view, payment.payer or payment.payee)
+    if owner in NOT_OWNERS or participant_of(view, owner) is None:
+        raise Rejected("unknown_participant", f"{owner[:60]!r} is not a registered owner")
+    confirmer = accounts.asset_of(view, payment.asset).issuer if payment.payee == ISSUER else owner
+    if confirmer == accounts.QUORUM:
+        if not _has_quorum(context, payment, _own_validators(context)):
+            return False
+    elif context.signer != confirmer:
+        raise Rejected("not_payee", f"only the payee can confirm a payment; ask {confirmer or 'an issuer'}")
+    move = accounts.mint if payment.payee == ISSUER else accounts.burn
+    move(view, payment.asset, owner, payment.amount)
+    return True
+
+
+def _own_validators(context: Context) -> ValidatorSet:
+    return validator_set(context.view, CURRENT, context.block.chain_id, context.block.epoch)
+
+
+def _has_quorum(context: Context, payment: BankPayment, validators: ValidatorSet) -> bool:
+    """Store the signer's confirmation in place of its earlier one. Return whether a quorum confirms the same."""
+    signer = participant_of(context.view, context.signer)
+    if signer is None or signer.public_key not in validators.public_keys:
+        raise Rejected("not_payee", f"only the payee's validators can confirm a payment, and {context.signer} is none")
+    prefix = _CONFIRMED + payment.id
+    content = payment.encode()
+    context.records.put(prefix + signer.public_key, content)
+    if sum(context.records.get(prefix + key) == content for key in validators.public_keys) < validators.quorum:
+        return False
+    for key, _ in context.records.items(prefix):
+        context.records.delete(key)
+    return True

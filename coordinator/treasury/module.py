@@ -1,0 +1,42 @@
+"""The ledger module for bank payments, surpluses and unpaid bills. It needs no section in genesis."""
+
+from __future__ import annotations
+
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.region import RegionIntervals, pay
+from coordinator.ledger.formats.records import ACCOUNT
+from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import Context
+from coordinator.treasury.balances import NAME, close_day
+from coordinator.treasury.bank import BANK_PAYMENT, on_bank_payment
+from coordinator.treasury.surplus import SURPLUS, pay_out
+
+
+def _end_of_block(context: Context) -> None:
+    if Rule.DEBTS_FIRST.applies(context.view):
+        _collect_debts(context)
+    if Rule.BANK_PAYMENTS.applies(context.view):
+        close_day(context)
+
+
+def _collect_debts(context: Context) -> None:
+    """Serve unpaid bills after money has moved. Debtors come first, so that the neutral account can pay the others."""
+    view = context.view
+    if any(view.items(accounts.OWED)) and any(key.startswith(ACCOUNT) for key in view.touched):
+        books = RegionIntervals(context)
+        owed = accounts.open_bills(view)
+        for owner, asset in sorted(owed, key=owed.__getitem__):
+            payer = accounts.account(view, owner if owed[owner, asset] < 0 else NEUTRAL.decode(), asset)
+            if payer.balance + payer.credit_limit > 0:
+                pay(books, owner, 0)
+
+
+TREASURY = Module(
+    name=NAME,
+    handlers={BANK_PAYMENT: on_bank_payment},
+    changes={SURPLUS: pay_out},
+    end_of_block=_end_of_block,
+    since={BANK_PAYMENT: Rule.BANK_PAYMENTS.since, SURPLUS: Rule.SURPLUS_PAYOUT.since},
+)

@@ -1,0 +1,192 @@
+"""Reads from a ledger who owes whom at the bank. A debt that was not paid is carried into the next period."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time
+from sqlite3 import Connection
+from typing import Any
+
+from coordinator.consensus.header import decode_header
+from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.machine.registry import present_name
+from coordinator.treasury.balances import CLOSING_EVENT, HUB_ACCOUNT, NOT_OWNERS, Closing, balances_micro, is_hub
+from coordinator.treasury.bank import GROUP_ACCOUNT, ISSUER, BankPayment, Recorded, recorded_payments
+from gridaccord.results.errors import RunError
+from gridaccord.results.run_ledgers import ChainFile, stored_view
+
+CENT_MICRO = 10_000
+Balances = Counter[tuple[str, str]]
+"""Micro-units by party and asset."""
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """A party's account for the period, in micro-units. A negative balance is a debt. Deposits are left out.
+
+    The closing balance is the opening balance, plus what the chain has booked, plus what the party paid at the bank.
+    """
+
+    party: str
+    asset: str
+    opening_micro: int
+    booked_micro: int
+    paid_micro: int
+    closing_micro: int
+
+
+@dataclass(frozen=True, slots=True)
+class Transfer:
+    """A payment at the bank."""
+
+    payer: str
+    payee: str
+    asset: str
+    amount_micro: int
+    reference: str
+    is_deposit: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Statement:
+    """The statement of one chain, which ends with the block at `height` and `time`.
+
+    `recorded` has all payments since the period began. `to_pay` has what is still open of the closing balances.
+    """
+
+    chain: str
+    height: int
+    time: str
+    lines: list[Line]
+    recorded: list[Transfer]
+    to_pay: list[Transfer]
+
+
+def read_statement(chain: ChainFile, first_day: date | None = None, end_day: date | None = None) -> Statement:
+    """Return the statement from the start of one UTC day to the start of another. The defaults are genesis and now."""
+    with chain.reading() as connection:
+        return _Ledger(chain, connection).statement(first_day, end_day)
+
+
+class _Ledger:
+    def __init__(self, chain: ChainFile, connection: Connection) -> None:
+        self._chain = chain
+        self._connection = connection
+        self._view = stored_view(connection)
+        self._is_hub = is_hub(self._view)
+        self._payments = recorded_payments(self._view)
+        self._last: int = connection.execute("SELECT max(height) FROM blocks").fetchone()[0]
+        self._first: int = connection.execute("SELECT min(height) FROM blocks WHERE height > 0").fetchone()[0] or 1
+
+    def statement(self, first_day: date | None, end_day: date | None) -> Statement:
+        start, opening = (0, Balances()) if first_day is None else self._closing(first_day)
+        end, closing = self._now() if end_day is None else self._closing(end_day)
+        settling = [entry for entry in self._payments if not entry.payment.is_deposit]
+        paid = self._paid(entry for entry in settling if start < entry.height <= end)
+        lines = [
+            Line(*key, opening[key], closing[key] - opening[key] - paid[key], paid[key], closing[key])
+            for key in sorted({*opening, *closing, *paid})
+            if opening[key] or closing[key] or paid[key]
+        ]
+        later = [self._transfer(entry.payment) for entry in settling if entry.height > end]
+        return Statement(
+            self._chain.name,
+            end,
+            datetime.fromtimestamp(self._time_ms(end) // 1000, UTC).isoformat(),
+            lines,
+            [self._transfer(entry.payment) for entry in self._payments if entry.height > start],
+            list(self._to_pay(closing, later, f"{self._chain.name}-{end}")),
+        )
+
+    def _now(self) -> tuple[int, Balances]:
+        return self._last, self._without_deposits(balances_micro(self._view), self._last)
+
+    def _closing(self, day: date) -> tuple[int, Balances]:
+        """Return the first block of a day, and the balances after it. Raises RunError."""
+        midnight_ms = int(datetime.combine(day, time(), UTC).timestamp()) * 1000
+        height = self._first + bisect_left(range(self._first, self._last + 1), midnight_ms, key=self._time_ms)
+        if height > self._last:
+            remedy = "choose an earlier day, or let the node catch up"
+            raise RunError(f"chain {self._chain.name} has no block of {day} (UTC) or later yet; {remedy}")
+        if height == 1:
+            return 0, Balances()
+        query = "SELECT receipt FROM receipts WHERE height = ? ORDER BY place DESC LIMIT 1"
+        events = [
+            event for (row,) in self._connection.execute(query, (height,)) for event in Receipt.decode(row).events
+        ]
+        parts = [Closing.decode(event.payload) for event in events if event.kind == CLOSING_EVENT]
+        if not parts or height == self._first:
+            reason = "they begin with protocol version 4, and with the node's first block"
+            raise RunError(f"chain {self._chain.name} has no balances for {day}: {reason}; give a later day, or none")
+        balances = {(party, asset): amount for part in parts for party, asset, amount in part.rows}
+        return height, self._without_deposits(balances, height)
+
+    def _time_ms(self, height: int) -> int:
+        (header,) = self._connection.execute("SELECT header FROM blocks WHERE height = ?", (height,)).fetchone()
+        return decode_header(header).time_ms
+
+    def _without_deposits(self, on_chain: Mapping[tuple[str, str], int], height: int) -> Balances:
+        """Return the balances under the statement's names. The money of genesis counts as a deposit."""
+        balances = Balances()
+        for (party, asset), amount in on_chain.items():
+            balances[self._name(party), asset] += amount
+        accounts: Any = () if self._is_hub else self._chain.genesis.content["accounts"]
+        for account in accounts:
+            if account["owner"] not in NOT_OWNERS:
+                balances[self._name(account["owner"]), account["asset"]] -= account["balance"]
+        deposits = (entry for entry in self._payments if entry.payment.is_deposit and entry.height <= height)
+        balances.subtract(self._paid(deposits))
+        return balances
+
+    def _paid(self, entries: Iterable[Recorded]) -> Balances:
+        paid = Balances()
+        for payment in (entry.payment for entry in entries):
+            for party, sign in ((payment.payer, 1), (payment.payee, -1)):
+                if party != ISSUER:
+                    paid[self._name(party), payment.asset] += sign * payment.amount
+        return paid
+
+    def _name(self, party: str) -> str:
+        """Return the name that users see: REGION, or CHAIN:ACCOUNT."""
+        if party in (ISSUER, GROUP_ACCOUNT):
+            return self._chain.name
+        if not self._is_hub:
+            return f"{self._chain.name}:{present_name(self._view, party)}"
+        return self._chain.name + party if party.startswith(HUB_ACCOUNT) else party
+
+    def _transfer(self, payment: BankPayment) -> Transfer:
+        parties = self._name(payment.payer), self._name(payment.payee)
+        return Transfer(*parties, payment.asset, payment.amount, payment.reference, payment.is_deposit)
+
+    def _to_pay(self, closing: Balances, later: Sequence[Transfer], reference: str) -> Iterator[Transfer]:
+        region = self._chain.name
+        for asset in sorted({asset for _, asset in closing}):
+            balances = Counter({party: amount for (party, held), amount in closing.items() if held == asset})
+            debts = -balances
+            claims = +balances
+            for transfer in (transfer for transfer in later if transfer.asset == asset):
+                debts[transfer.payer] -= transfer.amount_micro
+                claims[transfer.payee] -= transfer.amount_micro
+            if self._is_hub:
+                payments = list(_matched(_whole_cents(debts), _whole_cents(claims)))
+            else:
+                payments = [(owner, region, amount) for owner, amount in _whole_cents(debts).items()]
+                payments += [(region, owner, amount) for owner, amount in _whole_cents(claims).items()]
+            yield from (Transfer(payer, payee, asset, amount, reference) for payer, payee, amount in payments)
+
+
+def _whole_cents(amounts: Mapping[str, int]) -> dict[str, int]:
+    return {party: amount - amount % CENT_MICRO for party, amount in sorted(amounts.items()) if amount >= CENT_MICRO}
+
+
+def _matched(debts: dict[str, int], claims: dict[str, int]) -> Iterator[tuple[str, str, int]]:
+    """Pair debtors with creditors in the order of their names. A pair that has paid does not change the others."""
+    for payer in debts:
+        for payee in claims:
+            if amount := min(debts[payer], claims[payee]):
+                debts[payer] -= amount
+                claims[payee] -= amount
+                yield payer, payee, amount

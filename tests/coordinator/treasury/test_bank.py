@@ -1,0 +1,181 @@
+"""Bank payments lower debts exactly once, and let nobody exceed a limit."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, date, datetime, timedelta
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from coordinator.escrow.ledger.handlers import NewRegion, RegionChange
+from coordinator.interval.statements.decisions import Agreed, Computed, Transfer
+from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.machine.accounts import balance
+from coordinator.treasury.balances import DAY_MS, balances_micro
+from coordinator.treasury.bank import ISSUER, BankPayment
+from coordinator.treasury.cover import region_covers
+from gridaccord.cli.accounts.bank import _micro
+from gridaccord.cli.accounts.statement import Statement, read_statement
+from gridaccord.results.checks.money import MoneyChecks
+from gridaccord.results.errors import RunError
+from gridaccord.results.hub_history import HubHistory
+from gridaccord_base.errors import GridAccordError
+from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
+from tests.coordinator.interval.test_interval_claims import net_without, neutral, repay
+from tests.coordinator.interval.test_interval_hub import NAMES, ROOT, Net
+from tests.coordinator.interval.test_interval_region import region
+from tests.coordinator.treasury.support import EUR, confirm, signal, stored, with_treasury
+
+LIMIT = 3 * COLLATERAL
+
+
+@pytest.fixture
+def net() -> Net:
+    net = Net(step_s=4)
+    with_treasury(net.hub)
+    return net
+
+
+def trade(net: Net, *amounts: int, link: int = 0) -> None:
+    """Couple all regions in the next interval. They set no schedule, so the hub books the amounts by itself."""
+    interval = Interval(net.books.first_open_s, 3600)
+    for step in (Step.COMMIT, Step.SUBMIT, Step.INJECT, Step.VOTE):
+        topic = Topic(interval, step, 0, int(step is not Step.COMMIT))
+        assert net.hub.block(*(chain.statement(topic, ROOT, net.hub) for chain in net.regions.values())) == [""] * 3
+        if step in (Step.SUBMIT, Step.INJECT):
+            assert net.decide(Computed(b"hub")) == ""
+    assert net.decide(Agreed(10, 0, tuple(map(Transfer, NAMES, amounts)), (Transfer("cable", link),), ())) == ""
+    while net.books.running:
+        net.hub.block()
+
+
+def positions(net: Net) -> list[int]:
+    return [net.books.escrow.position(name, "EUR") for name in NAMES]
+
+
+def next_day(chain: IntervalChain) -> date:
+    chain.blocks.append(chain.make(time_ms=chain.state.header.time_ms + DAY_MS))
+    return datetime.fromtimestamp(chain.state.header.time_ms // 1000, UTC).date()
+
+
+def to_pay(statement: Statement) -> list[tuple[str, str, int]]:
+    return [(transfer.payer, transfer.payee, transfer.amount_micro) for transfer in statement.to_pay]
+
+
+def test_a_region_that_pays_when_warned_imports_ten_times_its_limit(net: Net) -> None:
+    for hour in range(30):
+        trade(net, -COLLATERAL, COLLATERAL - EUR, 0, link=EUR)
+        cover = region_covers(net.hub.state.view)[0]
+        assert (cover.debt, cover.is_low, cover.is_used_up) == (COLLATERAL, True, False)
+        assert confirm(net.hub, BankPayment("A", "B", str(hour), "EUR", COLLATERAL - EUR)) == ""
+        assert confirm(net.hub, BankPayment("A", ":owner/cable", str(hour), "EUR", EUR)) == ""
+        assert not region_covers(net.hub.state.view)[0].is_low
+    assert not balances_micro(net.hub.state.view)
+    assert not net.books.escrow.positions()
+
+
+def test_a_payment_needs_a_quorum_for_one_amount_and_counts_once(net: Net) -> None:
+    trade(net, -70, 70, 0)
+    payment = BankPayment("A", "B", "january", "EUR", 50)
+    assert confirm(net.hub, payment, "v0", "v0", "v1") == confirm(net.hub, replace(payment, amount=5), "v2") == ""
+    assert positions(net) == [-70, 70, 0]
+    assert confirm(net.hub, payment, "v2") == ""
+    assert confirm(net.hub, payment) == "already_recorded"
+    assert confirm(net.hub, replace(payment, amount=5)) == "reference_taken"
+    assert positions(net) == [-20, 20, 0]
+
+
+def test_only_the_payee_confirms(net: Net) -> None:
+    other = NewRegion("D", bytes(32), 1000, (net.hub.key("bob"),), (("EUR", 10),)).encode()
+    for validator in ("v0", "v1", "v2"):
+        assert net.hub.block(("escrow_region", other), signer=validator) == [""]
+    assert confirm(net.hub, BankPayment("A", "D", "x", "EUR", 10)) == "not_payee", "neither the payer nor the hub"
+    assert confirm(net.hub, BankPayment("D", "A", "x", "EUR", 10), "bob") == "not_payee"
+    assert confirm(net.hub, BankPayment("A", "D", "x", "EUR", -10), "bob") == "bad_amount"
+    assert confirm(net.hub, BankPayment(":collateral/D", "D", "x", "EUR", 1), "bob") == "unknown_region"
+    assert confirm(net.hub, BankPayment("A", "D", "x", "EUR", 10), "bob") == ""
+    assert positions(net) == [10, 0, 0]
+
+
+def test_false_confirmations_make_no_money_and_pass_no_limit(net: Net) -> None:
+    draw = Random(1)
+    codes = set()
+    for number in range(40):
+        codes.add(confirm(net.hub, BankPayment(*draw.sample(NAMES, 2), str(number), "EUR", draw.randrange(2 * LIMIT))))
+        assert sum(positions(net)) == 0
+        assert min(positions(net)) >= -LIMIT
+    assert codes == {"", "no_collateral"}
+
+
+def test_a_region_without_free_collateral_repays() -> None:
+    net = net_without("A")
+    assert signal(net.hub, "region", RegionChange("A", (("EUR", 7),)).encode()) == ""
+    assert region_covers(net.hub.state.view)[0].free == 0
+    assert repay(net, "A", -7) == ""
+    net.settle()
+    assert (net.books.escrow.claim("A", "EUR"), neutral(net, "A"), positions(net)) == (0, -7, [-7, 3, 4])
+
+
+def test_statements_join_up_and_list_only_what_is_left_to_pay(net: Net, tmp_path: Path) -> None:
+    trade(net, -70 * EUR - 7, 30 * EUR, 40 * EUR + 7)
+    second = next_day(net.hub)
+    first = read_statement(stored(net.hub, tmp_path), None, second)
+    assert to_pay(first) == [("A", "B", 30 * EUR), ("A", "C", 40 * EUR)]
+    trade(net, -5 * EUR, 5 * EUR, 0)
+    assert confirm(net.hub, BankPayment("A", "B", first.to_pay[0].reference, "EUR", 30 * EUR)) == ""
+    assert confirm(net.hub, BankPayment("A", "B", "ahead", "EUR", 99 * EUR, is_deposit=True)) == ""
+    third = next_day(net.hub)
+    ledger = stored(net.hub, tmp_path)
+    again = read_statement(ledger, None, second)
+    assert (again.lines, again.to_pay) == (first.lines, first.to_pay[1:])
+    following = read_statement(ledger, second, third)
+    line = following.lines[0]
+    assert (line.opening_micro, line.booked_micro, line.paid_micro) == (-70 * EUR - 7, -5 * EUR, 30 * EUR)
+    assert to_pay(following) == [("A", "B", 5 * EUR), ("A", "C", 40 * EUR)]
+    with pytest.raises(RunError, match="or later yet"):
+        read_statement(ledger, None, third + timedelta(days=1))
+
+
+@pytest.mark.parametrize(("issuer", "signers"), [("carol", ("carol",)), ("quorum", ("v0", "v1", "v2"))])
+def test_owners_settle_with_the_issuer(issuer: str, signers: tuple[str, ...], tmp_path: Path) -> None:
+    chain = with_treasury(replace(region(), issuers={"EUR": issuer}))
+    chain.blocks.append(chain.make(chain.pay("bob", "alice", 20 * EUR)))
+    day = next_day(chain)
+    due = [("A:bob", "A", 20 * EUR), ("A", "A:alice", 20 * EUR)]
+    assert to_pay(read_statement(stored(chain, tmp_path), None, day)) == due
+    paid_in = BankPayment("bob", ISSUER, "x", "EUR", 20 * EUR)
+    paid_out = BankPayment(ISSUER, "alice", "x", "EUR", 20 * EUR)
+    assert confirm(chain, paid_in, "bob") == confirm(chain, paid_out, *signers) == "not_payee"
+    assert confirm(chain, paid_in, *signers) == confirm(chain, paid_out, "alice") == ""
+    assert balance(chain.state.view, "bob", "EUR") == balance(chain.state.view, "alice", "EUR") == 0
+    assert not read_statement(stored(chain, tmp_path), None, day).to_pay
+
+
+def test_version_3_has_no_bank_payments_and_no_closings(tmp_path: Path) -> None:
+    chain = with_treasury(replace(region(), version=3))
+    assert confirm(chain, BankPayment("bob", ISSUER, "x", "EUR", 1), "carol") == "unknown_kind"
+    day = next_day(chain)
+    assert not any(chain.state.view.items(b"treasury/"))
+    with pytest.raises(RunError, match="protocol version 4"):
+        read_statement(stored(chain, tmp_path), day)
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_the_verification_wants_a_record_for_each_lower_debt(net: Net, is_recorded: bool) -> None:
+    history = HubHistory(net.books.parameters)
+    history.follow(net.books)
+    assert confirm(net.hub, BankPayment("A", "B", "x", "EUR", 5)) == ""
+    history.follow(net.books)
+    for key, _ in () if is_recorded else history.view.items(b"treasury/payment/"):
+        history.view.delete(key)
+    checks = MoneyChecks(None)
+    checks._debts(history)
+    assert bool(checks.transfers.failures) != is_recorded
+
+
+@pytest.mark.parametrize("text", ["1,250.40", "12,50", "1.250", "-5", "0.00", "1e3", "nan", "", "9" * 13])
+def test_a_doubtful_amount_is_refused(text: str) -> None:
+    with pytest.raises(GridAccordError, match="such as 1250"):
+        _micro(text)

@@ -1,0 +1,138 @@
+"""Money goes round between real nodes. The exporter validates only its own region, and follows the hub."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from typer.testing import CliRunner
+
+from actors.cluster.machines.ports import free_ports
+from benchmarks.processes import SERVE, Forked
+from gridaccord.cli import app
+from gridaccord.web.operators import _node
+from tests.coordinator.node.consortium_harness import WITHIN_S
+from tests.coordinator.treasury.support import EUR
+
+pytestmark = pytest.mark.slow
+GRID = {
+    "branches": "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\nt,dam,square,0,0.01,20\n",
+    "buses": "id,area,demand_mw\ndam,upland,0\nsquare,town,0.4\n",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,50\n",
+    "system": "key,value\nbase_mva,1\n",
+    "units": "id,bus,kind,min_mw,max_mw\nhydro,dam,hydro,0,3\n",
+}
+OWNERS = {"town": "alpha", "upland": "beta"}
+OFFERS = {
+    "town": {"resource": "load-square", "fixed_w": -400_000, "steps": []},
+    "upland": {"resource": "unit-hydro", "fixed_w": 0, "steps": [[3_000_000, 50 * EUR]]},
+}
+
+
+def run(*words: object, code: int = 0) -> str:
+    result = CliRunner().invoke(app, [*map(str, words)], catch_exceptions=False)
+    assert result.exit_code == code, result.output
+    return result.stderr if code else result.stdout
+
+
+def until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + WITHIN_S
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.3)
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Iterator[Path]:
+    (tmp_path / "grid").mkdir()
+    for name, text in GRID.items():
+        (tmp_path / "grid" / f"{name}.csv").write_text(text)
+    addresses = (f"127.0.0.1:{port}" for port in free_ports(4))
+    chains: list[dict[str, object]] = [{"name": "hub", "role": "hub", "validators": ["alpha"]}]
+    for region, owner in OWNERS.items():
+        money = {"limits": {"EUR": 40 * EUR}, "assets": [{"name": "EUR", "issuer": owner}]}
+        accounts = [{"owner": owner, "asset": "EUR", "balance": 15 * EUR}]
+        chains.append({"name": region, "role": "region", "validators": [owner], "accounts": accounts, **money})
+    members = [{"name": name, "address": next(addresses), "metrics": next(addresses)} for name in OWNERS.values()]
+    market = {"grid": "grid", "opens": "2030-01-01T00:00:00+00:00", "owners": OWNERS, "stepper": OWNERS}
+    content = {"name": "pilot", "organizations": members, "chains": chains}
+    (tmp_path / "pilot.yaml").write_text(yaml.safe_dump(content | {"intervals": market | {"collateral": 30 * EUR}}))
+    run("init", tmp_path / "pilot.yaml", "-o", tmp_path / "nodes")
+    nodes = [Forked((*SERVE, str(tmp_path / "nodes" / name)), tmp_path / f"{name}.log") for name in OWNERS.values()]
+    try:
+        for name in OWNERS.values():
+            run("status", tmp_path / "nodes" / name, "--wait")
+        yield tmp_path / "nodes"
+    finally:
+        for node in nodes:
+            node.kill()
+            node.wait()
+
+
+def to_pay(home: Path) -> dict[tuple[str, str], Any]:
+    statements = json.loads(run("bank", "statement", home, "--json"))["statements"]
+    return {(line["payer"], line["payee"]): line for part in statements for line in part["to_pay"]}
+
+
+def record(home: Path, payer: str, payee: str, reference: str, code: int = 0) -> str:
+    options = ("--from", payer, "--to", payee, "--amount", "20.00", "--reference", reference)
+    return run("bank", "record", home, *options, code=code)
+
+
+def check_debts_are_shown(town: Path, upland: Path) -> None:
+    status = run("status", town)
+    assert "region town has 20.00 EUR left under its limit of 40.00, and is not coupled without 30.00" in status
+    assert "town owes 20.00 EUR, 0.00 reserved, 20.00 of 40.00 free  LOW" in status
+    assert "alpha has 0.00 EUR, owes 5.00 in unpaid bills" in status
+    assert "alpha owes town 5.00" in run("bills", town)
+    assert "unpaid bills of 5.00 EUR" in run("prove", town, "account", "alpha", "EUR", "--chain", "town")
+    settings = yaml.safe_load((town / "node.yaml").read_text())
+    outside = json.loads(run("status", upland, "--address", settings["listen"], "--json"))["chains"]
+    assert [(len(chain["collateral"]), chain["accounts"]) for chain in outside] == [(2, []), (0, [])]
+    assert asyncio.run(_node(town))["chains"][0]["collateral"] == outside[0]["collateral"]
+    wanted = {
+        'gridaccord_free_collateral{asset="EUR",chain="hub",region="town"} 20.0',
+        'gridaccord_unpaid_bills{chain="town"} 5.0',
+        'gridaccord_alerts{kind="collateral_used_up"} 1.0',
+        'gridaccord_alerts{kind="unpaid_bills"} 1.0',
+    }
+
+    def metrics() -> set[str]:
+        with urllib.request.urlopen(f"http://{settings['metrics']}") as page:
+            return set(page.read().decode().splitlines())
+
+    until(lambda: wanted <= metrics())
+    assert "only the payee's validators" in record(town, "town", "upland", "never paid", code=1)
+
+
+def test_a_town_that_pays_its_statements_imports_three_times_its_limit(folder: Path) -> None:
+    town = folder / "alpha"
+    upland = folder / "beta"
+    circle = ((town, "town:alpha", "town"), (upland, "town", "upland"), (upland, "upland", "upland:beta"))
+    assert "each coupling needs 30.00" in run("status", town), "one interval can use up this limit"
+    for hour in range(6):
+        interval = {"start_s": 1_893_456_000 + 3600 * hour, "duration_s": 3600}
+        for region, owner in OWNERS.items():
+            offers = json.dumps(interval | {"offers": [OFFERS[region]]})
+            run("submit", folder / owner, "interval_offers", offers, "--chain", region)
+            run("submit", folder / owner, "interval_target", json.dumps(interval), "--chain", region)
+        until(lambda: len(to_pay(town)) == len(to_pay(upland)) == 2)
+        if hour == 0:
+            check_debts_are_shown(town, upland)
+        for home, payer, payee in circle:
+            line = to_pay(home)[payer, payee]
+            assert line["amount_micro"] == 20 * EUR
+            assert record(home, payer, payee, line["reference"]).endswith(": recorded\n")
+            assert "already recorded" in record(home, payer, payee, line["reference"].upper())
+        until(lambda: not to_pay(town) and not to_pay(upland))
+    assert "town owes only 0.00 EUR" in record(upland, "town", "upland", "another reference", code=1)
+    assert "alpha has 15.00 EUR, 15.00 free" in run("status", town)
+    for ledger in (town / "chains/hub", town / "chains/town", upland / "chains/upland"):
+        run("audit", ledger, "--quiet")
