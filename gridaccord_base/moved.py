@@ -502,6 +502,10 @@ NAMES = {
     "topology.ac.power_flow": {"library": "topology.imports.powsybl:import_powsybl"},
     "topology.dc": {"W_PER_MW": "topology.units", "watts": "topology.units"},
     "topology.region_files": {"check_fits": "topology.region_files:check_same_cut"},
+    "gridaccord.gateway.settings": {
+        "OfferSettings": "gridaccord.gateway.bidding.keys",
+        "OfferStep": "gridaccord.gateway.bidding.keys",
+    },
 }
 """Maps today's name of a module to the names that have left it. Each leads to `module`, or to `module:new_name`."""
 

@@ -1,13 +1,13 @@
 """`gridaccord gateway`: connects an organization's meters and devices to its node.
 
-adapters/  connections to meters and devices: CSV files, MQTT and SunSpec
-settings   the configuration file
 alerts     passes problems and their remedies to the node
 ledger     reads resources, devices and final readings from the node's ledger
+adapters/  connections to meters and devices: CSV files, MQTT and SunSpec
+bidding/   makes offers with the bidders of studies, from forecasts, devices and the day's plan
+settings   the configuration file
 store      saves readings, offers and instructions, so that nothing is lost if the gateway is killed
 meter_keys  the keys of meters that cannot sign
 metering   reads the meters at the end of each interval, and delivers the readings
-bidding/   makes offers with the bidders of studies, from forecasts, devices and the day's plan
 offering   submits offers for coming intervals
 controlled  a device whose power the gateway sets
 limiting   keeps the devices behind a connection within its limits

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from threading import Lock
 
 from gridaccord.gateway.adapters.adapter import Adapter
-from gridaccord.gateway.settings import Control
+from gridaccord.gateway.adapters.connections import Control
 
 
 @dataclass(slots=True)

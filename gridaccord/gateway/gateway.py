@@ -23,6 +23,7 @@ from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed, ConfigurationError, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
+from gridaccord.gateway.adapters.connections import MeterConnection
 from gridaccord.gateway.alerts import Alerts
 from gridaccord.gateway.controlled import Controlled
 from gridaccord.gateway.dispatch import Dispatching, limits_of, order_of
@@ -31,7 +32,7 @@ from gridaccord.gateway.limiting import Site
 from gridaccord.gateway.meter_keys import key_transaction, meter_key, meter_secret
 from gridaccord.gateway.metering import READERS, Meter, Metering, SigningMeter
 from gridaccord.gateway.offering import Offering
-from gridaccord.gateway.settings import GatewaySettings, MeterConnection
+from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.gateway.store import STORE_FILE, Store
 
 _PAUSE_S = 1.0

@@ -17,6 +17,7 @@ from pathlib import Path
 from coordinator.day_ahead.books import RELEASE, Release
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFERS
+from coordinator.interval.chain.region.charges import Reason, charges
 from coordinator.interval.chain.region.sealing import OPEN, SEAL
 from coordinator.interval.chain.region_records import Parameters, Resource
 from coordinator.interval.statements.schedules import Curve, Offers, check_curve
@@ -148,8 +149,12 @@ class Offering:
     def _were_opened(self, offers: Offers) -> bool:
         """Return whether offers count already, because only the reply to their opening was lost."""
         with self._ledger.view() as view:
-            counted = RegionIntervals.of(view).offers(offers.interval)
-        return bool(self._store.instructions(offers.interval)) or dict(offers.curves).items() <= counted.items()
+            region = RegionIntervals.of(view)
+            if self._calls.organization in charges(region, Reason.UNOPENED_OFFER, offers.interval):
+                return False
+            rows = (region.position(offers.interval, name) for name, _ in offers.curves)
+            is_scheduled = any(row and (row.power_w or row.available_w) for row in rows)
+            return is_scheduled or dict(offers.curves).items() <= region.offers(offers.interval).items()
 
     async def stop(self, log: Log) -> None:
         """Leave no hash on the chain. Then leave open offers for the power that flows on without the gateway."""

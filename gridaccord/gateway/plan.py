@@ -14,12 +14,13 @@ from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import GRID, Home
+from gridaccord.gateway.adapters.connections import Control, MeterConnection
 from gridaccord.gateway.alerts import Alerts, when
 from gridaccord.gateway.bidding.bidding import Bidding
 from gridaccord.gateway.bidding.resource import offer_settings
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.offering import checked_curve, next_open, offered_interval, own_resource
-from gridaccord.gateway.settings import Control, DeviceSettings, GatewaySettings, MeterConnection
+from gridaccord.gateway.settings import DeviceSettings, GatewaySettings
 from topology.region_files import read_region
 
 ALERT = "ALERT: "

@@ -1,5 +1,6 @@
 """Makes a gateway's offers. It feeds the bidders of studies with forecasts, real devices and the plan on the chain.
 
+keys       the settings of offers and stores
 market     the plans, schedules and prices that a region's chain has for an interval
 forecasts  follows a forecast file, and stands in for missing values
 reports    the levels that devices report, and the units that have failed

@@ -18,15 +18,16 @@ from coordinator.market.errors import OfferError
 from coordinator.node.api.alerts import Kind
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.alerts import Alerts
+from gridaccord.gateway.bidding.keys import BiddingSettings
 from gridaccord.gateway.bidding.market import DAY_S, Market
 from gridaccord.gateway.bidding.reports import POLL_S
 from gridaccord.gateway.bidding.resource import ResourceBidder
 from gridaccord.gateway.ledger import RegionLedger
-from gridaccord.gateway.metering import READERS
-from gridaccord.gateway.settings import DeviceSettings
 
 _FOLLOWED_INTERVALS = 96
 _STALE_S = 60
+_READERS = 16
+"""The devices that are read at the same time. Meters and controls need the other threads."""
 
 
 class Bidding:
@@ -34,7 +35,7 @@ class Bidding:
 
     def __init__(
         self,
-        devices: Mapping[str, DeviceSettings],
+        devices: Mapping[str, BiddingSettings],
         folder: Path,
         ledger: RegionLedger,
         organization: str,
@@ -78,8 +79,7 @@ class Bidding:
             for reports in waiting:
                 await reports.poll(patience_s)
 
-        # Meters and controls need the other threads.
-        await asyncio.gather(*(read() for _ in due[: READERS // 2]))
+        await asyncio.gather(*(read() for _ in due[:_READERS]))
         self.has_news |= bool(due)
 
     def note_schedule(self, interval: Interval, schedule: Schedule) -> None:

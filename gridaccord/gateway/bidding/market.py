@@ -47,6 +47,11 @@ class Day:
 _day_of = lru_cache(maxsize=4)(Day)
 
 
+def is_usual(price_micro_per_mwh: int) -> bool:
+    """Return whether a price shows neither a shortage nor a surplus."""
+    return abs(price_micro_per_mwh) < USUAL_RULES.price_cap_micro_per_mwh
+
+
 def period_of(models: Models, time_s: int) -> int:
     """Return the period of a time. Outside their day, models repeat."""
     return (time_s - models.day.start_s) // models.assets.duration_s % models.assets.count

@@ -13,8 +13,8 @@ from coordinator.interval.statements.schedules import scheduled_wh
 from coordinator.node.api.alerts import Kind
 from gridaccord.gateway.adapters.adapter import problem_of
 from gridaccord.gateway.alerts import Alerts, when
+from gridaccord.gateway.bidding.keys import BiddingSettings, OfferSettings
 from gridaccord.gateway.bidding.market import Market
-from gridaccord.gateway.settings import DeviceSettings, OfferSettings
 
 POLL_S = 5
 _DELIVERED_SHARE = 0.1
@@ -47,7 +47,7 @@ class Polled(Generic[_T]):
 class Reports:
     """The state of one device. Raises ConfigurationError if a library is missing."""
 
-    def __init__(self, name: str, device: DeviceSettings, folder: Path, alerts: Alerts) -> None:
+    def __init__(self, name: str, device: BiddingSettings, folder: Path, alerts: Alerts) -> None:
         self._name = name
         self._alerts = alerts
         self._retry_s = (device.offer or OfferSettings()).retry_s

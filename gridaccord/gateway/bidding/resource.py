@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,12 +18,12 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.node.api.alerts import Kind
 from gridaccord.gateway.alerts import Alerts
 from gridaccord.gateway.bidding.forecasts import Expected, ForecastFile
-from gridaccord.gateway.bidding.market import Market, output_at
+from gridaccord.gateway.bidding.keys import BiddingSettings, OfferSettings
+from gridaccord.gateway.bidding.market import DAY_S, Market, output_at
 from gridaccord.gateway.bidding.reports import Reports
 from gridaccord.gateway.bidding.stores import RealStore
 from gridaccord.gateway.bidding.strategy import GuardedStrategy
 from gridaccord.gateway.bidding.units import ROUNDING_W, Bid, PlannedUnit
-from gridaccord.gateway.settings import DeviceSettings, OfferSettings
 from gridaccord.scenario.scenario import with_code
 
 _NOTHING = Curve(0, ())
@@ -31,7 +32,7 @@ _UNCERTAIN_SHARE = 0.5
 """Up to this share of a forecast's peak, the weather alone may keep a unit from delivering."""
 
 
-def offer_settings(device: DeviceSettings, kind: str) -> OfferSettings:
+def offer_settings(device: BiddingSettings, kind: str) -> OfferSettings:
     """Return the keys of an offer. Sun and wind can be curtailed, so their bare `forecast` is an upper limit."""
     offer = device.offer or OfferSettings()
     is_bare = offer.forecast and not (offer.steps or offer.available or offer.fixed_w)
@@ -44,7 +45,7 @@ class ResourceBidder:
     """Makes the offers of one resource. Raises ConfigurationError, or FleetError for a strategy."""
 
     def __init__(
-        self, name: str, device: DeviceSettings, kind: str, folder: Path, duration_s: int, alerts: Alerts
+        self, name: str, device: BiddingSettings, kind: str, folder: Path, duration_s: int, alerts: Alerts
     ) -> None:
         self._name = name
         self._device = device
@@ -59,6 +60,9 @@ class ResourceBidder:
             )
         if settings.available:
             self._files["available"] = ForecastFile(name, folder / settings.available, duration_s, None, is_limit=True)
+        self._sound: Output | None = None
+        """The last registered costs with any power."""
+        self._failed_s = -math.inf
         self.reports = Reports(name, device, folder, alerts)
         self.store = RealStore(name, device.store, self.reports.level_wh)
         self.strategy: GuardedStrategy | None = None
@@ -74,6 +78,26 @@ class ResourceBidder:
         peak_w = max((file.peak_w for file in self._files.values()), default=0)
         if self._settings.has_power or self._device.store or models:
             self.reports.judge(market, round(_UNCERTAIN_SHARE * peak_w))
+        if self.reports.has_failed:
+            self._failed_s = market.now_s
+        if models and (output := output_at(models, market.interval.start_s)) and output.max_w:
+            self._sound = output
+
+    def _is_back_early(self, models: Models) -> bool:
+        """Return whether a unit was registered without any power because it had failed at that time."""
+        outputs = [*(unit.outputs for unit in models.assets.units), *(bid.outputs for bid in models.bids)]
+        has_power = any(output and output.max_w for of_day in outputs for output in of_day)
+        return not has_power and self._failed_s >= models.day.start_s - 2 * DAY_S
+
+    def _registered(self, market: Market, models: Models) -> Output | None:
+        """Return the registered costs. A unit's outage does not repeat on other days."""
+        if self._is_back_early(models):
+            return self._sound
+        start_s = market.interval.start_s
+        output = output_at(models, start_s)
+        if output or models.day.start_s <= start_s < models.day.end_s:
+            return output
+        return next((output for unit in models.assets.units for output in unit.outputs if output), self._sound)
 
     def _is_store(self, models: Models | None) -> bool:
         return bool(self._device.store or (models and models.assets.stores and not self._settings.has_power))
@@ -109,7 +133,8 @@ class ResourceBidder:
         if models and models.assets.units and (market.position(self._name) or not market.day_of(self._name)):
             output = self._running_output(market, models, output)
             self._check_minimum(market, output)
-            return PlannedUnit(market, models, output).bid(stands_by=self._settings.standby)
+            sold = None if self._is_back_early(models) else market.position(self._name)
+            return PlannedUnit(market, models, output, sold).bid(stands_by=self._settings.standby)
         return None if output is None else Bid(as_curve(output), as_curve(output))
 
     def _checked_forecasts(self, market: Market, resource: Resource) -> dict[str, Expected]:
@@ -133,7 +158,7 @@ class ResourceBidder:
     def _output(self, market: Market, models: Models | None, expected: dict[str, Expected]) -> Output | None:
         """Return the costs that the settings give, or else the registered ones, within the forecasts."""
         settings = self._settings
-        registered = _registered(market, models) if models else None
+        registered = self._registered(market, models) if models else None
         if not settings.has_power:
             return registered if models or not self._device.offer else Output(0)
         fixed_w = expected.get("forecast", Expected(settings.fixed_w)).power_w
@@ -150,7 +175,7 @@ class ResourceBidder:
 
     def _running_output(self, market: Market, models: Models, output: Output | None) -> Output | None:
         """Return the part of an output that the registered unit can have, or None if it cannot run."""
-        registered = _registered(market, models)
+        registered = self._registered(market, models)
         if registered is None or output is None or output.max_w < registered.min_w:
             return None
         low_w = max(output.min_w, registered.min_w)
@@ -180,12 +205,3 @@ class ResourceBidder:
             (width_w, min(max(price, floor), USUAL_RULES.price_cap_micro_per_mwh)) for width_w, price in output.steps
         )
         return as_curve(replace(output, steps=steps))
-
-
-def _registered(market: Market, models: Models) -> Output | None:
-    """Return the registered costs. A unit's outage does not repeat on other days."""
-    start_s = market.interval.start_s
-    output = output_at(models, start_s)
-    if output or models.day.start_s <= start_s < models.day.end_s:
-        return output
-    return next((output for unit in models.assets.units for output in unit.outputs if output), None)

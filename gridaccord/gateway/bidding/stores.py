@@ -13,17 +13,17 @@ from actors.fleet import storage
 from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore
 from actors.fleet.production import stored_price
 from actors.fleet.storage import UNITS_PER_WH
-from actors.fleet.store_offers import USUAL_RULES, needed_power_w, offer_from_target
+from actors.fleet.store_offers import needed_power_w, offer_from_target
 from actors.look_ahead.targets import Trajectory, targets_of
 from coordinator.commitment.model import SECONDS_PER_HOUR
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
-from gridaccord.gateway.bidding.market import DAY_S, Day, Market, period_of
+from gridaccord.gateway.bidding.keys import StoreSettings
+from gridaccord.gateway.bidding.market import DAY_S, Day, Market, is_usual, period_of
 from gridaccord.gateway.bidding.reports import Polled
 from gridaccord.gateway.ledger import interval_at
-from gridaccord.gateway.settings import StoreSettings
 
 _RESOLUTION = 0.01
 """Many stores report whole percents. Within this share of the capacity, the schedules tell the level better."""
@@ -157,15 +157,10 @@ class RealStore:
             [sold.power_w[period] for period in periods],
             [prices[period] / MICRO for period in periods],
             [0.0] * len(periods),
-            stored_price([*filter(_is_usual, prices)], store) / MICRO,
+            stored_price([*filter(is_usual, prices)], store) / MICRO,
         )
         target = targets_of(store, 0, planned_level, trajectory, lowest, duration_s)[0]
         return offer_from_target(store, 0, target, level, duration_s)
-
-
-def _is_usual(price_micro_per_mwh: int) -> bool:
-    """A store must not expect a shortage to come again, or it would buy at any price."""
-    return abs(price_micro_per_mwh) < USUAL_RULES.price_cap_micro_per_mwh
 
 
 def _expected_prices(market: Market, name: str, starts_s: range) -> tuple[int, ...]:
@@ -179,7 +174,8 @@ def _expected_prices(market: Market, name: str, starts_s: range) -> tuple[int, .
     for interval in market.earlier(DAY_S):
         if row := market.scheduled(name, interval):
             prices.setdefault(interval.start_s + DAY_S, row.price >> PRICE_BITS)
-    usual = {start_s: price for start_s, price in prices.items() if _is_usual(price)}
+    # A store that expected a shortage to come again would buy at any price.
+    usual = {start_s: price for start_s, price in prices.items() if is_usual(price)}
     if not usual:
         return ()
     mean = sum(usual.values()) // len(usual)

@@ -20,7 +20,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Step
-from gridaccord.gateway.bidding.market import DAY_S, Market, period_of
+from gridaccord.gateway.bidding.market import DAY_S, Market, is_usual, period_of
 from gridaccord.simulation.day.operating import RunningUnit
 from gridaccord.simulation.day.schedules import Schedule, next_power_w
 
@@ -40,11 +40,11 @@ class Bid(NamedTuple):
 class PlannedUnit:
     """A unit before the gate of one interval. `output` is what it can produce then, if it can run."""
 
-    def __init__(self, market: Market, models: Models, output: Output | None) -> None:
+    def __init__(self, market: Market, models: Models, output: Output | None, sold: Position | None) -> None:
         (self._unit,) = models.assets.units
         self._market = market
         self._name = self._unit.name
-        self._sold = market.position(self._name)
+        self._sold = sold
         self._parts = max(models.assets.duration_s // market.interval.duration_s, 1)
         self._running = RunningUnit(0, market.interval.duration_s, self._parts, is_fast_start=False)
         self._instructions: dict[int, Instruction] = {}
@@ -184,7 +184,8 @@ def _extended(offer: Curve, reach: Curve, price_micro_per_mwh: int) -> Curve:
     """Add the rest of a unit's reach to its offer, so that it is taken last, and not at the day-ahead price."""
     below = within(as_output(reach), Band(reach.fixed_w, offer.fixed_w))
     above = within(as_output(reach), Band(offer.highest_w, reach.highest_w))
-    prices = [price_micro_per_mwh, *(price for _, price in offer.steps)]
+    # A plan that expected a shortage is no reason to ask for the price cap.
+    prices = [price_micro_per_mwh if is_usual(price_micro_per_mwh) else 0, *(price for _, price in offer.steps)]
     lowest = max(min(prices) - _BEYOND_MICRO_PER_MWH, USUAL_RULES.price_floor_micro_per_mwh)
     highest = min(max(prices) + _BEYOND_MICRO_PER_MWH, USUAL_RULES.price_cap_micro_per_mwh)
     steps = (

@@ -1,5 +1,6 @@
 """The gateway's bidders give the schedules of a study, and keep to the rules of their units when things go wrong."""
 
+from dataclasses import replace
 from itertools import groupby, pairwise
 from types import SimpleNamespace
 
@@ -155,6 +156,16 @@ def test_a_unit_that_does_not_deliver_is_left_out_and_later_tried_again(planned)
     assert "tried again at 2030-01-01T03:00" in planned.alerts["unit-hydro"]
     assert planned.clear()["unit-hydro"] > 0
     assert "unit-hydro" not in planned.alerts
+
+
+def test_a_unit_that_was_out_when_its_day_was_planned_returns_after_its_repair(planned, study):
+    planned.start(DEVICES | {"unit-hydro": {"offer": {}, "in_service": {"csv": {"file": "ok.csv"}}}})
+    planned.report("ok.csv", 0)
+    planned.clear()
+    units = (replace(unit, outputs=(None,)) if unit.name == "unit-hydro" else unit for unit in study.plan.assets.units)
+    planned.set_plan(replace(study.plan, assets=replace(study.plan.assets, units=tuple(units))))
+    planned.report("ok.csv", 1)
+    assert planned.offers()["unit-hydro"].steps == ((1_500_000, 50_000_000),)
 
 
 def test_a_call_below_the_minimum_is_an_alert_and_can_be_ruled_out(planned):

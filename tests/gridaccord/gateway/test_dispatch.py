@@ -16,9 +16,9 @@ from actors.fleet.orders import DispatchOrder
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.adapter import DeviceError
+from gridaccord.gateway.adapters.connections import Control
 from gridaccord.gateway.adapters.csv_file import CsvSettings
 from gridaccord.gateway.dispatch import Controlled, Dispatching
-from gridaccord.gateway.settings import Control
 from gridaccord.gateway.store import Store
 from tests.actors.fleet.support import Region, plan
 

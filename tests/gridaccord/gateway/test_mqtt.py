@@ -17,7 +17,7 @@ from actors.cluster.machines.ports import free_ports
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.gateway.adapters import mqtt, mqtt_broker
 from gridaccord.gateway.adapters.adapter import DeviceError
-from gridaccord.gateway.settings import Control
+from gridaccord.gateway.adapters.connections import Control
 from tests.docs.pages import blocks
 from tests.gridaccord.gateway.mqtt_broker import broker, publish
 from tests.gridaccord.gateway.test_adapters import soon

@@ -21,8 +21,9 @@ from coordinator.market.offers import Step as OfferStep
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.alerts import Alerts
+from gridaccord.gateway.bidding.keys import OfferSettings
 from gridaccord.gateway.offering import Offering
-from gridaccord.gateway.settings import DeviceSettings, OfferSettings
+from gridaccord.gateway.settings import DeviceSettings
 from gridaccord.gateway.store import Store
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain

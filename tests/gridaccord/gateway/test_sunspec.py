@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from gridaccord.gateway.adapters.adapter import DeviceError
-from gridaccord.gateway.settings import Control, DeviceSettings
+from gridaccord.gateway.adapters.connections import Control
+from gridaccord.gateway.settings import DeviceSettings
 from tests.gridaccord.gateway.sunspec_device import device
 
 INVERTER = {"ID": 103, "WH": 7, "WH_SF": 0}
