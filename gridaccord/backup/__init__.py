@@ -3,6 +3,7 @@
 folder     the content of a backup, and how to write and check it
 saving     makes a backup
 restoring  restores a node's folder, or one of its ledgers
+invoice_folders  does both for a folder of invoices
 snapshots  makes snapshots for a new member, and checks them
 command    the commands `gridaccord backup` and `restore`
 """

@@ -47,15 +47,20 @@ def restore_node(backup: Path, home: Path) -> Manifest:
         raise BackupError(f"{home}: exists already; give a new folder, or replace one ledger with --chain")
     with new_folder(home) as folder:
         for name in manifest.sha256:
-            _copy_checked(backup, manifest, name, folder / name)
-        key = load_key(folder / "keys" / "validator.key").public_key
-        settings = read_settings(folder / SAVED_SETTINGS, NodeSettings)
-        for chain in (folder / "chains" / one.name for one in settings.chains):
-            chain_id = decode_genesis((chain / "genesis.json").read_bytes()).chain_id
-            SignGuard.create(chain / GUARD, chain_id, key).close()
-            _demand_rejoin(chain / JOURNAL, chain_id, key)
-        (folder / SAVED_SETTINGS).rename(folder / SETTINGS)
+            copy_checked(backup, manifest, name, folder / name)
+        prepare_node(folder)
     return manifest
+
+
+def prepare_node(folder: Path) -> None:
+    """Turn the copied files of a node into one that can start, and that rejoins its chains."""
+    key = load_key(folder / "keys" / "validator.key").public_key
+    settings = read_settings(folder / SAVED_SETTINGS, NodeSettings)
+    for chain in (folder / "chains" / one.name for one in settings.chains):
+        chain_id = decode_genesis((chain / "genesis.json").read_bytes()).chain_id
+        SignGuard.create(chain / GUARD, chain_id, key).close()
+        _demand_rejoin(chain / JOURNAL, chain_id, key)
+    (folder / SAVED_SETTINGS).rename(folder / SETTINGS)
 
 
 def restore_ledger(backup: Path, home: Home, chain: str) -> Path:
@@ -72,7 +77,7 @@ def restore_ledger(backup: Path, home: Home, chain: str) -> Path:
     # The guard's lock fails if the node runs, and keeps it from starting.
     with SignGuard(folder / GUARD, chain_id, key), tempfile.TemporaryDirectory(".new", f"{LEDGER}.", folder) as place:
         copy = Path(place) / LEDGER
-        _copy_checked(backup, manifest, f"chains/{chain}/{LEDGER}", copy)
+        copy_checked(backup, manifest, f"chains/{chain}/{LEDGER}", copy)
         with Store.open(copy, read_only=True) as store:
             if store.genesis.chain_id != chain_id:
                 raise BackupError(f"{backup}: its chain {chain} belongs to another consortium; use another backup")
@@ -96,7 +101,7 @@ def can_rejoin(ledger: Path) -> bool:
         return max_faulty(len(committee(view, CURRENT).public_keys)) > 0
 
 
-def _copy_checked(backup: Path, manifest: Manifest, name: str, target: Path) -> None:
+def copy_checked(backup: Path, manifest: Manifest, name: str, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     copy_private(backup / name, target)
     if durable_checksum(target) != manifest.sha256.get(name):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -37,14 +37,21 @@ _LEFT_OUT = (f"{JOURNAL}*", f"{GUARD}*", *INDICES, "batches.sqlite", "*.sqlite[-
 def save(home: Path, backup: Path, on_database: Callable[[str], None] = lambda name: None) -> Manifest:
     """Write a backup to a new folder. `on_database` reports progress. Raises GridAccordError or OSError."""
     node = Home(home).settings.name
+    return save_files(home, list(files_below(home)), home, node, backup, on_database)
+
+
+def save_files(
+    root: Path, sources: Sequence[Path], home: Path, node: str, backup: Path, on_database: Callable[[str], None]
+) -> Manifest:
+    """Back up files below `root`. `home` is the folder of the node among them."""
     if is_occupied(backup):
         raise BackupError(f"{backup}: exists already; give a new folder, for example with the date in its name")
-    if backup.resolve().is_relative_to(home.resolve()):
-        raise BackupError(f"{backup}: is inside the node's folder; choose another place, best on another disk")
-    manifest, sources = Manifest(node=node, created=now_iso(), heights={}, sha256={}), list(_files(home))
+    if backup.resolve().is_relative_to(root.resolve()):
+        raise BackupError(f"{backup}: is inside the folder to back up; choose another place, best on another disk")
+    manifest = Manifest(node=node, created=now_iso(), heights={}, sha256={})
     with new_folder(backup) as folder:
         for source in sources:
-            name = SAVED_SETTINGS if source == home / SETTINGS else source.relative_to(home).as_posix()
+            name = (home / SAVED_SETTINGS if source == home / SETTINGS else source).relative_to(root).as_posix()
             copy = folder / name
             copy.parent.mkdir(parents=True, exist_ok=True)
             if source.suffix == ".sqlite":
@@ -52,20 +59,20 @@ def save(home: Path, backup: Path, on_database: Callable[[str], None] = lambda n
                 copy_database(source, copy)
             else:
                 copy_private(source, copy)
-            if name == f"chains/{source.parent.name}/{LEDGER}":
+            if source == home / "chains" / source.parent.name / LEDGER:
                 manifest.heights[source.parent.name] = _checked_height(source, copy)
             manifest.sha256[name] = durable_checksum(copy)
         create_private(folder / MANIFEST, json.dumps(FORMAT.stamped(manifest.model_dump()), indent=1).encode())
     return manifest
 
 
-def _files(folder: Path) -> Iterator[Path]:
+def files_below(folder: Path) -> Iterator[Path]:
     """Yield the files to back up. Links are followed, because ledgers or keys may be on another disk."""
     for path in sorted(folder.iterdir()):
         if any(fnmatchcase(path.name, pattern) for pattern in _LEFT_OUT):
             continue
         if path.is_dir():
-            yield from _files(path)
+            yield from files_below(path)
         elif path.is_file() or path.is_symlink():  # A broken link must fail the backup.
             yield path
 

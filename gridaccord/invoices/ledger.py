@@ -224,7 +224,7 @@ def _is_alone(folder: Path) -> bool:
     path = ledger_path(folder)
     if (folder / ELSEWHERE).exists() or Home(place_of(folder)[0]).settings.peers:
         return False
-    return not _is_locked(path.with_name("sign.guard")) and (not path.exists() or has_one_validator(path))
+    return not is_served(folder) and (not path.exists() or has_one_validator(path))
 
 
 def _has_newest_rules(path: Path) -> bool:
@@ -290,9 +290,10 @@ def _locked(path: Path) -> Iterator[None]:
         os.close(handle)
 
 
-def _is_locked(path: Path) -> bool:
+def is_served(folder: Path) -> bool:
+    """Return whether the validator of a folder's ledger runs."""
     try:
-        with _locked(path):
+        with _locked(ledger_path(folder).with_name("sign.guard")):
             return False
     except (BlockingIOError, FileNotFoundError) as error:
         return isinstance(error, BlockingIOError)

@@ -53,7 +53,7 @@ def test_mistakes_and_damage_change_nothing(tmp_path):
     assert "never vote" in gridaccord("restore", other, tmp_path / "small").err
     before = set(tmp_path.iterdir())
     refused("exists already", "backup", home, "-o", backup)
-    refused("inside the node's folder", "backup", home, "-o", home / "backup")
+    refused("inside the folder to back up", "backup", home, "-o", home / "backup")
     refused("exists already", "restore", backup, home)
     refused("has no backup.json", "restore", home, new)
     refused("choose from: x", "restore", backup, home, "--chain", "y")

@@ -37,6 +37,12 @@ def assert_books_add_up(folder):
     assert {name: books.account(supplier, name).invoiced for name in debits} == dict(debits)
 
 
+def kept_files(folder):
+    """The content of all files but drafts, and those that SQLite makes for a reader."""
+    files = (file for file in folder.rglob("*") if file.is_file() and "drafts" not in file.parts)
+    return {file: file.read_bytes() for file in files if file.stat().st_size and not file.name.endswith("-shm")}
+
+
 def edit(path, old, new):
     text = path.read_text(encoding="utf-8")
     assert old in text
