@@ -303,7 +303,8 @@ def main(
         work = operators.submit(soak.maintain, memory_only=memory_only)
         for number in range(1, _SAMPLES + 1):
             samples.append(soak.sample(number * (intervals - 4) // _SAMPLES))
-            rows.add(asdict(samples[-1]) | {"memory_mb": max(samples[-1].memory_mb.values())})
+            by_process_mb = samples[-1].memory_mb
+            rows.add(asdict(samples[-1]) | {"memory_mb": max(by_process_mb.values()), "by_process_mb": by_process_mb})
             progress(f"interval {samples[-1].interval} of {intervals}")
         soak.wait_for_interval(intervals)
         market.wait()

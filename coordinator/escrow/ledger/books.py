@@ -31,7 +31,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from functools import lru_cache
 
 from coordinator.escrow.ledger.chains import ESCROW_EVENT, Chains
 from coordinator.escrow.ledger.hub_index import HubIndex
@@ -48,7 +47,7 @@ from coordinator.escrow.protocol.records import (
 )
 from coordinator.escrow.protocol.types import AMOUNT_MAX, HASH_SIZE, SID_SIZE, SettlementId
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import Hash, Record
+from coordinator.ledger.formats.codec import Hash, Record, remembering
 from coordinator.ledger.formats.records import Asset
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import participant_of
@@ -82,7 +81,7 @@ def _sids(records: Records) -> tuple[SettlementId, ...]:
     return tuple(SettlementId.decode(key[-SID_SIZE:]) for key, _ in records.items(_RECORD))
 
 
-@lru_cache(maxsize=_DECODED_MAX)
+@remembering(_DECODED_MAX)
 def decode_hub_record(data: bytes) -> HubRecord:
     """Decode a settlement on the hub. Raises DecodeError."""
     return HubRecord.decode(data)

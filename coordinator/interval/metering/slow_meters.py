@@ -184,7 +184,10 @@ def _significant(shown: FloatArray, difference: FloatArray) -> list[tuple[int, f
     Each entry has the meter's column in `shown`, its ratio of missing to shown energy, and its significance. The search
     drops the meter with the weakest evidence and fits again, until only significant meters remain.
     """
-    from scipy.optimize import nnls  # Importing this only when needed saves half a second at startup.
+    # No meter's significance exceeds the part of the difference that all meters together can explain.
+    if np.linalg.norm(shown @ np.linalg.lstsq(shown, difference)[0]) < _LEAST_SIGNIFICANCE:
+        return []
+    from scipy.optimize import nnls  # Importing this only when needed saves half a second and 7 MB.
 
     ratios, _ = nnls(shown, difference, maxiter=_ITERATIONS_PER_METER * shown.shape[1])
     chosen = np.flatnonzero(ratios > 0)

@@ -141,6 +141,7 @@ class Record:
         """Raise DecodeError if the record breaks a rule of its own, such as that a list must be sorted."""
 
 
+_Decoded = TypeVar("_Decoded")
 _T = TypeVar("_T")
 _R = TypeVar("_R", bound=Record)
 
@@ -178,11 +179,31 @@ def _decoded(kind: Any, data: bytes) -> Any:
     return record
 
 
+_forgetters: list[Callable[[], None]] = []
+
+
+def remembering(size: int) -> Callable[[Callable[..., _Decoded]], Callable[..., _Decoded]]:
+    """Make a decoder remember its last `size` results, until `forget_decoded` is called."""
+
+    def decorate(decode: Callable[..., _Decoded]) -> Callable[..., _Decoded]:
+        cached = lru_cache(size)(decode)
+        _forgetters.append(cached.cache_clear)
+        return cached
+
+    return decorate
+
+
+def forget_decoded() -> None:
+    """Empty the caches of decoders. They are sized for large blocks, and would otherwise fill up with dead records."""
+    for forget in _forgetters:
+        forget()
+
+
 _REMEMBERED_BYTES = 256
-_remembered: Callable[[Any, bytes], Any] = lru_cache(2**13)(_decoded)
+_remembered: Callable[[Any, bytes], Any] = remembering(2**13)(_decoded)
 """Records never change, and a node reads the same short ones in every block."""
 _RECENT_BYTES = 4096
-_recent: Callable[[Any, bytes], Any] = lru_cache(2**7)(_decoded)
+_recent: Callable[[Any, bytes], Any] = remembering(2**7)(_decoded)
 """A statement is decoded when it arrives, while it waits, in its block, and by those who follow the chain."""
 
 

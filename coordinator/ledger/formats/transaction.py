@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass
-from functools import lru_cache
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Signer
+from coordinator.ledger.formats.codec import remembering
 from coordinator.ledger.formats.envelope import PAYLOAD_MAX, Envelope, SignedType, decode_envelope, seal, signed_bytes
 from coordinator.ledger.formats.messages import parse
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -66,7 +66,7 @@ def _decoded(data: bytes) -> SignedTransaction:
     return SignedTransaction(decode_signed_part(envelope.payload), envelope, data)
 
 
-_remembered = lru_cache(2**11)(_decoded)
+_remembered = remembering(2**11)(_decoded)
 """A node meets a transaction when it arrives, and again in a block."""
 
 

@@ -11,6 +11,8 @@ import ctypes
 import gc
 import time
 
+from coordinator.ledger.formats.codec import forget_decoded
+
 _LONG_S = 0.1
 _YOUNG_OBJECTS = 10_000
 """New objects between two collections. At Python's 700, most would be scanned just before they are freed."""
@@ -47,7 +49,7 @@ def shorten_pauses() -> None:
 
 
 async def return_free_memory() -> None:
-    """Return the heap's free pages to the operating system, until cancelled. Only glibc needs this.
+    """Drop decoded records, and return the heap's free pages to the operating system, until cancelled.
 
     A node's threads allocate from many arenas, and glibc keeps free pages in the middle and at the end of each. The
     process would therefore grow until every arena has reached its own peak.
@@ -61,5 +63,6 @@ async def return_free_memory() -> None:
         library.mallopt(_M_MMAP_THRESHOLD, _MAPPED_BYTES)
     while True:
         await asyncio.sleep(_TRIM_S)
+        forget_decoded()
         if is_glibc:
             await asyncio.to_thread(library.malloc_trim, ctypes.c_size_t(0))

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup import pauses
 
 
@@ -22,6 +23,9 @@ def test_returning_free_memory_never_ends_by_itself(monkeypatch: pytest.MonkeyPa
     library = SimpleNamespace(malloc_trim=calls.append, mallopt=lambda *_: 1) if is_glibc else SimpleNamespace()
     monkeypatch.setattr(ctypes, "CDLL", lambda _: library)
     monkeypatch.setattr(asyncio, "sleep", sleep)
+    record = Interval.decode(Interval(0, 900).encode())
+    assert Interval.decode(record.encode()) is record
     with pytest.raises(TimeoutError):
         asyncio.run(pauses.return_free_memory())
     assert len(calls) == (3 if is_glibc else 0)
+    assert Interval.decode(record.encode()) is not record
