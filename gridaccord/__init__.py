@@ -10,6 +10,7 @@ report/    the report of a run, as a web page
 compare/   the results of several runs, side by side
 sweep/     runs a scenario with many combinations of parameters
 meter_files/  reads files of meter readings
+planning/  plans a day in a consortium
 gateway/   connects meters and devices to a node
 invoices/  turns a folder of customers, tariffs and meter files into invoices
 readings/  imports meter files, and writes the logs of meters

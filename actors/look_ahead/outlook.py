@@ -5,7 +5,7 @@ Each window ends with the water values of the coarse pass, so the work grows onl
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from functools import cached_property
 from math import ceil
 from typing import NamedTuple
@@ -41,7 +41,7 @@ class Guide(NamedTuple):
 class Outlook:
     """The plan of some stores for the intervals with these `numbers`, which have no gap.
 
-    What is left at the end is worth nothing. With `refills`, each store is to end with its first energy instead.
+    What is left at the end is worth nothing. The stores named in `refilled` are to end with their first energy instead.
     If `guide_from` returns the day that begins with an interval, each window is such a day, and ends at its levels.
     """
 
@@ -54,7 +54,7 @@ class Outlook:
         rules: MarketRules,
         guide_from: Callable[[int], Guide] | None = None,
         *,
-        refills: bool = False,
+        refilled: Container[str] = (),
     ) -> None:
         self.numbers = numbers
         self._duration_s = duration_s
@@ -64,7 +64,8 @@ class Outlook:
         self._rules = rules
         self._guide_from = guide_from
         self._final = [
-            Worth(max(store.limits_in(numbers[-1]).least_wh, store.stored_wh * refills)) for store in self._stores
+            Worth(max(store.limits_in(numbers[-1]).least_wh, store.stored_wh * (store.name in refilled)))
+            for store in self._stores
         ]
         self._targets: list[list[Target]] = [[] for _ in sites]
         self._probed: dict[int, list[Worth]] = {}

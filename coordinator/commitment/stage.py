@@ -30,6 +30,7 @@ from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules
 
 MOST_REHEARSALS = 6
+_ROUNDING_W = 2000
 _NOTABLE_RISE = 0.005
 """Regions decide again if new limits or losses raise the cost by this share."""
 Say = Callable[[str], None]
@@ -53,6 +54,11 @@ class Planned(NamedTuple):
     is_settled: bool
     priced: Priced | None = None
     focus_w: Focus | None = None
+
+    @property
+    def misses(self) -> bool:
+        """Whether the plans miss demand, a limit or the reserve by more than rounding explains."""
+        return self.turn.missing_w > _ROUNDING_W
 
 
 def region_stage(

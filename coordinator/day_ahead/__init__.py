@@ -10,6 +10,8 @@ settling  pays positions and reserves
 uplift    the credits and debits at the end of a day, also for studies
 paying    collects what uplift needs, and pays it
 module    the region's module
+day_grids  the grid of each planned interval, with announced changes
+stand_ins  offers in place of the regions that miss a plan
 talking   an operator's side of the rounds. It needs a solver
 selling   turns registered bids into an operator's day. It needs a solver too
 history   all plans and side payments, from a region's blocks

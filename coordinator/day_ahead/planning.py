@@ -180,13 +180,15 @@ def _check_priced(region: RegionIntervals, given: DayPlan, priced: Priced) -> No
 def _check_registered(given: DayPlan, books: DayAhead) -> None:
     """Compare a plan with the owners' models. A priced plan may also begin in the state that they have registered.
 
-    That is because real time may have left the plan of the day before.
+    That is because real time may have left the plan of the day before. Stores may leave any plan.
     """
     registered = books.models(given.day, given.assets.duration_s)
     continued = replace(registered, assets=books.assets(given.day, given.assets.duration_s))
     allowed = (
         [continued.singles(), registered.singles()] if given.priced else [Models(given.day, continued.assets).singles()]
     )
+    if Rule.REGISTERED_LEVELS.applies(books.records.view) and not given.priced:
+        allowed.append(Models(given.day, replace(registered.assets, units=())).singles())
     for name, model in given.models.singles().items():
         if all(known.get(name) != model for known in allowed):
             problem = "its owner has registered no such model for this day, or it begins in another state"

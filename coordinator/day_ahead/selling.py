@@ -34,13 +34,11 @@ def with_registered(
     if day.reserves is None:
         return day
     bids = {one.name: one for one in models.bids if one.name in site_of}
-    offers = [
-        [
-            *(one for one in given if one.id not in bids),
-            *(own.output(number).offer(name, site_of[name]) for name, own in bids.items()),
-        ]
-        for number, given in enumerate(day.offers)
-    ]
+    offers = []
+    for number, forecast in enumerate(day.offers):
+        registered = {name: bid.output(number).offer(name, site_of[name]) for name, bid in bids.items()}
+        # The order decides among equally good plans, so it stays that of a study.
+        offers.append(list(({offer.id: offer for offer in forecast} | registered).values()))
     expected = {one.name: one.counts_for for one in day.reserves.holders}
     holders = (
         replace(one, counts_for=expected[one.name] if one.name in expected else counted_at(site_of[one.name]))

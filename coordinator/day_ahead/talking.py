@@ -10,15 +10,19 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.pricing.refinement import Refinement
 from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
 from coordinator.commitment.stage import Planned, region_stage
 from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
+from coordinator.day_ahead.day_grids import ComingGrids, DayGrids
+from coordinator.day_ahead.stand_ins import Expectation, StandIns, Trade, borders
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.ledger.formats.codec import Long, Record, Uint32
 from coordinator.market.coupling.excluded_region import ExcludedRegion
@@ -41,6 +45,8 @@ class Outcome(NamedTuple):
     left_out: dict[str, str]
     day: RegionDay | None = None
     """The day with the look-ahead on which the regions agreed."""
+    ignores_trade: bool = False
+    """Whether lines lead to regions that are left out, and nothing stands in for these."""
 
 
 Looking = Callable[[int], RegionDay]
@@ -54,18 +60,22 @@ def talk(
     joined: Collection[str],
     looking: Looking | None = None,
     prices_losses: bool = False,
+    *,
+    grids: DayGrids | None = None,
+    expect: Callable[[], Sequence[Trade]] | None = None,
 ) -> Generator[bytes, Heard, Outcome]:
     """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
 
     `ties_out` has the tie-lines that are out of service in each interval, also in those after the day that the region
     can foresee. With `looking`, regions look as far ahead as all of them can. Without it, their messages are those of
-    protocol version 2. Raises CommitmentError, SolverError.
+    protocol version 2. `grids` replace the grid of genesis. `expect` returns the region's usual trade, from which
+    absent regions get stand-ins. Each of the two adds a round. Raises CommitmentError, SolverError.
     """
     names = known.public.interconnection.region_names
     left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
     while True:
         present = [name for name in names if name not in left_out]
-        attempt = _attempt(known, day, ties_out, present, looking, prices_losses)
+        attempt = _attempt(known, day, ties_out, present, looking, prices_losses, grids, expect)
         try:
             said = next(attempt)
             while True:
@@ -75,7 +85,8 @@ def talk(
                     break
                 said = attempt.send({name: heard[name] for name in present})
         except StopIteration as end:
-            return Outcome(end.value[0], left_out, end.value[1])
+            outcome: Outcome = end.value
+            return outcome._replace(left_out=left_out)
         except MessageError as error:
             if error.region == day.region or error.region not in present:
                 raise
@@ -89,21 +100,57 @@ def _attempt(
     present: Sequence[str],
     looking: Looking | None,
     prices_losses: bool,
-) -> Generator[bytes, Heard, tuple[Planned, RegionDay]]:
+    grids: DayGrids | None,
+    expect: Callable[[], Sequence[Trade]] | None,
+) -> Generator[bytes, Heard, Outcome]:
     if looking is not None:
         heard = yield _Foresight(len(ties_out) - day.assets.count).encode()
         day = looking(min(_decoded(_Foresight, name, data).intervals for name, data in heard.items()))
-    # The stage tells networks apart by the identity of their grid.
-    networks = {ties: (copy(known.grid), known.public.without_ties(ties)) for ties in dict.fromkeys(ties_out)}
-    hours = [_Coupling(known, number, *networks[ties], present) for number, ties in enumerate(ties_out)]
-    stage = region_stage(day, present, known.rules, is_plain=looking is None, prices_losses=prices_losses)
+    knowledge = [known] * day.horizon
+    if grids is not None:
+        heard = yield grids.message(day.horizon).encode()
+        knowledge = grids.joined({name: _decoded(ComingGrids, name, data) for name, data in heard.items()}, day.horizon)
+    networks = _without_ties(knowledge, ties_out)
+    lines = [borders(network, present) for network in networks]
+    stage = partial(_stage, present=present, is_plain=looking is None, prices_losses=prices_losses)
+    candidates: list[RegionDay] = []
+    if expect is not None and any(lines):
+        heard = yield Expectation.of(day, expect()).encode()
+        messages = {name: _decoded(Expectation, name, data) for name, data in heard.items()}
+        candidates += StandIns(day, lines, messages, known.rules).days()
+        # No balance has the far end of a link to an absent region, so its power would be free.
+        links = {name for name, ends in known.public.interconnection.joining_links.items() if {*ends} - {*present}}
+        networks = _without_ties(knowledge, [tuple(sorted(links.union(ties))) for ties in ties_out])
+    for candidate in candidates or [day]:
+        planned = yield from stage(candidate, networks)
+        if planned.turn.missing_w <= TOLERANCE_W:
+            break
+    return Outcome(planned, {}, candidate, any(lines) and not candidates)
+
+
+def _without_ties(knowledge: Sequence[RegionKnowledge], ties_out: Sequence[tuple[str, ...]]) -> list[RegionKnowledge]:
+    """Return the network of each interval. The stage tells networks apart by the identity of their grid."""
+    pairs = list(zip(knowledge, ties_out, strict=False))
+    different = {(id(known), ties): known for known, ties in pairs}
+    networks = {
+        key: replace(known, grid=copy(known.grid), public=known.public.without_ties(key[1]))
+        for key, known in different.items()
+    }
+    return [networks[id(known), ties] for known, ties in pairs]
+
+
+def _stage(
+    day: RegionDay, networks: Sequence[RegionKnowledge], present: Sequence[str], *, is_plain: bool, prices_losses: bool
+) -> Generator[bytes, Heard, Planned]:
+    hours = [_Coupling(known, number, known.grid, known.public, present) for number, known in enumerate(networks)]
+    stage = region_stage(day, present, networks[0].rules, is_plain=is_plain, prices_losses=prices_losses)
     reply: Any = None
     while True:
         try:
             request = stage.send(reply)
         except StopIteration as end:
             planned: Planned = end.value
-            return planned, day
+            return planned
         assert not isinstance(request, Refinement), "owners have registered their steps"
         reply = (yield from _side_by_side(hours, request)) if isinstance(request, Rehearsal) else (yield request)
 

@@ -127,6 +127,8 @@ class ScenarioMarket:
     """If offers follow plans: what stores expected before these were made."""
     revised_w: Powers = field(default_factory=dict)
     """In a market with a newer forecast: the powers of the stores that plans cannot move."""
+    refilled: frozenset[str] = frozenset()
+    """The stores that are to end the last interval with their first energy."""
     _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -210,7 +212,7 @@ class ScenarioMarket:
             parameters = self.parameters
             plans = parameters.planned if isinstance(parameters.planned, DayPlans) else None
             inputs = self.case.grid, self.intervals, parameters.stores, book_of or self.book, self.network_of
-            self._outlook.append(StoreOutlook(*inputs, parameters.rules, plans=plans, unplanned=self.unplanned))
+            self._outlook.append(StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned))
         return self._outlook[0]
 
     def region_days(self, first: int, count: int, known: ScenarioMarket | None = None) -> dict[str, RegionDay]:
@@ -249,14 +251,18 @@ class ScenarioMarket:
         `begin` gives each region its first state, and `update` adds to a forecast what has become known since.
         `levels` has the real energy in each store.
         """
-        horizon = slice(numbers.start, self._look_ahead(numbers).stop)
+        known = self.updated(range(numbers.start, self._look_ahead(numbers).stop), update, levels)
+        inputs = {region: begin(day) for region, day in self._looking_ahead(numbers.start, len(numbers), known).items()}
+        return planned_day(known.intervals[numbers.start :], inputs, self._cut_with, self.parameters.rules, say)
+
+    def updated(
+        self, numbers: range, update: Callable[[MarketInterval], MarketInterval], levels: Mapping[str, int]
+    ) -> ScenarioMarket:
+        """Return the market with a newer forecast of these intervals, given the real `levels` as they begin."""
         intervals = list(self.intervals)
-        intervals[horizon] = map(update, intervals[horizon])
+        intervals[numbers.start : numbers.stop] = (update(self.intervals[number]) for number in numbers)
         known = replace(self, intervals=tuple(intervals))
-        revised_w = self.outlook().revised_powers(range(horizon.start, horizon.stop), known.outlook(), levels)
-        inputs = self._looking_ahead(numbers.start, len(numbers), replace(known, revised_w=revised_w))
-        inputs = {region: begin(day) for region, day in inputs.items()}
-        return planned_day(intervals[horizon], inputs, self._cut_with, self.parameters.rules, say)
+        return replace(known, revised_w=self.outlook().revised_powers(numbers, known.outlook(), levels))
 
     def _look_ahead(self, day: range) -> range:
         hours = look_ahead_hours(self.case, self.look_ahead_h, has_stores=bool(self.outlook().followers))

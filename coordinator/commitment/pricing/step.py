@@ -219,7 +219,7 @@ def _own_result(
 ) -> Priced:
     alias, bids = site_aliases(day), bids_of(day)
     found = _own_positions(day, bids, disclosed)
-    every = [*networks[0].site_position]
+    every = [site for site in networks[0].site_position if all(site in rows.site_position for rows in networks)]
     whole_factors = [_whole(one.site_factors[:, [one.site_position[site] for site in every]]) for one in networks]
     prices = (
         (site, tuple(one.price(whole_factors[one.network][place]) for one in terms.intervals))

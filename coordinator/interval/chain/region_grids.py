@@ -18,7 +18,8 @@ from coordinator.ledger.machine.view import Records
 
 NAMES_MAX = 1024
 """The most changes that may be in force or planned at a time."""
-_PLANNED, _COUNT = b"grid/", b"grid_changes"
+PLANNED_KEY = b"grid/"
+_COUNT = b"grid_changes"
 _decoded = lru_cache(2 * NAMES_MAX)(Planned.decode)
 
 
@@ -35,7 +36,7 @@ class RegionGrids:
 
     def planned(self) -> tuple[Planned, ...]:
         """Return the stored changes, in the order of their announcement."""
-        return tuple(_decoded(value) for _, value in self.records.items(_PLANNED))
+        return tuple(_decoded(value) for _, value in self.records.items(PLANNED_KEY))
 
     def at(self, start_s: int) -> tuple[GridChange, ...]:
         """Return the changes in force in the interval that starts at this time."""
@@ -64,4 +65,4 @@ class RegionGrids:
 
 
 def _key(planned: Planned) -> bytes:
-    return _PLANNED + planned.announced.number.to_bytes(4, "big")
+    return PLANNED_KEY + planned.announced.number.to_bytes(4, "big")

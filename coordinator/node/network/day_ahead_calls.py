@@ -22,6 +22,7 @@ from coordinator.node.setup.errors import CallFailed, ServiceError
 _CONTENT_MAX = board.MESSAGE_MAX + 10_000
 _LOOK_S = 0.1
 _LOOK_MOST_S = 2.0
+_LEAVE_S = 10.0
 _NOT_AWAITED = "not_awaited"
 _T = TypeVar("_T")
 
@@ -115,8 +116,10 @@ class HubRounds:
 
     async def leave(self) -> None:
         """Tell the other regions not to wait. If the hub does not answer, its deadline has the same effect."""
-        with suppress(CallFailed):
-            await _submit(self._hub, board.LEAVE, Leave(self._day, self._region).encode())
+        with suppress(CallFailed, TimeoutError):
+            async with asyncio.timeout(_LEAVE_S):
+                if (rounds := await self._rounds()) and self._region in rounds.present:
+                    await _submit(self._hub, board.LEAVE, Leave(self._day, self._region).encode())
 
     async def _exchange(self, number: int, message: bytes) -> dict[str, bytes]:
         if len(message) > board.MESSAGE_MAX:
@@ -131,7 +134,7 @@ class HubRounds:
         heard = await self._messages(number) if rounds and self._region in rounds.present else {}
         if heard.get(self._region, message) != message:
             problem = "it has sent other messages about this day before, so its data has changed"
-            raise DayAheadRefused(f"region {self._region}: {problem}; run the command again to plan alone")
+            raise DayAheadRefused(f"region {self._region}: {problem}; plan again, which is then without the others")
         return heard | {self._region: message}
 
     async def _rounds(self) -> Rounds | None:
@@ -141,6 +144,14 @@ class HubRounds:
     async def _messages(self, number: int) -> dict[str, bytes]:
         view = await self._hub.view(board.PREFIX + round_key(self._day, number))
         return Board.of(view).messages(self._day, number)
+
+
+async def talk_alone(talk: Talk[_T]) -> _T:
+    """Return the result of a talk that no other region has joined. This needs no hub."""
+    end = await asyncio.to_thread(_step, talk, None)
+    assert isinstance(end, StopIteration), "a region sends no message to itself"
+    result: _T = end.value
+    return result
 
 
 def _step(talk: Talk[_T], heard: Mapping[str, bytes] | None) -> bytes | StopIteration:

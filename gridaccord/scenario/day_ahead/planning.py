@@ -29,9 +29,6 @@ from topology.regions import RegionCut
 from topology.validation import counted
 from topology.varying import Values, of_network
 
-_ROUNDING_W = 2000
-
-
 Results = Mapping[int, Mapping[str, tuple[int, float]]]
 """The market's dispatch of each resource in W, and its price per MWh, by the start of the interval."""
 
@@ -151,7 +148,7 @@ class PlannedDay:
     @property
     def misses(self) -> bool:
         """Whether the plans miss more than rounding explains."""
-        return self.missing_w > _ROUNDING_W
+        return next(iter(self.stage.planned.values())).misses
 
     @property
     def warnings(self) -> Iterator[str]:

@@ -37,7 +37,7 @@ _LARGE_WH = MILLION
 class StoreOutlook:
     """What the stores at `sites` expect in some intervals. `book_of` returns the offers of all other resources.
 
-    If time `goes_on` after the intervals, or if they have gaps, each store is to end with its first energy.
+    The stores named in `refilled` are to end with their first energy. If the intervals have gaps, all are.
     With `plans`, stores keep near these, and `unplanned` is the outlook from which the plans were made.
     """
 
@@ -47,7 +47,7 @@ class StoreOutlook:
     book_of: Callable[[int], OfferBook]
     network_of: Callable[[Grid], DcNetwork]
     rules: MarketRules
-    goes_on: bool = False
+    refilled: frozenset[str] = frozenset()
     plans: DayPlans | None = None
     unplanned: StoreOutlook | None = None
     _last_network: list[tuple[Values, DcNetwork]] = field(default_factory=list, init=False)
@@ -181,11 +181,11 @@ class StoreOutlook:
 
     @cached_property
     def _outlooks(self) -> list[Outlook]:
-        refills = self.goes_on or len(self._ends) > 1
+        refilled = self._columns if len(self._ends) > 1 else self.refilled
         guide = None if self.plans is None else self._guide
         duration_s = self.intervals[0].duration_s
         return [
-            Outlook(range(*ends), duration_s, self.period, self.followers, self.rules, guide, refills=refills)
+            Outlook(range(*ends), duration_s, self.period, self.followers, self.rules, guide, refilled=refilled)
             for ends in pairwise([0, *self._ends])
         ]
 

@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.cli.plan import _intervals
+from gridaccord.planning.forecast import Forecast
 from tests.gridaccord.simulation.stages import two_areas
 
 
@@ -15,5 +15,6 @@ from tests.gridaccord.simulation.stages import two_areas
 def test_a_day_from_midnight_ends_at_midnight(start, hours, count):
     frames = two_areas({"gas": ("north", 1, 9, 20)}, {"demand:north": [5] * 312})
     frames["series"].index = pd.date_range(start, periods=312, freq="5min", tz="Europe/Berlin")
-    day, _ = _intervals(ga.Study(frames).case, "forecast", frames["series"].index[0].isoformat(), hours)
-    assert len(day) == 12 * count
+    forecast = Forecast(ga.Study(frames).case, "forecast")
+    day = forecast.day_from(frames["series"].index[0].isoformat(), hours)
+    assert len(forecast.numbers(day)) == 12 * count

@@ -117,10 +117,11 @@ class DayAheadChecks:
     def _registered(self, region: str, day: PlannedDay, model: Unit | Store, before: State | Fraction | None) -> None:
         """Check that a plan rests on the owner's model, and begins where the day before has ended.
 
-        A priced plan may also begin in the state that the owner has registered.
+        A priced plan may also begin in the state that the owner has registered, and so may the stores of any plan.
         """
         wanted = day.registered.get(model.name)
-        before = None if day.planned.priced and wanted == model else before
+        is_free = day.planned.priced or (isinstance(model, Store) and day.rules.has(Rule.REGISTERED_LEVELS))
+        before = None if is_free and wanted == model else before
         if isinstance(wanted, Unit) and isinstance(model, Unit) and isinstance(before, State):
             wanted = begun(wanted, replace(before, power_w=model.before.power_w))
         if isinstance(wanted, Store) and isinstance(model, Store) and isinstance(before, Fraction):
