@@ -12,6 +12,7 @@ offering   submits offers for coming intervals
 controlled  a device whose power the gateway sets
 limiting   keeps the devices behind a connection within its limits
 dispatch   verifies instructions and limits, and sets the devices' power
+day_planning  plans each day by the clock
 plan       checks the configuration against the chain
 gateway    runs these parts side by side
 command    the command `gridaccord gateway`

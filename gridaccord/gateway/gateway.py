@@ -26,6 +26,7 @@ from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.connections import MeterConnection
 from gridaccord.gateway.alerts import Alerts
 from gridaccord.gateway.controlled import Controlled
+from gridaccord.gateway.day_planning import DayPlanning
 from gridaccord.gateway.dispatch import Dispatching, limits_of, order_of
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.limiting import Site
@@ -88,6 +89,9 @@ class Gateway:
         self._bidding = self._offering.bidding
         controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
         self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store, sites)
+        self._planning = settings.plan and DayPlanning(
+            settings.plan, folder, Home(home), self._calls, self._alerts, self._bidding
+        )
 
     def _meter(self, device: str, connection: MeterConnection, folder: Path) -> Meter | SigningMeter:
         if connection.public_key is not None:
@@ -116,6 +120,7 @@ class Gateway:
             self._offering.seal,
             self._follow,
             self._publish_alerts,
+            *([self._planning.plan] if self._planning else ()),
         )
         running = [asyncio.create_task(self._repeat(part)) for part in parts]
         self._log.info("started", meters=len(self._meters))
@@ -128,6 +133,8 @@ class Gateway:
             for task in (ending, *running):
                 task.cancel()
             await asyncio.gather(self._dispatching.stop(self._log), self._offering.stop(self._log))
+            if self._planning:
+                await self._planning.close()
             await self._calls.close()
             self._store.close()
             with suppress(OSError):  # The node then finds the gateway silent.

@@ -18,9 +18,12 @@ from gridaccord.gateway.adapters.connections import Control, MeterConnection
 from gridaccord.gateway.alerts import Alerts, when
 from gridaccord.gateway.bidding.bidding import Bidding
 from gridaccord.gateway.bidding.resource import offer_settings
+from gridaccord.gateway.day_planning import plan_lines
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.offering import checked_curve, next_open, offered_interval, own_resource
 from gridaccord.gateway.settings import DeviceSettings, GatewaySettings
+from gridaccord.planning.planner import planned_region
+from gridaccord.planning.timetable import Timetable
 from topology.region_files import read_region
 
 ALERT = "ALERT: "
@@ -58,6 +61,10 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
             raise ConfigurationError(
                 f"connections.{name}: its bus {bus} is in no feeder, and gets no limits; remove it"
             )
+    if settings.plan:
+        planned_region(home, settings.chain)
+        timetable = Timetable(settings.plan, ledger.parameters)
+        lines += plan_lines(timetable, home.settings.organization, None if is_start else folder)
     meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
     ledger.check_meter_names(meters, home.settings.organization)
     return lines + [f"{ALERT}{alert.text}" for alert in alerts.current]

@@ -12,6 +12,7 @@ from coordinator.node.setup.home import ChainName, File, Name, Strict
 from gridaccord.gateway.adapters.connections import Connection, Control, MeterConnection
 from gridaccord.gateway.adapters.sunspec import SunSpecSettings
 from gridaccord.gateway.bidding.keys import BiddingSettings
+from gridaccord.planning.timetable import PlanSettings
 
 
 class DeviceSettings(BiddingSettings):
@@ -84,9 +85,10 @@ class GatewaySettings(Strict):
     devices: dict[Name, DeviceSettings] = Field(default_factory=dict)
     connections: dict[Name, ConnectionSettings] = Field(default_factory=dict)
     """Each key is one of the resources at the connection."""
+    plan: PlanSettings | None = None
 
     @model_validator(mode="after")
     def _check_work(self) -> Self:
-        if not self.devices and not self.connections:
+        if not (self.devices or self.connections or self.plan):
             raise ValueError("the gateway has nothing to do; list a resource under `devices` or `connections`")
         return self

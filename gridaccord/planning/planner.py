@@ -29,6 +29,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
 from coordinator.interval.chain.region.books import GATE_KEY, PARAMETERS_PREFIX, PREFIX
 from coordinator.interval.party.own_grid import OwnGrid
+from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
 from coordinator.ledger.machine.versions import Rule
@@ -53,6 +54,7 @@ from gridaccord.planning.trade import expected_trades
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.day_ahead.reserves import counted_for
+from gridaccord.simulation.day.positions import with_strategies
 from topology.errors import suggestion
 from topology.validation import counted
 
@@ -270,8 +272,19 @@ class _Day:
         for unknown in (name for name in names_of(expected.assets) if name not in self._resources):
             remedy = "remove it from the forecast, or connect it first"
             raise ConfigurationError(f"region {expected.region} has no resource {unknown}; {remedy}")
-        assets = _only(expected.assets, self._owned)
-        assets = self._forecast.in_state(assets, first.of_units(assets))
+        reports = self._request.reports
+        stores = {store.name for store in expected.assets.stores}
+        if unplanned := sorted(stores & {*reports.available_w, *reports.strategies}):
+            self.warnings.append(counted("stores that have failed or have a strategy, and are not planned", unplanned))
+        assets = _only(expected.assets, self._owned.keys() - unplanned)
+        expected = replace(expected, assets=self._forecast.in_state(assets, first.of_units(assets)))
+
+        def ask(name: str, period: int, cost: Curve) -> Curve:
+            return reports.strategies[name](Interval(self._horizon[period].start_s, self._period_s), cost)
+
+        if self._request.forecast.is_priced and not self._request.resumes:
+            expected = with_strategies(expected, reports.strategies, ask)
+        assets = expected.assets
         if not Rule.PLANS_LOOK_AHEAD.applies(self._views.region):
             assets = with_refilled_stores(assets)
         bids, holders = offers_to_register(expected, self._owned)

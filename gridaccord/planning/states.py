@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 from actors.fleet.storage import UNITS_PER_WH, stored_after
 from coordinator.commitment.model import MILLION, Assets, State, Unit
+from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from gridaccord.planning.course import Course
 from gridaccord.planning.forecast import Forecast
@@ -26,6 +27,8 @@ class Reports:
 
     levels: Mapping[str, tuple[float, float]] = field(default_factory=dict)
     available_w: Mapping[str, int] = field(default_factory=dict)
+    strategies: Mapping[str, Callable[[Interval, Curve], Curve]] = field(default_factory=dict)
+    """Each turns a true cost into a day-ahead offer."""
 
 
 class FirstStates:
@@ -71,7 +74,7 @@ class FirstStates:
             return continued
         stated = self._carried(row, self._forecast_s, initial_wh)
         if abs(stated - continued) > _NOTABLE_SHARE * row.max_mwh * MILLION * UNITS_PER_WH:
-            stated_mwh, continued_mwh = (f"{level / UNITS_PER_WH / MILLION:g} MWh" for level in (stated, continued))
+            stated_mwh, continued_mwh = (f"{level / UNITS_PER_WH / MILLION:,.3f} MWh" for level in (stated, continued))
             self.warnings.append(
                 f"{name} begins with {stated_mwh}, by `initial_mwh`; the day before would leave {continued_mwh}"
                 if initial_wh

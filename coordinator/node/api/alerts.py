@@ -11,9 +11,10 @@ from pathlib import Path
 
 from cryptography import x509
 
+from coordinator.day_ahead.books import DayAhead
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.statements.topics import ALONE
+from coordinator.interval.statements.topics import ALONE, Interval
 from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.registry import protocol
 from coordinator.node.api.money import money_of
@@ -31,6 +32,8 @@ BLOCKED_BLOCKS = 100
 """A transaction that waits for more than this many blocks counts as blocked."""
 _CLEARING_S = 60
 """A schedule is overdue if it is still missing this many seconds after the start of its interval."""
+_UNPLANNED_S = 7 * 86_400
+"""A region without a plan for this long has given up planning."""
 _METERS_NAMED = 5
 FREE_BYTES = 2 * 2**30
 """With less free space, the node warns that the disk is almost full."""
@@ -66,6 +69,7 @@ class Kind(enum.StrEnum):
     STRATEGY = "strategy"
     OFFERS = "offers"
     PLANNING = "planning"
+    MISSED_PLAN = "missed_plan"
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +179,16 @@ def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[tuple[Kind, s
         yield Kind.BLOCKED, f"has not included a transaction that arrived at height {since:,}: {remedy}"
     if host.genesis.has_module(INTERVALS):
         yield from _of_market(RegionIntervals.of(state.view), now)
+        yield from _of_plans(DayAhead.of(state.view).days(), RegionIntervals.of(state.view).gate)
+
+
+def _of_plans(days: Collection[Interval], gate: Interval | None) -> Iterator[tuple[Kind, str]]:
+    """Yield an alert if the last closed gate has no plan, although the region has planned in the week before."""
+    ends_s = [day.end_s for day in days if gate and day.start_s <= gate.start_s]
+    if gate and ends_s and 0 <= gate.start_s - max(ends_s) < _UNPLANNED_S:
+        since = datetime.datetime.fromtimestamp(max(ends_s), datetime.UTC).isoformat()
+        remedy = "check the operator's gateway and its forecast, or run `gridaccord plan` for the rest of the day"
+        yield Kind.MISSED_PLAN, f"has had no day-ahead plan since {since}: {remedy}"
 
 
 def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[tuple[Kind, str]]:
