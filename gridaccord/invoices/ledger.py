@@ -301,6 +301,8 @@ def is_served(folder: Path) -> bool:
 
 async def folder_lock(folder: Path) -> ExitStack:
     """Lock a folder against other commands. Wait a few seconds for one that runs."""
+    if (folder / OWN_LEDGER / SUPPLIER / "node.yaml.needs-restore").exists():
+        raise InvoiceError(f"{folder} is a backup; make a folder from it with `gridaccord restore`")
     deadline, stack = time.monotonic() + _LOCK_WAIT_S, ExitStack()
     while True:
         try:
