@@ -22,7 +22,7 @@ blocks (`proofs.ProvenEvent`), so anyone can relay these events.
                    - All participants are active, and none is frozen (see H2).
                    - D is neither too near nor too far in the future.
                    - The legs of each asset sum to 0.
-                   - Each debited region has enough collateral.
+                   - Each debited region has enough collateral, unless it only refills its own collateral account.
                    - The same OPEN has not been accepted before.
                    - For a payment, every debited region lists the submitter as trusted.
                    - Neither the hub nor the submitter has too many unclosed settlements.

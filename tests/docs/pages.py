@@ -79,7 +79,7 @@ _MEASURED = re.compile(
     r"""\b[0-9a-f]{12,}\b                   # digests and keys
     | \d{4}-\d\d-\d\d\ \d\d:\d\d:\d\d       # times of blocks
     | \d[\d.,]*e-\d+ | worst\ \S+           # roundings
-    | ^\d+/\d+ | (?<=height\ )[\d,]+ | (?<=view\ )[\d,]+ | (?<=epoch\ )\d+
+    | ^\d+/\d+ | (?<=height\ )[\d,]+ | (?<=view\ )[\d,]+ | (?<=epoch\ )\d+ | (?<=reference\ )\w+-\d+
     | [\d.,]+(?=\ (?:s|ms|blocks|readings)\b) | [\d.,]+(?=/s)
     | (?<=transactions\ )[\d,]+ | (?<=certificates\ )[\d,]+ | (?<=seconds\ )[\d.]+
     """,

@@ -13,10 +13,11 @@ from coordinator.escrow.ledger.handlers import NewRegion, RegionChange
 from coordinator.interval.statements.decisions import Agreed, Computed, Transfer
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
+from coordinator.market.tree.layout import TOP
 from coordinator.treasury.balances import DAY_MS, balances_micro
 from coordinator.treasury.bank import ISSUER, BankPayment
 from coordinator.treasury.cover import region_covers
-from gridaccord.cli.accounts.bank import _micro
+from gridaccord.cli.accounts.bank import _micro, _on_chain
 from gridaccord.cli.accounts.statement import Statement, read_statement
 from gridaccord.results.checks.money import MoneyChecks
 from gridaccord.results.errors import RunError
@@ -26,6 +27,8 @@ from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
 from tests.coordinator.interval.test_interval_claims import net_without, neutral, repay
 from tests.coordinator.interval.test_interval_hub import NAMES, ROOT, Net
 from tests.coordinator.interval.test_interval_region import region
+from tests.coordinator.interval.tree.support import TreeNet
+from tests.coordinator.interval.tree.test_agreement import TREE, ring
 from tests.coordinator.treasury.support import EUR, confirm, signal, stored, with_treasury
 
 LIMIT = 3 * COLLATERAL
@@ -151,6 +154,22 @@ def test_owners_settle_with_the_issuer(issuer: str, signers: tuple[str, ...], tm
     assert confirm(chain, paid_in, *signers) == confirm(chain, paid_out, "alice") == ""
     assert balance(chain.state.view, "bob", "EUR") == balance(chain.state.view, "alice", "EUR") == 0
     assert not read_statement(stored(chain, tmp_path), None, day).to_pay
+
+
+@pytest.mark.slow
+def test_the_statements_of_a_tree_clear_every_level(tmp_path: Path) -> None:
+    tree = TreeNet(ring(), TREE)
+    tree.run()
+    groups = tree.tree.groups.keys() - {TOP}
+    assert all(abs(tree.neutral(name)) > EUR for name in groups)
+    ledgers = {name: stored(with_treasury(tree.chains[name]), tmp_path) for name in tree.tree.groups}
+    for ledger in ledgers.values():
+        for line in read_statement(ledger).to_pay:
+            named = BankPayment(line.payer, line.payee, line.reference, line.asset, line.amount_micro)
+            chain, payment = _on_chain(ledgers, named)
+            assert confirm(tree.chains[chain.name], payment) == ""
+    left = [amount for name in ledgers for amount in balances_micro(tree.chains[name].state.view).values()]
+    assert max(map(abs, (*left, *map(tree.neutral, groups)))) < EUR // 20
 
 
 def test_version_3_has_no_bank_payments_and_no_closings(tmp_path: Path) -> None:

@@ -20,6 +20,8 @@ from gridaccord.cli import app
 from gridaccord.web.operators import _node
 from tests.coordinator.node.consortium_harness import WITHIN_S
 from tests.coordinator.treasury.support import EUR
+from tests.gridaccord.web.browser import opened_browser
+from tests.gridaccord.web.support import TOKEN, serving
 
 pytestmark = pytest.mark.slow
 GRID = {
@@ -86,6 +88,16 @@ def record(home: Path, payer: str, payee: str, reference: str, code: int = 0) ->
     return run("bank", "record", home, *options, code=code)
 
 
+def trade(folder: Path, hour: int) -> None:
+    """Let the town import for 20 EUR, and wait until all chains have booked this."""
+    interval = {"start_s": 1_893_456_000 + 3600 * hour, "duration_s": 3600}
+    for region, owner in OWNERS.items():
+        offers = json.dumps(interval | {"offers": [OFFERS[region]]})
+        run("submit", folder / owner, "interval_offers", offers, "--chain", region)
+        run("submit", folder / owner, "interval_target", json.dumps(interval), "--chain", region)
+    until(lambda: all(len(to_pay(folder / owner)) == 2 for owner in OWNERS.values()))
+
+
 def check_debts_are_shown(town: Path, upland: Path) -> None:
     status = run("status", town)
     assert "region town has 20.00 EUR left under its limit of 40.00, and is not coupled without 30.00" in status
@@ -118,12 +130,7 @@ def test_a_town_that_pays_its_statements_imports_three_times_its_limit(folder: P
     circle = ((town, "town:alpha", "town"), (upland, "town", "upland"), (upland, "upland", "upland:beta"))
     assert "each coupling needs 30.00" in run("status", town), "one interval can use up this limit"
     for hour in range(6):
-        interval = {"start_s": 1_893_456_000 + 3600 * hour, "duration_s": 3600}
-        for region, owner in OWNERS.items():
-            offers = json.dumps(interval | {"offers": [OFFERS[region]]})
-            run("submit", folder / owner, "interval_offers", offers, "--chain", region)
-            run("submit", folder / owner, "interval_target", json.dumps(interval), "--chain", region)
-        until(lambda: len(to_pay(town)) == len(to_pay(upland)) == 2)
+        trade(folder, hour)
         if hour == 0:
             check_debts_are_shown(town, upland)
         for home, payer, payee in circle:
@@ -134,5 +141,27 @@ def test_a_town_that_pays_its_statements_imports_three_times_its_limit(folder: P
         until(lambda: not to_pay(town) and not to_pay(upland))
     assert "town owes only 0.00 EUR" in record(upland, "town", "upland", "another reference", code=1)
     assert "alpha has 15.00 EUR, 15.00 free" in run("status", town)
+    for home in (town, upland):
+        run("report", home, "--quiet")
     for ledger in (town / "chains/hub", town / "chains/town", upland / "chains/upland"):
         run("audit", ledger, "--quiet")
+
+
+def test_the_operator_sees_the_debts(folder: Path) -> None:
+    trade(folder, 0)
+    with opened_browser(folder.parent / "profile") as browser, serving(folder / "alpha") as served:
+        browser.open(f"{served.url}/operator#{TOKEN}")
+        assert "low 20.00 0.00 20.00 40.00" in " ".join(browser.wait_for("#collateral", "town").split())
+        assert "low 0.00 5.00 0.00" in " ".join(browser.text("#accounts").split())
+        assert "gridaccord bank record" in browser.text("#alerts")
+        assert browser.errors == []
+
+
+def test_an_owner_without_a_seat_gets_its_deposit_back(folder: Path) -> None:
+    options = ("--amount", "7.50", "--reference", "deposit", "--deposit")
+    run("bank", "record", folder / "alpha", "--from", "town:beta", "--to", "town", *options)
+    assert not to_pay(folder / "alpha")
+    for result in ("recorded", "already_recorded"):
+        answer = run("bank", "record", folder / "beta", "--from", "town", "--to", "town:beta", *options, "--json")
+        assert json.loads(answer)["result"] == result
+    assert "no account" in run("prove", folder / "alpha", "account", "beta", "EUR", "--chain", "town", code=1)

@@ -8,14 +8,21 @@ import random
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from coordinator.economy.contracts.books import id_of
-from gridaccord.cli.proofs.provable import KINDS
+from coordinator.interval.statements.topics import Step, Topic
+from coordinator.ledger.storage.store import Store
+from gridaccord.cli.proofs.provable import KINDS, prove_from, sentence_of
 from gridaccord.web import verify
+from protos.gridaccord.v1 import ledger_pb2 as pb
+from tests.coordinator.interval.test_interval_region import FIRST, state
+from tests.coordinator.interval.test_sealing import OPENING_S, opened, seal, sealing_region
+from tests.coordinator.treasury.support import EUR, stored, with_treasury
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_prove import changed, paid, proofs  # noqa: F401
 from tests.gridaccord.web.browser import Browser
@@ -98,6 +105,20 @@ def test_the_file_accepts_every_kind(texts: list[str]) -> None:
 def test_the_browser_accepts_every_kind(texts: list[str], page: Browser) -> None:
     for text in texts:
         assert in_browser(page, text) == json.loads(text)["statement"]
+
+
+@pytest.mark.parametrize("credit", [0, 30])
+def test_all_verifiers_show_unpaid_bills(credit: int, page: Browser, tmp_path: Path) -> None:
+    chain = with_treasury(replace(sealing_region(80 * EUR, version=4), real=True))
+    assert seal(chain, "bob", opened(chain, "bob")) == state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    limit = pb.CreditLimit(owner="bob", asset="EUR", limit=credit * EUR)
+    assert chain.block(("credit_limit", limit.SerializeToString())) == [""]
+    for _ in range(OPENING_S):
+        chain.block()
+    with Store.open(stored(chain, tmp_path).path, read_only=True) as store:
+        proof = prove_from(store, "account", ("bob", "EUR"), chain.scheme)
+    assert f"unpaid bills of {80 - credit}.00 EUR" in sentence_of(proof, chain.scheme)
+    assert verify.verify(proof.to_json().encode()) == in_browser(page, proof.to_json()) == proof.statement
 
 
 def test_the_file_refuses_changed_proofs(mutants: list[str]) -> None:
