@@ -146,6 +146,9 @@ class Combination:
         _forget_energy(course, _within(times_s, following_s(course), spans))
         is_kept = ~is_within & ~_within(times_s, times_s, register_spans)
         is_needed = (course["energy_wh"] >= 0) & (is_kept | np.roll(is_kept, -1) | ~_joins_registers(course))
+        is_end_of_intervals = is_within & ((course["before_wh"] < 0) | (course["after_wh"] < 0))
+        course["after_wh"][is_end_of_intervals & ~is_needed] = UNKNOWN
+        course["before_wh"][is_end_of_intervals & ~np.roll(is_needed, 1)] = UNKNOWN
         self._remove(is_within & ~is_needed & ~np.roll(is_needed, 1))
 
     def _remove(self, is_removed: BoolArray) -> None:
@@ -156,6 +159,9 @@ class Combination:
 
     def _add_registers(self, sources: Sequence[Source]) -> None:
         self.used = [source.series for source in sources if self._continues(source, sources)]
+        for series in (source.series for source in sources if source.series not in self.used):
+            was_used = (values_in(self.course, series) == series.energy_wh) | series.estimated
+            self._remove(np.isin(self.course["at_s"], series.end_s[1:][was_used[1:]]))
         for series in self.used:
             self._put_registers(only(series, ~series.estimated), 0)
         for series in self.used:
@@ -166,9 +172,16 @@ class Combination:
             self._put_marks(_register_marks([at_s], [old_wh], [new_wh]))
         self._put_marks(recorded_course(self._life, np.zeros(0, np.int64), np.zeros(0, np.int64)))
         self._drop_falls()
+        self._join_registers()
+
+    def _join_registers(self) -> None:
+        """Set the energy next to each register of the files and of the log."""
         course = self.course
+        events_s = np.array([*self._life.by_time], np.int64)
+        is_stated = np.isin(course["at_s"], np.concatenate([events_s, *(series.end_s for series in self.used)]))
         increases_wh = self._increases_wh()
         is_open = _joins_registers(course) & (course["energy_wh"] < 0) & (increases_wh >= 0)
+        is_open &= is_stated | np.roll(is_stated, -1)
         is_substitute = (course["flags"] & SUBSTITUTE_REGISTER) > 0
         course["energy_wh"][is_open] = increases_wh[is_open]
         course["flags"][is_open & (is_substitute | np.roll(is_substitute, -1))] |= SUBSTITUTE_ENERGY
