@@ -142,9 +142,9 @@ class Combination:
             return
         course = self.course
         times_s = course["at_s"]
-        is_within = _within(times_s, times_s, spans)
-        _forget_energy(course, _within(times_s, following_s(course), spans))
-        is_kept = ~is_within & ~_within(times_s, times_s, register_spans)
+        is_within = _within(times_s, spans)
+        _forget_energy(course, is_within & np.roll(is_within, -1))
+        is_kept = ~is_within & ~_within(times_s, register_spans)
         is_needed = (course["energy_wh"] >= 0) & (is_kept | np.roll(is_kept, -1) | ~_joins_registers(course))
         is_end_of_intervals = is_within & ((course["before_wh"] < 0) | (course["after_wh"] < 0))
         course["after_wh"][is_end_of_intervals & ~is_needed] = UNKNOWN
@@ -345,10 +345,10 @@ def _joins_registers(course: Course) -> BoolArray:
     return np.logical_and(course["after_wh"] >= 0, np.append(course["before_wh"], UNKNOWN)[1:] >= 0)
 
 
-def _within(from_s: IntArray, until_s: IntArray, spans: Sequence[Span]) -> BoolArray:
-    is_within = np.zeros(len(from_s), np.bool_)
+def _within(times_s: IntArray, spans: Sequence[Span]) -> BoolArray:
+    is_within = np.zeros(len(times_s), np.bool_)
     for first_s, last_s in spans:
-        is_within[np.searchsorted(from_s, first_s) : np.searchsorted(until_s, last_s, "right")] = True
+        is_within[np.searchsorted(times_s, first_s) : np.searchsorted(times_s, last_s, "right")] = True
     return is_within
 
 

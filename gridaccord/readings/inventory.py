@@ -147,7 +147,7 @@ class Inventory:
             is_settled = self._saved["height"] <= height and self._saved["logs"].get(device, 0) == log_size(device)
             is_settled &= not taken_back[device] and device not in self._saved["unfinished"]
             from_s = min((part.span[0] for part in new.values()), default=FOREVER_S)
-            is_mixed = len({part.kind for part in parts.values()}) > 1
+            is_mixed = len({part.kind for part in (*parts.values(), *before[device].values())}) > 1
             if is_settled and not new:
                 continue
             if (
