@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from itertools import groupby, pairwise
+from random import Random
 from types import SimpleNamespace
 
 import numpy as np
@@ -193,6 +194,35 @@ def test_without_a_plan_units_serve_the_day_from_their_registered_models(town, s
     assert engine_w[:4] == [0] * 4
     assert min(engine_w[5:8]) >= 600_000
     check_engine(engine_w)
+
+
+def test_a_plan_without_prices_keeps_its_store_and_releases_a_failed_unit(town, study):
+    town.set_plan(replace(study.plan, priced=None))
+    town.start(DEVICES | {"unit-engine": {"offer": {}, "in_service": {"csv": {"file": "ok.csv"}}}})
+    town.report("ok.csv", 0)
+    (planned_w,) = study.plan.plan.stores
+    assert [town.clear()["storage-bat"] for _ in range(4)] == pytest.approx(planned_w[:4], abs=2)
+    with town.bidding.market(town.interval) as market:
+        assert town.bidding.to_release(market) == ["unit-engine"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(20))
+def test_random_demand_levels_and_restarts_break_no_rule_of_a_unit(planned, seed):
+    random = Random(seed)
+    (planned.folder / "load.csv").write_text(hourly(-round(random.uniform(0.3, 4), 3) for _ in range(24)))
+    steps = [{"power_w": 5_000_000, "price_per_mwh": price} for price in (-10, 1000)]
+    devices = DEVICES | {"storage-bat": BATTERY, "unit-solar": {"offer": {"fixed_w": -5_000_000, "steps": steps}}}
+    engine_w = []
+    for hour in range(24):
+        if not hour or random.random() < 0.2:
+            planned.start(devices)
+        planned.report("level.csv", random.choice([0, 100, random.randrange(100)]))
+        engine_w.append(planned.clear()["unit-engine"])
+        assert planned.alerts.keys() <= {"unit-engine.minimum"}
+    running_w = [max(power_w, 600_000) if power_w > 64 else 0 for power_w in engine_w]
+    assert all(abs(later - earlier) <= 800_008 for earlier, later in pairwise(running_w))
+    assert "010" not in "".join(str(int(power_w > 0)) for power_w in running_w)
 
 
 def test_a_battery_offers_what_the_running_schedule_will_leave_of_its_level(town):

@@ -67,7 +67,10 @@ class Pilot:
         write_files(folder / "grid", GRID)
         (folder / "consortium.yaml").write_text(json.dumps(consortium))
         succeed("init", folder / "consortium.yaml", "-o", folder / "nodes")
-        self.spawn("node", *SERVE, self.home)
+        self.start_node()
+
+    def start_node(self):
+        self.node = self.spawn("node", *SERVE, self.home)
         succeed("status", self.home, "--wait")
 
     def spawn(self, name, *arguments):
@@ -113,6 +116,14 @@ def test_a_solar_park_behind_a_full_line_is_curtailed_at_its_own_price(pilot):
     (pilot.folder / "sun.csv").write_text(hourly([0.6, 0]))
     pilot.start_gateway({"unit-solar": {"offer": {"forecast": "sun.csv"}}})
     assert pilot.bills("unit-solar")["unit-solar"] == pytest.approx((0.5, 0), abs=1e-4)
+
+
+def test_sealed_offers_count_although_the_node_was_killed(pilot):
+    pilot.start_gateway({"load-square": {"offer": {"fixed_w": -36_000}}})
+    pilot.node.kill()
+    pilot.node.wait()
+    pilot.start_node()
+    assert pilot.bills("load-square")["load-square"] == pytest.approx((-0.036, 50))
 
 
 def test_offers_that_were_sealed_before_the_plan_are_replaced_and_follow_it(pilot):
