@@ -1,10 +1,11 @@
 """How long do the invoices of a month take, and are they right?
 
-    python -m benchmarks.invoices [--houses 1000] [--earlier TREE] [--peer PYTHON]
+    python -m benchmarks.invoices [--houses 1000] [--earlier TREE] [--peer PYTHON] [--release TREE] [--year]
 
 `gridaccord invoice` runs as a process on a new folder with quarter-hourly files: first for a tenth of the houses, then
 for all. `--earlier` names the source tree of another release, which only reads the same files. `--peer` names a Python
-with the package `openenergyid`, whose fixed keys are compared with ours.
+with the package `openenergyid`, whose fixed keys are compared with ours. `--release` names the tree of release 0.4.0 or
+later, which invoices the same street. `--year` invoices twelve months of a tenth of the houses. No PDFs are written.
 """
 
 from __future__ import annotations
@@ -16,17 +17,20 @@ import sys
 import tempfile
 import time
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import numpy as np
 import typer
 
 from benchmarks.cases import Criterion, conclude, progress
 from benchmarks.processes import ROOT, environment
-from benchmarks.street import Street
+from benchmarks.street import TARIFFS, Street
 from coordinator.economy.supply.sharing import share
 
 _MONTH, _MOST_MB, _MOST_OF_READING, _MOST_OF_TENTH = "2025-10", 2000, 5, 12
+_MOST_OF_RELEASE = 1.2
+_MOST_OF_FIRST = 1.5
+_WITHOUT_PDF = TARIFFS + "pages: {pdf: false}\n"
 _READ = """
 import sys, pathlib
 from gridaccord.meter_files.reader import read_meter_file
@@ -44,8 +48,14 @@ json.dump([bought.values.tolist(), sold.values.tolist()], sys.stdout)
 """
 
 
-def _timed(command: list[str], folder: Path) -> tuple[float, float, bytes]:
-    """Run a command. Return its seconds, its peak memory in MB, and its output."""
+class _Timed(NamedTuple):
+    seconds: float
+    cpu_s: float
+    peak_mb: float
+    output: bytes
+
+
+def _timed(command: list[str], folder: Path) -> _Timed:
     started = time.monotonic()
     with tempfile.TemporaryFile() as output:
         with subprocess.Popen(
@@ -55,21 +65,59 @@ def _timed(command: list[str], folder: Path) -> tuple[float, float, bytes]:
         if status:
             raise RuntimeError(f"{command[1:4]} has failed")
         output.seek(0)
-        print(f"{time.monotonic() - started:.1f} s, of which CPU {usage.ru_utime + usage.ru_stime:.1f} s")
-        return time.monotonic() - started, usage.ru_maxrss * 1024 / 1e6, output.read()
+        seconds = time.monotonic() - started
+        cpu_s = usage.ru_utime + usage.ru_stime
+        print(f"{seconds:.1f} s, of which CPU {cpu_s:.1f} s")
+        return _Timed(seconds, cpu_s, usage.ru_maxrss * 1024 / 1e6, output.read())
 
 
-def measure(folder: Path, houses: int) -> tuple[float, list[Criterion]]:
-    """Invoice a new street. Return the seconds, and the verdicts on totals and memory."""
+def _invoice(folder: Path, month: str, tree: Path = ROOT) -> _Timed:
+    arguments = ["invoice", str(folder), "--month", month, "--json", "--quiet"]
+    return _timed([sys.executable, "-m", "gridaccord.cli", *arguments], tree)
+
+
+def _ratio(name: str, cpu_s: float, other_s: float, most: float) -> Criterion:
+    detail = f"CPU {cpu_s:.1f} s against {other_s:.1f} s: {cpu_s / other_s:.2f} times"
+    return Criterion(name.format(f"at most {most} times as long"), cpu_s <= most * other_s, detail)
+
+
+def measure_year(folder: Path, houses: int) -> Criterion:
+    """Invoice twelve months in turn. Each adds its own files."""
+    street = Street.draw("2025-01", houses, seed=1, months=12)
+    (folder / "meters").mkdir(parents=True)
+    (folder / "tariffs.yaml").write_text(_WITHOUT_PDF, encoding="utf-8")
+    street.write_customers(folder)
+    months = [f"{at:%Y-%m}" for at in street.times[:-1]]
+    runs = []
+    for month in sorted({*months}):
+        progress(f"invoicing {month} for {houses:,} houses")
+        for house in range(houses):
+            street.write_meter(folder, house, slice(months.index(month), months.index(month) + months.count(month)))
+            (folder / f"meters/M{house + 1}.csv").rename(folder / f"meters/M{house + 1}_{month}.csv")
+        runs.append(_invoice(folder, month))
+    return _ratio("the twelfth month takes {} as the first", runs[-1].cpu_s, runs[0].cpu_s, _MOST_OF_FIRST)
+
+
+def measure(folder: Path, houses: int, release: Path | None = None) -> tuple[float, list[Criterion]]:
+    """Invoice a new street. Return the seconds, and the verdicts on totals, memory and the other release."""
     street = Street.draw(_MONTH, houses, seed=1)
     street.write(folder)
     progress(f"invoicing {houses:,} houses")
-    arguments = ["invoice", str(folder), "--month", _MONTH, "--json", "--quiet"]
-    seconds, peak_mb, output = _timed([sys.executable, "-m", "gridaccord.cli", *arguments], ROOT)
+    (folder / "tariffs.yaml").write_text(_WITHOUT_PDF, encoding="utf-8")
+    seconds, cpu_s, peak_mb, output = _invoice(folder, _MONTH)
+    compared = []
+    if release is not None:
+        progress("invoicing them with the other release")
+        street.write(folder / "release")
+        other_s = _invoice(folder / "release", _MONTH, release.resolve()).cpu_s
+        compared.append(
+            _ratio(f"{houses:,} houses take {{}} as in the other release", cpu_s, other_s, _MOST_OF_RELEASE)
+        )
     found, right = {one["customer"]: one["total"] for one in json.loads(output)["invoices"]}, street.totals(_MONTH)
     cents = [round(100 * abs(found[customer] - total)) for customer, total in right.items()]
     detail = f"{cents.count(0):,} of {len(cents):,} are exact, and the worst is off by {max(cents)} cents"
     return seconds, [
+        *compared,
         Criterion(f"{houses:,} houses are right within 2 cents", max(cents) <= 2 and len(found) == len(right), detail),
         Criterion(f"{houses:,} houses need under {_MOST_MB:,} MB", peak_mb < _MOST_MB, f"{peak_mb:.0f} MB"),
     ]
@@ -99,14 +147,22 @@ def main(
     houses: Annotated[int, typer.Option(min=20)] = 1000,
     earlier: Annotated[Path | None, typer.Option(exists=True, help="The source tree of an earlier release.")] = None,
     peer: Annotated[Path | None, typer.Option(exists=True, help="A Python that has openenergyid.")] = None,
+    release: Annotated[
+        Path | None, typer.Option(exists=True, help="The source tree of a release with invoices.")
+    ] = None,
+    year: Annotated[bool, typer.Option("--year", help="Also compare a twelfth month with the first.")] = False,
 ) -> None:
     """Measure the time and memory of a month's invoices."""
     criteria = [] if peer is None else [compare_keys(peer)]
     with tempfile.TemporaryDirectory() as folder:
-        (few_s, few), (all_s, many) = (measure(Path(folder, str(count)), count) for count in (houses // 10, houses))
+        (few_s, few), (all_s, many) = (
+            measure(Path(folder, str(count)), count, release) for count in (houses // 10, houses)
+        )
         growth = f"{all_s:.0f} s for {houses:,}, {few_s:.0f} s for {houses // 10:,}: {all_s / few_s:.1f} times"
         name = f"ten times the houses take at most {_MOST_OF_TENTH} times as long"
         criteria += [*few, *many, Criterion(name, all_s <= _MOST_OF_TENTH * few_s, growth)]
+        if year:
+            criteria.append(measure_year(Path(folder, "year"), houses // 10))
         if earlier is not None:
             progress("reading the files with the earlier release")
             read_s = _timed([sys.executable, "-c", _READ, str(Path(folder, str(houses), "meters"))], earlier)[0]

@@ -19,7 +19,7 @@ from gridaccord.sweep.columns import row_of
 from gridaccord.sweep.combinations import read_sweep
 from gridaccord.sweep.market_day import run_day
 from gridaccord_base.release import release
-from tests.gridaccord.invoices.support import assert_books_add_up, invoice
+from tests.gridaccord.invoices.support import assert_books_add_up, edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
 from tests.releases.stored import MEMBERS, contents, equip, read_json, restore_keys
@@ -100,10 +100,30 @@ def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4):
     printed = invoice(folder, "2025-07").json
     released = read_json("printed.json")["invoice"]
     assert keys(printed) >= keys(released)
-    for key in ("number", "customer", "lines", "total"):
+    for key in ("number", "customer", "total"):
         assert [row[key] for row in printed["invoices"]] == [row[key] for row in released["invoices"]]
+    for row, old in zip(printed["invoices"], released["invoices"], strict=True):
+        assert all(line.items() >= old_line.items() for line, old_line in zip(row["lines"], old["lines"], strict=True))
+    assert not printed["warnings"]
     assert [row["number"] for row in printed["invoices"]] == [7, 8, 9, 10, 11]
     assert contents(folder / "invoices/2025-06") == june
+    assert_books_add_up(folder)
+
+
+@pytest.mark.slow
+def test_an_invoice_folder_takes_new_tariffs_without_a_credit_note(since_0_4):
+    folder = since_0_4 / "street"
+    restore_keys(folder / "ledger/supplier")
+    shutil.copytree("inputs/street", folder, dirs_exist_ok=True)
+    levy = "    components: [{name: Levy, per_month: 5, from: 2025-07-01}]\n"
+    edit(folder / "tariffs.yaml", "communities:", f"{levy}communities:")
+    with_levy = {
+        row["customer"]: round(row["total"] + 6, 2) for row in read_json("printed.json")["invoice"]["invoices"]
+    }
+    for options in (["--preview"], []):
+        july = invoice(folder, "2025-07", *options)
+        assert (totals(july), july.json["warnings"]) == (with_levy, [])
+    assert not invoice(folder, "2025-06").json["credit_notes"]
     assert_books_add_up(folder)
 
 

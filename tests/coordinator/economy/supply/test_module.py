@@ -6,8 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.economy.supply import module
 from coordinator.economy.supply.books import ACCOUNT, PREFIX, SupplyBooks, key_of
+from coordinator.economy.supply.courses import Amendment, blank_marks
 from coordinator.economy.supply.module import SUPPLY, Confirmed, Connections, Payments, Shares
 from coordinator.economy.supply.pricing import Quantity, Usage
 from coordinator.economy.supply.records import (
@@ -25,6 +27,7 @@ from coordinator.economy.supply.records import (
 from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries, Rate, SharingKey, Tariff, constant
 from coordinator.economy.terms import Offset
 from coordinator.ledger.errors import BooksBroken
+from coordinator.ledger.formats.records import Device
 from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.registry import add_participant
@@ -77,6 +80,22 @@ def test_only_a_quorum_with_the_same_energy_issues_an_invoice(chain):
     assert [line.amount for line in invoice.lines] == [31_020_000, -110_000], "halves are rounded away from zero"
     assert (invoice.vat, invoice.total) == (6_200_000, 37_110_000)
     assert chain.connect(SUPPLY_OF_C1) == ""
+
+
+def test_only_a_meters_owner_amends_it_and_numbers_never_go_back(chain):
+    amendments = module.Amendments((Amendment("M1.withdrawn", FROM_S, blank_marks([FROM_S]).tobytes()),))
+    view = chain.state.view
+    view.put(Device.key("M1.withdrawn"), Device("alice", "alice", bytes(32)).encode())
+    chain.state = replace(chain.state, tree=view.tree)
+    assert [chain.send("amendments", amendments, signer) for signer in ("bob", "alice")] == ["not_owner", ""]
+    assert [chain.send("skip_numbers", module.UsedNumbers(last)) for last in (7, 6, 2**32)] == ["", *["bad_number"] * 2]
+    chain.send("invoice_month", MONTH)
+    assert chain.send("amendments", amendments) == "busy"
+    chain.confirm(1000)
+    assert [invoice.number for invoice in chain.books.invoices("alice")] == [8]
+    for marks in (b"x", blank_marks([FROM_S - 1]).tobytes(), blank_marks([FROM_S + 1, FROM_S]).tobytes()):
+        with pytest.raises(DecodeError):
+            Amendment.decode(Amendment("M1.withdrawn", FROM_S, marks).encode())
 
 
 def test_a_correction_is_a_credit_note_and_a_new_invoice(chain):
