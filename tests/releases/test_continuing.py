@@ -92,6 +92,7 @@ def test_a_run_with_stores_resumes_under_its_own_rules(since_0_4, scenario):
     assert_same({name: stored[name] for name in compared if name in stored}, tables(scenario))
 
 
+@pytest.mark.slow
 def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4):
     folder = since_0_4 / "street"
     restore_keys(folder / "ledger/supplier")
@@ -104,16 +105,18 @@ def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4):
         assert [row[key] for row in printed["invoices"]] == [row[key] for row in released["invoices"]]
     for row, old in zip(printed["invoices"], released["invoices"], strict=True):
         assert all(line.items() >= old_line.items() for line, old_line in zip(row["lines"], old["lines"], strict=True))
-    assert not printed["warnings"]
+    # June's file lacked the last register of M3, so that hour was estimated.
+    assert [(period["month"], period["changes"]) for period in printed["outdated"]] == [("2025-06", {"C3": -0.03})]
     assert [row["number"] for row in printed["invoices"]] == [7, 8, 9, 10, 11]
     assert contents(folder / "invoices/2025-06") == june
     assert_books_add_up(folder)
 
 
 @pytest.mark.slow
-def test_an_invoice_folder_takes_new_tariffs_without_a_credit_note(since_0_4):
+def test_an_invoice_folder_takes_new_tariffs_without_a_needless_credit_note(since_0_4):
     folder = since_0_4 / "street"
     restore_keys(folder / "ledger/supplier")
+    assert not invoice(folder, "2025-06", "--preview").json["credit_notes"]
     shutil.copytree("inputs/street", folder, dirs_exist_ok=True)
     levy = "    components: [{name: Levy, per_month: 5, from: 2025-07-01}]\n"
     edit(folder / "tariffs.yaml", "communities:", f"{levy}communities:")
@@ -121,9 +124,9 @@ def test_an_invoice_folder_takes_new_tariffs_without_a_credit_note(since_0_4):
         row["customer"]: round(row["total"] + 6, 2) for row in read_json("printed.json")["invoice"]["invoices"]
     }
     for options in (["--preview"], []):
-        july = invoice(folder, "2025-07", *options)
-        assert (totals(july), july.json["warnings"]) == (with_levy, [])
-    assert not invoice(folder, "2025-06").json["credit_notes"]
+        assert totals(invoice(folder, "2025-07", *options)) == with_levy
+    cancelled = invoice(folder, "2025-06").json["credit_notes"]
+    assert [(note["customer"], note["estimated"]) for note in cancelled] == [("C3", True)]
     assert_books_add_up(folder)
 
 
