@@ -150,6 +150,21 @@ class KnownGrid:
             states[number] = GridState(len(networks) - 1, rehearsed.loss_w)
         return networks, states
 
+    def loss_flows_w(self) -> dict[tuple[str, str], list[int]]:
+        """Return the flows behind the region's marginal losses in each interval, by loss row and line."""
+        flows_w: dict[tuple[str, str], list[int]] = {}
+        for number, rehearsed in enumerate(self._latest):
+            losses = rehearsed.losses
+            assert losses is not None
+            assert rehearsed.loss_rows is not None
+            zones = zip(rehearsed.loss_rows.names, rehearsed.public.loss_zones, strict=True)
+            rows = [name for name, zone in zones if zone.region == rehearsed.grid.index]
+            lines = (*rehearsed.grid.network.branch_ids, *rehearsed.public.interconnection.tie_ids)
+            for end in np.flatnonzero(losses.slope):
+                key = rows[losses.zone_of_end[end]], lines[losses.ends.line[end]]
+                flows_w.setdefault(key, [0] * len(self._latest))[number] += losses.around_w.item(end)
+        return flows_w
+
     def _networks(self) -> Iterator[PrivateRows]:
         for key, first in self._first.items():
             grid, public, limits = first.grid, first.public, self._limits[key]

@@ -19,7 +19,7 @@ from coordinator.commitment.horizon import joined, lasting_unit, whole
 from coordinator.commitment.model import CommitmentError, Plan
 from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
 from coordinator.commitment.pricing.refinement import Focus, Refinement, refine, with_focus
-from coordinator.commitment.pricing.result import Priced, with_positions
+from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
 from coordinator.commitment.pricing.step import bids_of, price_day
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, rehearsal, rehearse
 from coordinator.commitment.reserves import check_reserves
@@ -130,6 +130,9 @@ def region_stage(
         disclosures = read_disclosures((yield disclose(day, *grid)), day.region, rules)
         priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules)
         priced = replace(priced, book=replace(priced.book, bids=registered, last_resort_in=numbers))
+    if has_loss_rows:
+        flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
+        priced = replace(priced, loss_flows=tuple(flows))
     turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
     return planned._replace(plan=with_positions(planned.plan, priced.positions), turn=turn, priced=priced)
 

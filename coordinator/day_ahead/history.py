@@ -24,6 +24,7 @@ from coordinator.day_ahead.books import (
     SidePayment,
     SidePayments,
 )
+from coordinator.interval.chain.region import GRID_CHANGE
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import Transaction
@@ -44,6 +45,8 @@ class PlannedDay:
     """All that each resource had registered, with its bid and its offer of reserve."""
     rules: PlanRules = field(default_factory=PlanRules)
     instructions: list[Instruction] = field(default_factory=list)
+    grid_changes: int = 0
+    """The number of changes of the grid that had been announced when the plan was set."""
 
     def binds(self, name: str, interval: Interval) -> bool:
         """Return whether a resource had to follow the plan in an interval."""
@@ -58,11 +61,14 @@ class DayAheadHistory:
     _models: dict[str, Models] = field(default_factory=dict)
     settled: dict[Interval, list[SettledLine]] = field(default_factory=dict)
     """The payments of each interval whose positions were paid."""
+    _grid_changes: int = 0
 
     def add(self, transaction: Transaction, receipt: Receipt) -> None:
         """Add the next transaction that was carried out."""
         if transaction.kind == MODELS:
             self._models |= Models.decode(transaction.content).singles()
+        elif transaction.kind == GRID_CHANGE:
+            self._grid_changes += 1
         elif transaction.kind == PLAN:
             self._add_plan(DayPlan.decode(transaction.content))
         elif transaction.kind == INSTRUCT:
@@ -87,4 +93,4 @@ class DayAheadHistory:
         offered = {name: one for name, one in self._models.items() if one.day == planned.day}
         registered: dict[str, Unit | Store] = {unit.name: unit for one in offered.values() for unit in one.assets.units}
         registered |= {store.name: store for one in offered.values() for store in one.assets.stores}
-        self.days[planned.day] = PlannedDay(planned, registered, offered=offered)
+        self.days[planned.day] = PlannedDay(planned, registered, offered=offered, grid_changes=self._grid_changes)

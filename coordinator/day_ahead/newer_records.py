@@ -27,6 +27,10 @@ def refuse_newer_record(view: View, record: Record, stores: Iterable[Store] = ()
     if may_shed and not Rule.DAY_AHEAD_SHEDDING.applies(view):
         problem = f"a plan that sheds demand needs protocol version {Rule.DAY_AHEAD_SHEDDING.since}"
         raise DecodeError(f"{problem}; raise the chain's version")
+    has_loss_flows = isinstance(record, DayPlan) and record.priced and record.priced.loss_flows
+    if has_loss_flows and not Rule.DAY_AHEAD_LOSSES.applies(view):
+        problem = f"a plan with marginal losses needs protocol version {Rule.DAY_AHEAD_LOSSES.since}"
+        raise DecodeError(f"{problem}; raise the chain's version")
     if not Rule.LONG_DAYS.applies(view) and _is_too_long(record, None):
         problem = f"a day of over {EARLIER_INTERVALS_MAX} intervals needs protocol version {Rule.LONG_DAYS.since}"
         raise DecodeError(f"{problem}; raise the chain's version")

@@ -157,13 +157,27 @@ class Position(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Priced(Record):
-    """A region's result. `positions` has its units, its stores, and then its bids. `prices` has each of its sites."""
+class LossFlow(Record):
+    """The flow at which a loss row takes a line's marginal losses, summed over the line's ends in that row's zone."""
 
+    row: str
+    line: str
+    flow_w: Powers
+
+
+@dataclass(frozen=True, slots=True)
+class Priced(Record):
+    """A region's result. `positions` has its units, its stores, and then its bids. `prices` has each of its sites.
+
+    With `loss_flows`, a reader who knows the grid can derive the factors of the region's loss rows.
+    """
+
+    ADDED = 1
     book: Book
     terms: Terms
     positions: tuple[Position, ...]
     prices: tuple[tuple[str, Powers], ...]
+    loss_flows: tuple[LossFlow, ...] = ()
 
     @property
     def duration_s(self) -> int:

@@ -17,7 +17,6 @@ from tests.coordinator.commitment.markets import BRANCHES, M, priced_day, series
 from tests.coordinator.commitment.test_prices import RULES, results
 
 ANY_FLOWS = "the flows of day-ahead positions in intervals "
-WITH_LOSSES = "day-ahead prices and flows in intervals with marginal losses; no ledger has the rehearsal"
 UNITS = {"coal": ("a", 0, 300, 20), "gas": ("d", 0, 200, 50), "oil": ("c", 0, 200, 90), "diesel": ("isle", 0, 50, 120)}
 LINES = {"ab": 0.1, "ac": 0.13, "bc": 0.07, "bd": 0.2, "ce": 0.11, "de": 0.05, "cd": 0.3}
 
@@ -49,15 +48,15 @@ def planned(folder, files, **keys):
     return market.network_of(market.case.grid), priced_day(folder, convention="matpower", **keys)
 
 
-def compared(network, priced, has_outages=False):
+def compared(network, priced, is_lost=False):
     """Return the failures and the gaps, as in a consortium with this grid."""
     record = SimpleNamespace(
         study=SimpleNamespace(grid=SimpleNamespace(network=network)),
-        hub=SimpleNamespace(ended=[], has_outages=has_outages),
+        hub=SimpleNamespace(ended=[], has_outages=False),
         folder=SimpleNamespace(changes=()),
         regions=("north", "south"),
     )
-    case = SimpleNamespace(is_lost=False, has_forecast=False, forecast_network=lambda _: None)
+    case = SimpleNamespace(is_lost=is_lost, has_forecast=False, forecast_network=lambda _: None)
     check, gaps = Check("positions", 0, ""), Counter()
     GridChecks(record, case, check, gaps).run(0, priced)
     return {one.element: one.problem for one in check.failures}, " ".join(gaps)
@@ -113,6 +112,7 @@ def limits(**changes):
     [
         (meshed(ac=70), {}, shifted("c"), "c", "but the grid gives"),
         (meshed(ac=70), {}, shifted("b"), "b", "but the grid gives"),
+        (meshed(ac=70), {"losses": True}, shifted("b"), "b", "but the grid gives"),
         (meshed(ac=110), {"security": "n-1"}, shifted("b"), "b", "but the grid gives"),
         (meshed() | INTERFACE, {}, shifted("b"), "b", "but the grid gives"),
         (meshed(ac=70) | HEAT, {}, shifted("pump"), "pump", "but the grid gives"),
@@ -144,15 +144,28 @@ def test_a_forgery_with_a_valid_certificate_is_refused(tmp_path, monkeypatch, fi
     assert problem in compared(network, results(day))[0][element]
 
 
-def test_a_forged_factor_can_hide_in_marginal_losses_so_the_prices_count_as_not_checked(tmp_path, monkeypatch):
-    forged(monkeypatch, shifted("b"))
+def test_forged_loss_factors_are_refused_or_show_in_their_flows(tmp_path, monkeypatch):
+    learn = KnownGrid.learn
+
+    def doubled(rehearsed):
+        rows = replace(rehearsed.loss_rows, factors=2 * rehearsed.loss_rows.factors)
+        return replace(rehearsed, loss_rows=rows)
+
+    monkeypatch.setattr(KnownGrid, "learn", lambda known, intervals: learn(known, [*map(doubled, intervals)]))
     network, day = planned(tmp_path, meshed(ac=70), losses=True)
-    assert compared(network, results(day))[1] == WITH_LOSSES
+    assert "but the grid gives" in compared(network, results(day))[0]["a"]
+
+    def with_flows(priced, factor):
+        flows = (replace(flow, flow_w=tuple(factor * w for w in flow.flow_w)) for flow in priced.loss_flows)
+        return replace(priced, loss_flows=tuple(flows))
+
+    assert compared(network, [with_flows(priced, 0) for priced in results(day)])[0]
+    assert "taken at other flows" in compared(network, [with_flows(priced, 2) for priced in results(day)])[1]
 
 
 def test_what_cannot_be_checked_is_named_and_no_failure(tmp_path):
     network, day = planned(tmp_path / "losses", meshed(ac=70), losses=True)
-    assert compared(network, results(day)) == ({}, WITH_LOSSES)
+    assert compared(network, results(day)) == ({}, ANY_FLOWS + "with losses or with a missed balance")
     network, day = planned(tmp_path / "plain", meshed(ac=70))
     assert compared(network, results(day)[1:]) == ({}, ANY_FLOWS + "that not all regions have planned together")
     weaker = network.with_flow_limits(network.flow_min_w, np.where(np.array(network.branch_ids) == "ce", M, 70 * M))
@@ -161,6 +174,6 @@ def test_what_cannot_be_checked_is_named_and_no_failure(tmp_path):
     assert "had to overload a line" in gaps
     other = network.without_branches(np.array([network.branch_ids.index("bd")]))
     assert compared(other, results(day))[0]
-    failures, gaps = compared(other, results(day), has_outages=True)
+    failures, gaps = compared(other, results(day), is_lost=True)
     assert not failures
     assert "fit none of the ledgers' grids" in gaps
