@@ -18,8 +18,9 @@ from coordinator.commitment.pricing.settlement import payments
 from coordinator.day_ahead.books import DayPlan, names_of
 from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import AsJson, HomePath
+from gridaccord.planning.day import Request, Result
 from gridaccord.planning.forecast import Forecast, read_priced_case
-from gridaccord.planning.planner import Planner, Request, Result
+from gridaccord.planning.planner import Planner
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.scenario import LOOK_AHEAD_H

@@ -14,7 +14,8 @@ from coordinator.node.setup.log import Log
 from gridaccord.gateway.alerts import Alerts
 from gridaccord.gateway.bidding.bidding import Bidding
 from gridaccord.planning.daily import DailyPlanner
-from gridaccord.planning.planner import Planner, Result
+from gridaccord.planning.day import Result
+from gridaccord.planning.planner import Planner
 from gridaccord.planning.states import Reports
 from gridaccord.planning.timetable import PlanSettings, Timetable
 from gridaccord_base.errors import GridAccordError

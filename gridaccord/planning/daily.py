@@ -12,8 +12,9 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.network.day_ahead_calls import read_day_ahead
+from gridaccord.planning.day import Request, Result, Views
 from gridaccord.planning.forecast import Forecast
-from gridaccord.planning.planner import Planner, Request, Result, Views
+from gridaccord.planning.planner import Planner
 from gridaccord.planning.states import Reports
 from gridaccord.planning.timetable import PlanSettings, Timetable
 from gridaccord_base.errors import GridAccordError

@@ -6,37 +6,24 @@ Every step is safe to repeat. Long calculations run in a thread, so that the cal
 from __future__ import annotations
 
 import asyncio
-import math
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from functools import cache, partial
-from typing import NamedTuple
+from dataclasses import replace
 
-from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import MILLION, Assets
 from coordinator.commitment.stage import Say, quiet
-from coordinator.commitment.unit_rows import is_possible
 from coordinator.day_ahead import board, books
-from coordinator.day_ahead.books import DayAhead, DayPlan, Models, names_of
-from coordinator.day_ahead.day_grids import DayGrids
-from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX
-from coordinator.day_ahead.selling import offers_to_register, only_registered, with_registered
-from coordinator.day_ahead.talking import Outcome, talk
+from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.talking import Outcome
 from coordinator.interval.chain import hub_books, region_grids
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
 from coordinator.interval.chain.region.books import GATE_KEY, PARAMETERS_PREFIX, PREFIX
-from coordinator.interval.party.own_grid import OwnGrid
-from coordinator.interval.statements.schedules import Curve
-from coordinator.interval.statements.topics import Interval
+from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.ledger.formats.records import PROTOCOL
-from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.view import View
 from coordinator.node.network.day_ahead_calls import (
     HubRounds,
-    Talk,
     read_day_ahead,
     register,
     set_plan,
@@ -48,55 +35,12 @@ from coordinator.node.setup.errors import CallFailed, ConfigurationError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import read_public, region_knowledge
 from gridaccord.planning.course import Course
-from gridaccord.planning.forecast import Forecast, RegionForecast, reservoirs
-from gridaccord.planning.states import FirstStates, Reports
-from gridaccord.planning.trade import expected_trades
-from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
-from gridaccord.scenario.day_ahead.planning import PlanCost
-from gridaccord.scenario.day_ahead.reserves import counted_for
-from gridaccord.simulation.day.positions import with_strategies
-from topology.errors import suggestion
-from topology.validation import counted
+from gridaccord.planning.day import Begin, DayInPlanning, Request, Result, Views
+from gridaccord.results.run_ledgers import LEDGER, open_view
 
 _LOOK_S = 0.5
-_Begin = Callable[[Collection[str]], Talk[Outcome]]
-
-
-@dataclass(frozen=True)
-class Request:
-    """A day to plan. `without`, `alone` and `again` are the options of `gridaccord plan`."""
-
-    forecast: Forecast
-    day: Interval
-    without: Collection[str] = ()
-    alone: bool = False
-    again: bool = False
-    reports: Reports = field(default_factory=Reports)
-    resumes: bool = False
-    """Whether rounds have begun with the registered models, which must then stay as they are."""
-    owners_wait_s: float = 0.0
-    """How long the operator waits for other owners to register."""
-    give_up_s: float = math.inf
-    """The time at which the region stops waiting for the other regions and the hub."""
-
-
-@dataclass(frozen=True)
-class Result:
-    """The models that were `registered`, and the plan. An owner gets no new plan, and an earlier plan no models."""
-
-    registered: Models | None = None
-    planned: DayPlan | None = None
-    cost: PlanCost | None = None
-    left_out: Mapping[str, str] = field(default_factory=dict)
-    warnings: tuple[str, ...] = ()
-    misses: bool = False
-
-
-class Views(NamedTuple):
-    """The parts of the two chains' states that a plan needs."""
-
-    region: View
-    hub: View
+_HUB_ANSWER_S = 3.0
+_HUB_PREFIXES = (PROTOCOL, hub_books.PREFIX, board.PREFIX + board.DAY_KEY)
 
 
 def chains_with(home: Home, module: str) -> list[str]:
@@ -133,10 +77,14 @@ class Planner:
         await self.hub.close()
 
     async def views(self) -> Views:
-        """Read the two chains."""
+        """Read the two chains. If no validator of the hub answers, the copy in the node's folder serves."""
         changes = PREFIX + region_grids.PLANNED_KEY
         region = await self.calls.view(PROTOCOL, PARAMETERS_PREFIX, RESOURCES_PREFIX, PREFIX + GATE_KEY, changes)
-        return Views(region, await self.hub.view(PROTOCOL, hub_books.PREFIX, board.PREFIX + board.DAY_KEY))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_HUB_ANSWER_S):
+                return Views(region, await self.hub.view(*_HUB_PREFIXES))
+        with open_view(self.home.chain_folder(self.hub.genesis.name) / LEDGER) as copy:
+            return Views(region, View(tree_of(sorted(entry for key in _HUB_PREFIXES for entry in copy.items(key)))))
 
     async def finish(self, planned: DayPlan) -> None:
         """As the operator, repeat the steps that follow a plan, in case they were interrupted."""
@@ -156,7 +104,8 @@ class Planner:
                 raise ConfigurationError("the day has its plan already; add --again, and ask the operator to do so too")
             return Result(planned=existing)
         course = await Course.read(self.calls, region, on_chain, request.day)
-        day = await asyncio.to_thread(_Day, self, request, views, course)
+        known = await asyncio.to_thread(self._knowledge, views)
+        day = await asyncio.to_thread(DayInPlanning, self.calls.organization, known, request, views, course, self.say)
         if not request.resumes:
             await register(self.calls, request.day, day.models.assets, day.models.bids, day.models.holders)
         if not is_operator:
@@ -181,7 +130,13 @@ class Planner:
         await rounds.leave()
         return day.result_of(outcome, planned)
 
-    async def _talk(self, request: Request, rounds: HubRounds, begin: _Begin) -> Outcome:
+    def _knowledge(self, views: Views) -> RegionKnowledge:
+        topology = RegionIntervals.of(views.region).parameters.topology
+        public = read_public(self.home.chain_folder(self.hub.genesis.name), topology)
+        known = region_knowledge(views.region, public, self.home.chain_folder(self.region))
+        return replace(known, rules=HubIntervals.of(views.hub).market_rules(known.rules))
+
+    async def _talk(self, request: Request, rounds: HubRounds, begin: Begin) -> Outcome:
         def show(number: int, regions: list[str]) -> None:
             if not (request.alone or number % 10):
                 self.say(f"round {number}: {', '.join(regions)}")
@@ -199,228 +154,3 @@ class Planner:
             talking.cancel()
         outcome = await talk_alone(begin([self.region]))
         return outcome._replace(left_out=dict.fromkeys(outcome.left_out, "no joint plan could be made in time"))
-
-
-class _Day:
-    """The calculations for one day. `models` has what the organization registers."""
-
-    def __init__(self, planner: Planner, request: Request, views: Views, course: Course) -> None:
-        self._request = request
-        self._views = views
-        self._course = course
-        self._say = planner.say
-        self._resources = RegionIntervals.of(views.region).resources()
-        organization = planner.calls.organization
-        self._owned = {name: entry.bus for name, entry in self._resources.items() if entry.obeys(organization)}
-        self._horizon = request.forecast.horizon(request.day)
-        self._period_s = self._horizon[0].duration_s
-        self.warnings = list(request.forecast.warnings)
-        self._check_rules()
-        self._read_grids(planner)
-        first = FirstStates(request.forecast, request.day, course, request.reports)
-        self._forecast = RegionForecast(
-            request.forecast,
-            request.day,
-            self._grids.versions[0].known,
-            self._sites,
-            first.levels(self._sites),
-            first.outages(),
-            has_fine_energy=self._applies(Rule.FINE_STORED_ENERGY),
-        )
-        self.models = self._models(first)
-        self.warnings += first.warnings
-
-    def _applies(self, rule: Rule) -> bool:
-        return all(map(rule.applies, self._views))
-
-    def _check_rules(self) -> None:
-        is_priced = self._request.forecast.is_priced
-        length_s = self._course.parameters.duration_s
-        if self._request.day.duration_s > EARLIER_INTERVALS_MAX * self._period_s and not self._applies(Rule.LONG_DAYS):
-            problem = f"over {EARLIER_INTERVALS_MAX} intervals need protocol version {Rule.LONG_DAYS.since}"
-            raise ConfigurationError(f"{problem}; raise it on the region and the hub, or plan a shorter day")
-        if is_priced and not self._applies(Rule.DAY_AHEAD_MARKET):
-            problem = f"day-ahead prices need protocol version {Rule.DAY_AHEAD_MARKET.since}"
-            raise ConfigurationError(f"{problem}; raise it on the region and the hub")
-        if self._period_s != length_s and not is_priced:
-            remedy = f"give series in steps of {length_s} s, or add --day-ahead (in a gateway, `day_ahead: true`)"
-            raise ConfigurationError(f"the forecast has intervals of {self._period_s} s; {remedy}")
-
-    def _read_grids(self, planner: Planner) -> None:
-        region = RegionIntervals.of(self._views.region)
-        hub = HubIntervals.of(self._views.hub)
-        public = read_public(planner.home.chain_folder(planner.hub.genesis.name), region.parameters.topology)
-        known = region_knowledge(self._views.region, public, planner.home.chain_folder(planner.region))
-        self._known = replace(known, rules=hub.market_rules(known.rules))
-        changes = [region.grids.at(timed.start_s) for timed in self._horizon]
-        summaries = hub.grids.summaries(self._request.day.start_s)
-        if (any(changes) or summaries) and not Rule.PLANS_ON_CHANGED_GRIDS.applies(self._views.hub):
-            needed = Rule.PLANS_ON_CHANGED_GRIDS.since
-            self.warnings.append(f"the plan has the grid of genesis; raise the hub's protocol version to {needed}")
-            changes = [()] * len(changes)
-        versions = list(map(OwnGrid(self._known).version, changes))
-        self._grids = DayGrids(versions, summaries)
-        self._ties_out = [hub.ties_out(Interval(timed.start_s, timed.duration_s)) for timed in self._horizon]
-        sites = [{*version.known.grid.network.site_ids} for version in versions]
-        self._sites = set.intersection(*sites)
-        if passing := sorted(set.union(*sites) - self._sites):
-            self.warnings.append(counted("buses that come or go during the plan, and trade in real time only", passing))
-        self.warnings += dict.fromkeys(f"not in the plan's grid: {why}" for grid in versions for why in grid.skipped)
-
-    def _models(self, first: FirstStates) -> Models:
-        expected = self._forecast.expected
-        for unknown in (name for name in names_of(expected.assets) if name not in self._resources):
-            remedy = "remove it from the forecast, or connect it first"
-            raise ConfigurationError(f"region {expected.region} has no resource {unknown}; {remedy}")
-        reports = self._request.reports
-        stores = {store.name for store in expected.assets.stores}
-        if unplanned := sorted(stores & {*reports.available_w, *reports.strategies}):
-            self.warnings.append(counted("stores that have failed or have a strategy, and are not planned", unplanned))
-        assets = _only(expected.assets, self._owned.keys() - unplanned)
-        expected = replace(expected, assets=self._forecast.in_state(assets, first.of_units(assets)))
-
-        def ask(name: str, period: int, cost: Curve) -> Curve:
-            return reports.strategies[name](Interval(self._horizon[period].start_s, self._period_s), cost)
-
-        if self._request.forecast.is_priced and not self._request.resumes:
-            expected = with_strategies(expected, reports.strategies, ask)
-        assets = expected.assets
-        if not Rule.PLANS_LOOK_AHEAD.applies(self._views.region):
-            assets = with_refilled_stores(assets)
-        bids, holders = offers_to_register(expected, self._owned)
-        return Models(self._request.day, assets, tuple(bids), tuple(holders))
-
-    def unregistered(self, on_chain: DayAhead) -> list[str]:
-        """Return the resources of others that the forecast plans or the last plan had, and that are still missing."""
-        expected = names_of(self._forecast.expected.assets)
-        expected += (name for planned in self._course.plans[-1:] for name in planned.models.singles())
-        registered = on_chain.models(self._request.day, self._period_s).singles()
-        return sorted({*expected} - {*registered, *self._owned, *self._request.without})
-
-    def prepared(self, on_chain: DayAhead) -> _Begin:
-        """Return what begins the region's talk, given the regions that have joined."""
-        request = self._request
-        hub = self._views.hub
-        day = self._region_day(on_chain)
-        looking = None
-        if Rule.PLANS_LOOK_AHEAD.applies(hub):
-            looking = cache(partial(self._forecast.looking_ahead, day))
-            if day.assets.stores:
-                self._say(f"region {day.region}: valuing the energy in its stores")
-            # This may take long, so it is done before the other regions wait.
-            looking(len(self._horizon) - day.assets.count)
-        else:
-            # The earlier messages cannot say what stored energy is worth, so no store may use up any.
-            day = replace(day, assets=with_refilled_stores(day.assets))
-        expect = cache(partial(expected_trades, self._forecast, self._course, self._known, request.day, day.assets))
-
-        def begin(joined: Collection[str]) -> Talk[Outcome]:
-            has_stand_ins = not request.alone and (len(joined) == 1 or Rule.PLANS_EXPECT_TRADE.applies(hub))
-            return talk(
-                self._known,
-                day,
-                self._ties_out,
-                joined,
-                looking,
-                Rule.DAY_AHEAD_LOSSES.applies(hub),
-                grids=self._grids if Rule.PLANS_ON_CHANGED_GRIDS.applies(hub) else None,
-                expect=expect if has_stand_ins else None,
-            )
-
-        return begin
-
-    def _region_day(self, on_chain: DayAhead) -> RegionDay:
-        """Return the day with all that is registered and can be planned."""
-        request = self._request
-        self._registered = on_chain.models(request.day, self._period_s)
-        assets = self._first_assets(on_chain)
-        names = [*names_of(assets), *(bid.name for bid in self._registered.bids if request.forecast.is_priced)]
-        for unknown in (name for name in request.without if name not in self._resources):
-            raise ConfigurationError(f"without: the region has no resource {unknown}{suggestion(unknown, names)}")
-        foreign = (unit for unit in assets.units if unit.name not in self._owned)
-        unfit = {
-            "their owners have not registered them": self.unregistered(on_chain),
-            "the plan's grid lacks their buses": [
-                name for name in names if name not in self._resources or self._resources[name].bus not in self._sites
-            ],
-            "they cannot keep their own limits": [
-                unit.name for unit in foreign if not is_possible(unit, assets.count, assets.duration_s)
-            ],
-        }
-        self.warnings += (counted(f"not planned, because {why}", left) for why, left in unfit.items() if left)
-        left_out = {*request.without}.union(*unfit.values())
-        self._selling = {name: self._resources[name].bus for name in names if name not in left_out}
-        self._assets = _only(assets, self._selling)
-        day = self._forecast.with_assets(self._assets, {name: self._selling[name] for name in names_of(self._assets)})
-        day = with_registered(day, self._registered, self._selling, partial(counted_for, request.forecast.case, ""))
-        return replace(day, may_shed=self._applies(Rule.DAY_AHEAD_SHEDDING))
-
-    def _first_assets(self, on_chain: DayAhead) -> Assets:
-        """Return the units and stores in their registered states, or else as the plan before leaves them.
-
-        Bands hold the units of a plan without prices. Owners with an earlier release register no real states.
-        """
-        registered = self._registered.assets
-        continued = on_chain.assets(self._request.day, self._period_s)
-        is_priced = self._request.forecast.is_priced
-        if Rule.REGISTERED_LEVELS.applies(self._views.region):
-            return registered if is_priced else replace(continued, stores=registered.stores)
-        real = self._owned if is_priced else {}
-        units = zip(registered.units, continued.units, strict=True)
-        stores = list(zip(registered.stores, continued.stores, strict=True))
-        if kept := [new.name for new, old in stores if new.name not in real and new != old]:
-            problem = f"before protocol version {Rule.REGISTERED_LEVELS.since}, stores begin at their planned levels"
-            self.warnings.append(counted(problem, kept))
-        return replace(
-            registered,
-            units=tuple(new if new.name in real else old for new, old in units),
-            stores=tuple(new if new.name in real else old for new, old in stores),
-        )
-
-    def plan_of(self, outcome: Outcome) -> DayPlan:
-        """Return the plan for the chain. Raises ConfigurationError if it would price a scarcity that is not real."""
-        plan = outcome.planned.plan
-        priced = outcome.planned.priced
-        if priced and outcome.planned.misses and outcome.ignores_trade:
-            problem = f"without trade with {', '.join(outcome.left_out)}, the day would be sold at prices of scarcity"
-            raise ConfigurationError(f"{problem}; plan together with them, or let real time settle the whole day")
-        if not Rule.PLANS_LOOK_AHEAD.applies(self._views.region):
-            plan = replace(plan, units=tuple(replace(unit, end_w=None) for unit in plan.units))
-        assert outcome.day is not None
-        priced = priced and only_registered(priced, self._registered, self._selling)
-        return DayPlan(self._request.day, self._assets, plan, tuple(outcome.day.reserve_w), priced)
-
-    def result_of(self, outcome: Outcome, planned: DayPlan) -> Result:
-        """Return the result for the caller."""
-        assert outcome.day is not None
-        return Result(
-            self.models,
-            planned,
-            PlanCost.of(self._horizon[0].time, outcome.day, outcome.planned.turn),
-            dict.fromkeys(outcome.left_out, "--alone was given") if self._request.alone else outcome.left_out,
-            (*self._doubts(outcome, outcome.day), *self.warnings),
-            outcome.planned.misses,
-        )
-
-    def _doubts(self, outcome: Outcome, day: RegionDay) -> Iterator[str]:
-        if outcome.planned.misses:
-            missing_mw = outcome.planned.turn.missing_w / MILLION
-            yield f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW"
-        if not outcome.planned.is_settled:
-            yield "limits or losses still changed in the last rehearsal"
-        if _requires_reserve(self._forecast.expected) and not _requires_reserve(day):
-            yield "the plan has no reserve, because the regions that took part cannot hold it"
-        forecast = self._request.forecast
-        emptied = sorted({store.name for store in self.models.assets.stores} - reservoirs(forecast.case))
-        if emptied and day.worth_of and forecast.intervals[-1].end_s == self._request.day.end_s:
-            yield counted("stores that keep nothing for later, because the forecast ends with the day", emptied)
-
-
-def _requires_reserve(day: RegionDay) -> bool:
-    requirements = day.reserves.requirements if day.reserves else ()
-    return any(day.reserve_w) or any(any(reserve.required_w) for reserve in requirements)
-
-
-def _only(assets: Assets, names: Collection[str]) -> Assets:
-    units = tuple(unit for unit in assets.units if unit.name in names)
-    return replace(assets, units=units, stores=tuple(store for store in assets.stores if store.name in names))

@@ -26,8 +26,9 @@ from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
 from examples.unattended.physics import Grid
+from gridaccord.planning.day import Request
 from gridaccord.planning.forecast import Forecast
-from gridaccord.planning.planner import Planner, Request
+from gridaccord.planning.planner import Planner
 from gridaccord.results.run_ledgers import LEDGER, open_view
 from topology.case_files import read_case
 
