@@ -10,6 +10,7 @@ import pytest
 
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.turn import MessageError
+from coordinator.day_ahead.stand_ins import Trade
 from coordinator.day_ahead.talking import Outcome, talk
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.ledger.formats.codec import has_additions
@@ -38,11 +39,15 @@ def market(folder: Path, **changes: object) -> ScenarioMarket:
 
 
 def talked(
-    given: ScenarioMarket, spoil: Spoil = lambda number, region, said: said, foresight: Mapping[str, int] | None = None
+    given: ScenarioMarket,
+    spoil: Spoil = lambda number, region, said: said,
+    foresight: Mapping[str, int] | None = None,
+    trades: Mapping[str, list[Trade]] | None = None,
 ) -> dict[str, Outcome]:
     """Carry the messages as the hub does. A region that fails or falls silent has no outcome.
 
     With `foresight`, the day has two intervals, and each region has a forecast for this many more.
+    With `trades`, only these regions join, and they expect these.
     """
     grid, rules = given.case.grid, MarketRules()
     cut = cut_network(build_dc_network(grid), tuple(given.region_of_site[bus.id] for bus in grid.buses))
@@ -62,6 +67,9 @@ def talked(
         talks[name] = talk(
             known[name], given.region_days(0, 2)[name], [()] * (2 + count), known, partial(looking, name)
         )
+    if trades:
+        ties_out = [()] * len(given.intervals)
+        talks = {name: talk(known[name], days[name], ties_out, trades, expect=trades[name].copy) for name in trades}
     heard: dict[str, bytes] = {}
     outcomes = {}
     for number in range(1000):
@@ -106,6 +114,23 @@ def test_the_others_go_on_without_a_silent_or_invalid_region(
         others = [name for name in given.regions if name != culprit]
         assert [[*outcomes[name].left_out] for name in others] == [[culprit]] * 2
         assert outcomes[others[0]].planned.turn == outcomes[others[1]].planned.turn
+
+
+@pytest.mark.parametrize("has_link", [False, True])
+def test_two_regions_plan_the_export_that_an_absent_third_needs(tmp_path: Path, has_link: bool) -> None:
+    scenario = read_scenario(scenario_file(tmp_path))
+    if has_link:
+        (tmp_path / "case/links.csv").write_text("id,from_bus,to_bus,min_mw,max_mw\ncable,e,w,-40,40\n")
+    export_w = [mw * 10**6 for mw in (60, 90, 100, 70)]
+    trades = {"west": [Trade(power_w, 12 * 10**6) for power_w in export_w], "north": []}
+    outcomes = talked(market_of(scenario, read_case(scenario.case)), trades=trades)
+    assert [([*outcome.left_out], outcome.planned.misses) for outcome in outcomes.values()] == [(["east"], False)] * 2
+    assert outcomes["west"].planned.plan.units[0].power_w == pytest.approx(export_w, abs=1000)
+
+
+def test_a_region_that_expects_an_impossible_price_is_left_out(tmp_path: Path) -> None:
+    outcomes = talked(market(tmp_path), trades={"west": [Trade(0, 10**7)] * 4, "north": [Trade(0, 10**15)] * 4})
+    assert "limits of prices" in outcomes["west"].left_out["north"]
 
 
 def test_regions_look_as_far_ahead_as_all_of_them_can(tmp_path: Path) -> None:
