@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 from pathlib import Path
 
 from coordinator.day_ahead.board import Board
@@ -73,6 +74,7 @@ class DailyPlanner:
             self._next_s = timetable.due_s(first)
             return
         forecast = await asyncio.to_thread(self._settings.read_forecast, self._folder)
+        warnings: list[str] = []
         # The chain keeps an owner's models for one day only.
         for day in days if is_operator else days[-1:]:
             span = self._span(forecast, day, range(free_s, from_s), views)
@@ -80,13 +82,14 @@ class DailyPlanner:
                 continue
             try:
                 result = await self._planner.plan(self._request(forecast, span, timetable, views))
-            except GridAccordError:
+            except GridAccordError as error:
                 # The next day must not wait for the rest of this one, which a new forecast may lack.
                 if day == days[-1]:
                     raise
+                warnings.append(f"the day before stays without a plan: {error}")
                 continue
             self._finished = span
-            yield timetable.local(span.start_s).isoformat(), result
+            yield timetable.local(span.start_s).isoformat(), replace(result, warnings=(*result.warnings, *warnings))
         self._next_s = min(self._next_s, timetable.due_s(timetable.day_at(days[-1].end_s)))
 
     @staticmethod

@@ -104,8 +104,8 @@ class FirstStates:
             name = case.grid.resource_names[rules.id]
             has_details = rules.hours_before is not None or rules.power_before_mw is not None
             if name in states and (has_details or states[name].on != rules.on_before):
-                state = "on" if states[name].on else "off"
-                self.warnings.append(f"{name} begins {state}, as the chain has it; the forecast's state is not used")
+                word = "on" if states[name].on else "off"
+                self.warnings.append(f"{name} begins {word}, as the chain has it; the forecast's state is not used")
         return states
 
     def _state(self, unit: Unit, period_s: int) -> State | None:
