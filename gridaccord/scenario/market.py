@@ -206,6 +206,10 @@ class ScenarioMarket:
         """Return the `offers` of an interval as arrays."""
         return build_book(self.offers(number), {}, self.case.grid.site_position, self.parameters.rules)
 
+    def books(self) -> Iterator[OfferBook]:
+        """Yield the `book` of each interval."""
+        return map(self.book, range(len(self.intervals)))
+
     def outlook(self, book_of: Callable[[int], OfferBook] | None = None) -> StoreOutlook:
         """Return the look-ahead of the stores. The first caller may give a quicker way to the same `book`."""
         if not self._outlook:

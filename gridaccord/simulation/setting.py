@@ -13,7 +13,7 @@ from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
 from gridaccord.scenario.day_ahead.inputs import committed_units
-from gridaccord.scenario.day_ahead.planning import DayPlans
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
 from gridaccord.scenario.groups import tree_of
 from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario
@@ -131,6 +131,11 @@ class Setting:
 
     def __deepcopy__(self, memo: object) -> Setting:
         return self
+
+    @property
+    def days(self) -> list[PlannedDay]:
+        """The day-ahead plans of all days."""
+        return list(self.plans.days())
 
     @property
     def warnings(self) -> tuple[str, ...]:
