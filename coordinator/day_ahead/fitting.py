@@ -40,7 +40,7 @@ def fit_offers(context: Context) -> None:
     if planned is None or gate is None or not are_offers_final(context.view, gate):
         return
     context.records.put(FITTED_KEY, gate.encode())
-    if planned.priced is not None:
+    if planned.priced is not None or region.is_suspended(gate):
         return
     given = region.offers(gate)
     number = planned.intervals.index(gate)

@@ -80,6 +80,10 @@ class MarketRules:
                 "market rules: a line violation must cost at least the value of lost load; raise its price"
             )
 
+    def is_scarcity(self, price_micro_per_mwh: int) -> bool:
+        """Return whether a price is beyond all possible offers."""
+        return not self.price_floor_micro_per_mwh <= price_micro_per_mwh <= self.price_cap_micro_per_mwh
+
     def overload_w(self, flows: int = 1) -> float:
         """Return the excess beyond which a limit on a sum of so many flows joins the clearing problem."""
         return flows * _ROUNDED_FLOW_W if self.is_exact else self.tolerance_w

@@ -148,6 +148,8 @@ _QUESTIONS = {
         "metered_energy",
         "transfers",
         "metered_exchange",
+        "suspension_prices",
+        "suspension_payments",
         "zero_sum",
         "neutral_accounts",
     ),

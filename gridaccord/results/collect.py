@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from bisect import bisect
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -97,6 +98,7 @@ def read_run(run: Path) -> RunRecord:
     # The regions are read first, so that the hub's ledger is never older than theirs.
     regions = tuple(read_region_history(chain) for chain in folder.regions)
     hub = read_hub_history(folder)
+    _add_suspended(hub, regions)
     if folder.unseen:
         study = GridStudy(side_by_side(folder.public.interconnection, folder.grids))
         return RunRecord(folder, study, hub, regions, {}, [])
@@ -106,6 +108,20 @@ def read_run(run: Path) -> RunRecord:
         found = ((one.interval, ChangedStudy.of(folder, study.grid, one, regions).outcome(one)) for one in hub.ended)
     outcomes = {interval: outcome for interval, outcome in found if outcome is not None}
     return RunRecord(folder, study, hub, regions, outcomes, read_events(run))
+
+
+def _add_suspended(hub: HubHistory, regions: Sequence[RegionHistory]) -> None:
+    """List the intervals that regions went through without the hub as not coupled, on the hub's last known grid."""
+    schedules = [item for region in regions for item in region.schedules.items()]
+    known = {ended.interval for ended in hub.ended} | {at for at, signed in schedules if not signed.is_alone}
+    times_ms = {at: signed.time_ms for at, signed in schedules if signed.suspension is not None and at not in known}
+    everyone = tuple(range(len(hub.parameters.regions)))
+    for interval, time_ms in sorted(times_ms.items()):
+        ended = EndedInterval(interval, False, everyone, None, time_ms, ())
+        if place := bisect(hub.ended, interval, key=lambda earlier: earlier.interval):
+            before = hub.ended[place - 1]
+            ended = replace(ended, ties_out=before.ties_out, summaries=before.summaries)
+        hub.ended.insert(place, ended)
 
 
 def collect(run: Path) -> dict[str, int]:
@@ -433,8 +449,8 @@ def _interval_rows(record: RunRecord, costs: Costs) -> Iterator[Row]:
     for ended in record.hub.ended:
         interval, start = ended.interval, _start_ms(ended.interval)
         messages = [message for message in record.hub.messages if message.topic.interval == interval]
-        attempts = max(message.topic.attempt for message in messages)
-        rounds = max(message.topic.round for message in messages if message.topic.attempt == attempts)
+        attempts = max((message.topic.attempt for message in messages), default=-1)
+        rounds = max((message.topic.round for message in messages if message.topic.attempt == attempts), default=0)
         counts = (attempts + 1, rounds, sum(message.size_bytes for message in messages))
         excluded = [record.hub.parameters.regions[number] for number in ended.excluded]
         agreement = ended.agreement

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from typing import NamedTuple
 
 import numpy as np
 
@@ -24,18 +25,23 @@ from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
 from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
 from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
+from coordinator.interval.chain.suspension.accounts import find_account
+from coordinator.interval.chain.suspension.debts import suspension_nonce, unpaid_micro
+from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.party.changed_public import changed_public
+from coordinator.interval.party.fallback import fixed_injection_w
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.tree.audit import HubAgreement, joined, regions_in
 from coordinator.interval.party.tree.round import GroupKnowledge, Round
-from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
+from coordinator.interval.statements.decisions import SUSPENDED, Agreed, Blamed, HubMessage, decode_hub_message
 from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.schedules import Metered, TieMeters
-from coordinator.interval.statements.shipments import Batch, Shipment
+from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Interval, Step, Topic, exchange_nonce, netting_nonce
 from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.excluded_region import ExcludedRegion
@@ -51,6 +57,7 @@ from gridaccord.results.run_ledgers import ChainFile
 from topology.arrays import IntArray
 
 HUB_SENDER = "hub"
+_CLOCK_ERROR_MS = 60_000
 _TiesOut = Callable[[Interval], tuple[str, ...]]
 
 
@@ -98,6 +105,8 @@ class EndedInterval:
     summaries: Summaries = ()
     unwatched_ties: tuple[str, ...] = ()
     """The tie-lines inside groups that were excluded. The coupling ignored their limits."""
+    last_agreed_w: Mapping[int, IntArray] = field(default_factory=dict)
+    """With the fallback `held`, each region's exports before this interval. It may hold them without the hub."""
 
     def public(self, first: PublicNetwork) -> PublicNetwork:
         """Return the interval's public network with all tie-lines, given that of genesis."""
@@ -113,6 +122,8 @@ class Purpose(StrEnum):
     """The difference between metered and scheduled exchange over tie-lines."""
     SHIPMENTS = "shipments"
     """Payments under contracts whose payer and payee are in different regions."""
+    SUSPENSION = "suspension"
+    """The debts for energy that flowed in earlier intervals, while not all regions were coupled."""
     REPAYMENT = "repayment"
     """Money that a region and the hub still owe each other, because earlier nettings excluded the region."""
 
@@ -152,6 +163,47 @@ class Shipments:
         self.unnetted_micro = unnetted_micro(books)
 
 
+class _FixedPrice(NamedTuple):
+    """The hub's `suspension_price` from a block on, or None under older rules. Intervals before `open_s` had begun."""
+
+    price: int | None
+    open_s: int
+    time_ms: int
+
+
+@dataclass
+class Suspensions:
+    """The hub's rules and accounts for the intervals in which not all regions were coupled."""
+
+    stakes: dict[Interval, tuple[Stake, ...]] = field(default_factory=dict)
+    """The last state of each account. It is empty if the hub has deleted the account at once."""
+    unpaid_micro: dict[str, int] = field(default_factory=dict)
+    declared: set[Interval] = field(default_factory=set)
+    """The intervals for which the hub's validators have suspended the market in all regions."""
+    _fixed: list[_FixedPrice] = field(default_factory=list)
+
+    def follow(self, books: HubIntervals, entry: LedgerBlock) -> None:
+        """Read the state after a block."""
+        price = books.parameters.suspension_price if Rule.SUSPENSION.applies(books.context.view) else None
+        if not self._fixed or self._fixed[-1].price != price:
+            self._fixed.append(_FixedPrice(price, books.first_open_s, entry.header.time_ms if self._fixed else 0))
+        batches = (Batch.decode(item.message) for item, _ in _statements(entry) if item.topic.step is Step.SHIPMENTS)
+        billed = {item.interval for batch in batches for item in batch.shipments if item.cargo is Cargo.BILLED}
+        events = (event for receipt in entry.receipts for event in receipt.events)
+        ended = {Ended.decode(event.payload).interval for event in events if event.kind == END_EVENT}
+        for interval in sorted(billed | (ended & self.stakes.keys())):
+            account = find_account(books, interval)
+            self.stakes[interval] = () if account is None else account.stakes
+        if self.stakes:
+            self.unpaid_micro = {name: unpaid_micro(books, k) for k, name in enumerate(books.parameters.regions)}
+
+    def fixed_prices_between(self, coupled_s: int, until_ms: int) -> set[int | None]:
+        """Return the values of `suspension_price` from the coupling of one interval until a time."""
+        earlier = [fixed for fixed in self._fixed if fixed.open_s <= coupled_s]
+        later = [fixed for fixed in self._fixed[len(earlier) :] if fixed.time_ms <= until_ms + _CLOCK_ERROR_MS]
+        return {fixed.price for fixed in (*earlier[-1:], *later)} or {None}
+
+
 @dataclass
 class HubHistory:
     """Everything about intervals and payments on the hub's chain, in the order of the chain."""
@@ -179,6 +231,7 @@ class HubHistory:
     first_positions: dict[tuple[str, str], int] | None = None
     view: View | None = None
     """The state after the last block that was executed. `first_positions` are those after the first."""
+    suspensions: Suspensions = field(default_factory=Suspensions)
 
     def follow(self, books: HubIntervals) -> None:
         """Take note of the state after a block."""
@@ -212,16 +265,23 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
     transcript = Transcript()
     duty = HubDuty(hub_knowledge(view, run.public), transcript)
     reader = _HubReader(record, duty, record.parameters.topology)
+    held: dict[int, bytes] = {}
     for entry, applied in replay(run.hub):
         books = HubIntervals.of(applied.state.view)
         transcript.add([(entry.block, applied.receipts)])
         duty.follow(applied.state.view)
         record.follow(books)
+        record.suspensions.follow(books, entry)
         known = len(record.ended)
         reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
-        record.ended[known:] = [
-            replace(one, summaries=books.grids.summaries(one.interval.start_s)) for one in record.ended[known:]
-        ]
+        for place in range(known, len(record.ended)):
+            ended = replace(record.ended[place], summaries=books.grids.summaries(record.ended[place].interval.start_s))
+            if held:
+                public = ended.public(run.public).without_ties(ended.ties_out)
+                held_w = {k: fixed_injection_w(k, public, record.parameters.asset, held[k]) for k in held}
+                ended = replace(ended, last_agreed_w=held_w)
+            record.ended[place] = ended
+            held |= books.held_injections()
     return record
 
 
@@ -281,6 +341,7 @@ def _read_part(chain: ChainFile, tree: PublicTree, agreements: dict[Interval, di
                     raise RunError(f"{place}: {statement.topic} does not follow from the chain: {error}") from None
                 agreements.setdefault(running.interval, {})[chain.name] = checked
         record.follow(books)
+        record.suspensions.follow(books, entry)
         reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
     return record
 
@@ -355,8 +416,11 @@ class _HubReader:
         self._purposes[netting_nonce(*about)] = (topic.interval, Purpose.COUPLING)
         self._purposes[exchange_nonce(*about)] = (topic.interval, Purpose.EXCHANGE)
         self._purposes[shipments_nonce(topic.interval)] = (topic.interval, Purpose.SHIPMENTS)
+        self._purposes[suspension_nonce(topic.interval)] = (topic.interval, Purpose.SUSPENSION)
 
     def _add_agreement(self, entry: LedgerBlock, topic: Topic, message: HubMessage) -> None:
+        if isinstance(message, Blamed) and message.reason.endswith(SUSPENDED):
+            self.record.suspensions.declared.add(topic.interval)
         if not isinstance(message, Agreed):
             return
         self.record.transfers[topic.interval] = {one.name: one.amount for one in message.regions}

@@ -16,8 +16,10 @@ import numpy as np
 from actors.fleet.production import per_mwh
 from coordinator.interval.party.changed_public import changed_public, is_same_model
 from coordinator.interval.party.dispatch import offered
+from coordinator.interval.party.suspended_market import bus_prices, suspended_dispatch
 from coordinator.interval.statements.grids import AS_AT_GENESIS, GridSummary
 from coordinator.interval.statements.schedules import Curve, Schedule
+from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import Interval
 from coordinator.interval.statements.voltages import FeederVoltages
 from coordinator.market.coupling.agreement import PublicOutcome
@@ -43,6 +45,7 @@ from topology.ac.feeder_rows import Row
 from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 from topology.kron import KronReduction
+from topology.regions import RegionGrid
 from topology.units import W_PER_MW
 
 RULES = MarketRules()
@@ -55,7 +58,8 @@ class IntervalOutcome:
     """An interval's outcome, with a value for each bus or branch of the whole grid. Prices are per MWh, power in W.
 
     `derived_price` is the LMP as computed from the energy price and the shadow prices. At buses with a resource,
-    `price` is copied from the schedule. At all other buses, `price` equals `derived_price`.
+    `price` is copied from the schedule. At all other buses, `price` equals `derived_price`. So it does in a suspended
+    market, whose prices have no parts for congestion, losses or voltages.
 
     `energy` is the energy price: the LMP at the first bus of each AC component. A region that cleared its own market
     has its own energy price.
@@ -138,6 +142,18 @@ def _with_stated(own: FeederRows, stated: FeederVoltages) -> FeederRows:
     return found
 
 
+def suspended_outcome(
+    grid: RegionGrid, region: RegionHistory, interval: Interval, terms: Suspension
+) -> tuple[ClearedAlone | None, FloatArray]:
+    """Return a suspended market's clearing, if it has one, and each bus's price per MWh before any compensation."""
+    price = bus_prices(grid.network, terms)
+    # Without offers there are no exports, and a grid that stands in for an unpublished one may have other buses.
+    if len(terms.exports) != len(grid.boundary):
+        return None, price / _FIXED
+    dispatch = suspended_dispatch(grid, RULES, region.sorted_offers(interval), region.resources, terms)
+    return dispatch.cleared, np.where(dispatch.is_suspended, price, dispatch.cleared.clearing.price) / _FIXED
+
+
 class GridStudy:
     """Computes outcomes on one grid. The network is factorized once for each combination of tie-line outages."""
 
@@ -199,13 +215,21 @@ class GridStudy:
             _, first = np.unique(switched.network.components, return_index=True)
             energy = price[first][switched.network.components]
         held = {} if ended.agreement is None else ended.agreement.held_w
+        held = {**ended.last_agreed_w, **{number: held_w for number, held_w in held.items() if held_w.any()}}
         alone = {
-            number: self._delivered_w(number, self.injected_w([regions[number]], [schedule]) - loss_w, held.get(number))
+            number: self._delivered_w(number, regions[number], schedule, loss_w, held.get(number))
             for number, schedule in enumerate(known)
             if schedule.is_alone
         }
+        suspension_price = np.full(network.bus_count, np.nan)
         for number, delivered in alone.items():
-            cleared = self.cleared_alone(number, regions[number], interval, delivered)
+            grid = self.grid.regions[number]
+            if (terms := known[number].suspension) is not None:
+                cleared, suspension_price[grid.buses] = suspended_outcome(grid, regions[number], interval, terms)
+            else:
+                cleared = self.cleared_alone(number, regions[number], interval, delivered)
+            if cleared is None:
+                continue
             self._put_alone(number, cleared, (price, energy, shadow))
             own, part = self.grid.regions[number], cleared.clearing.voltages
             in_own = 0 if part is None else part.price_component(own.network, PowerTransferFactors(own.network))
@@ -215,6 +239,11 @@ class GridStudy:
             outages += cleared.clearing.outages.renumbered(self.grid.regions[number].branches)
         derived = price.copy()
         self._put_scheduled(regions, known, price)
+        is_suspended = ~np.isnan(suspension_price)
+        for whole in (price, derived, energy):
+            whole[is_suspended] = suspension_price[is_suspended]
+        for component in (loss_price, voltage_price):
+            component[is_suspended] = 0
         return IntervalOutcome(
             interval=interval,
             price=price,
@@ -243,7 +272,8 @@ class GridStudy:
         for region, found in zip(grid.regions, schedules, strict=True):
             coupled.append(None if found.is_alone else losses_as_stated(first_losses(region, ties), found, region.name))
             # A grid that stands in for an unpublished change lacks the region's real lines.
-            if found.is_alone and region.network.resistance is not None and region.network.resistance.any():
+            has_lines = region.network.resistance is not None and region.network.resistance.any()
+            if found.is_alone and found.has_dispatch and has_lines:
                 first = Losses.none_yet(LineEnds.of(region.network), region.network.components)
                 alone[region.index] = losses_as_stated(first, found, region.name)
         closed = grid.tie_branches[~np.isin(grid.tie_branches, grid.branches_of(ties_out))]
@@ -333,15 +363,20 @@ class GridStudy:
         np.add.at(shadow, own.branches[lines], sign * size)
         price[own.buses] += size @ factors
 
-    def _delivered_w(self, number: int, injected_w: IntArray, held_w: IntArray | None) -> IntArray:
+    def _delivered_w(
+        self, number: int, region: RegionHistory, signed: ScheduleSet, loss_w: IntArray, held_w: IntArray | None
+    ) -> IntArray:
         """Return the power that a region delivers to the others at its boundary buses.
 
-        This region cleared its own market. The other regions cleared theirs together, and assumed that it delivers
-        `held_w`. Return `held_w` if the region's schedule matches this assumption, and zeros otherwise.
+        This region cleared its own market. A suspended market states this power. Otherwise return `held_w`, the last
+        agreed exchange, if the region's schedule matches it, and else zeros.
         """
         own = self.grid.regions[number]
-        nothing, left_w = np.zeros(len(own.boundary), dtype=np.int64), injected_w[own.buses]
-        if held_w is None:
+        if signed.suspension is not None and len(signed.suspension.exports) == len(own.boundary):
+            return integers(export.scheduled_w for export in signed.suspension.exports)
+        nothing = np.zeros(len(own.boundary), dtype=np.int64)
+        left_w = (self.injected_w([region], [signed]) - loss_w)[own.buses]
+        if held_w is None or len(held_w) != len(nothing):
             return nothing
         left_w[own.boundary] -= held_w
         return held_w if np.abs(np.bincount(own.network.components, left_w)).max() <= RULES.tolerance_w else nothing

@@ -25,6 +25,7 @@ from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
+from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.state_tree import tree_of
@@ -63,6 +64,16 @@ class ScheduleSet:
     def is_alone(self) -> bool:
         """True if the region cleared its own market."""
         return self.attempt == ALONE
+
+    @property
+    def suspension(self) -> Suspension | None:
+        """The terms on which the region's market was suspended, or None if it was not."""
+        return self.schedule.suspension if self.is_alone else None
+
+    @property
+    def has_dispatch(self) -> bool:
+        """False if the schedule only gives the suspension price to an interval that was missed or had no offers."""
+        return self.suspension is None or bool(self.suspension.exports)
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,6 +232,8 @@ class RegionHistory:
             self.gates[interval] = header.time_ms
         elif topic.step is Step.SCHEDULE:
             schedule, spread = Schedule.decode(statement.message), self.parameters.imbalance_spread
+            if topic.attempt == ALONE and schedule.suspension is not None:
+                spread = 0
             # For tables and checks, a resource without an offer is one that has offered nothing.
             nothing = {row.resource: Curve(0, ()) for row in schedule.unoffered}
             rows = sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource)

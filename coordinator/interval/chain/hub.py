@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.chains import Chains
 from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments, hub_totals
 from coordinator.interval.chain.hub_agreement import END_EVENT as END_EVENT
@@ -28,6 +29,7 @@ from coordinator.interval.chain.hub_books import NAME, HubIntervals, Ready
 from coordinator.interval.chain.hub_genesis import initialize
 from coordinator.interval.chain.hub_grids import Stated
 from coordinator.interval.chain.hub_state import FOLLOWING, MEMBERS_TO_BEGIN, Running, Session
+from coordinator.interval.chain.suspension import accounts as suspension
 from coordinator.interval.chain.tree import steps as in_tree
 from coordinator.interval.statements.changes import CouplingChange, changed
 from coordinator.interval.statements.decisions import (
@@ -41,6 +43,7 @@ from coordinator.interval.statements.decisions import (
 )
 from coordinator.interval.statements.grids import NEW_GRID, GridSummary, summary_topic
 from coordinator.interval.statements.outages import Outage
+from coordinator.interval.statements.shipments import Batch
 from coordinator.interval.statements.signed import STATEMENT, Statement, check_quorum, digest_of
 from coordinator.interval.statements.topics import HUB_STEPS, SETTLEMENT_STEPS, Interval, Step, Topic
 from coordinator.ledger.errors import Rejected
@@ -92,6 +95,7 @@ def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: 
         return
     if topic.step is Step.SHIPMENTS:
         hub_shipments.forward(books, number, message)
+        suspension.add_billed(books, number, Batch.decode(message))
         return
     if topic.step is Step.TOTALS:
         hub_totals.on_totals(books, hub_exchange.Exchanges(books).rules, topic, number, message)
@@ -231,7 +235,10 @@ def _end_region_step(books: HubIntervals, running: Running) -> None:
     if any(waited_ms < 1000 * _patience_s(books, running, number) for number in missing) or not (received or overdue):
         return
     if running.waiting_for is Step.SCHEDULE:
+        agreed = books.agreement
         settle(books, running)
+        if agreed is not None and books.last == running.interval:
+            suspension.add_transfers(books, running.interval, agreed, received)
     elif books.tree is not None:
         in_tree.end_member_step(books, running, overdue)
     elif running.waiting_for is Step.COMMIT:
@@ -366,13 +373,17 @@ def _end_of_block(context: Context) -> None:
 
 def _change_rules(context: Context, content: bytes) -> None:
     books = HubIntervals(context)
-    books.put_parameters(changed(books.parameters, CouplingChange.decode(content)))
+    change = CouplingChange.decode(content)
+    if change.suspension_price is not None and not Rule.SUSPENSION.applies(context.view):
+        raise DecodeError(f"`suspension_price` needs protocol version {Rule.SUSPENSION.since}; raise the hub's version")
+    books.put_parameters(changed(books.parameters, change))
 
 
 INTERVAL_HUB = Module(
     name=NAME,
     handlers={STATEMENT: _on_statement},
     changes={"coupling_rules": _change_rules},
+    listeners={END_EVENT: suspension.on_interval_end, hub_exchange.EXCHANGE_EVENT: suspension.on_metered_exchange},
     end_of_block=_end_of_block,
     genesis=initialize,
 )

@@ -18,6 +18,7 @@ from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.statements.decisions import ROUNDING_MAX, Agreed
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine.versions import Rule
 
 END_EVENT = "interval_end"
 
@@ -108,7 +109,10 @@ def end_interval(books: HubIntervals, running: Running, *, coupled: bool, releas
     ended = books.end_interval(running, coupled)
     if not coupled:
         hub_exchange.release_collateral(books, running.interval)
-        books.delete_held_injections(books.held_injections())
+        # The held exchanges balance each other only if no region has lost its own.
+        held = books.held_injections()
+        if len(held) < len(books.parameters.regions) or not Rule.SUSPENSION.applies(books.context.view):
+            books.delete_held_injections(held)
     _age_session(books, coupled)
     hub_shipments.net(books, running.interval)
     books.context.emit(END_EVENT, ended.encode())

@@ -17,13 +17,14 @@ held/<region>        the INJECT message from the region's last coupled interval;
 
 The last two entries exist only if the fallback rule for excluded regions is `held`.
 
-`hub_outages`, `hub_grids`, `hub_exchange`, `hub_claims` and `tree.books` list further entries.
+`hub_outages`, `hub_grids`, `hub_exchange`, `hub_claims`, `suspension` and `tree.books` list further entries.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from typing import ClassVar
 
 from coordinator.escrow.ledger.books import HubLedger
 from coordinator.escrow.ledger.handlers import ESCROW_HUB
@@ -73,8 +74,11 @@ class Parameters(Record):
     If several prices are equally good, a seed determines the choice. Normally the seed is the digest of the block that
     ends the COMMIT step. Nobody can predict this digest while making offers. Simulations set `price_seed` instead, so
     that their results are repeatable.
+
+    `suspension_price` is in micro-units per MWh. With 0, each region derives it from its own prices.
     """
 
+    ADDED: ClassVar[int] = 1
     asset: str
     topology: Hash
     regions: tuple[str, ...]
@@ -87,6 +91,7 @@ class Parameters(Record):
     collateral: Int64
     holds: bool = False
     price_seed: bytes = b""
+    suspension_price: Int64 = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,10 @@ from coordinator.interval.chain.exchange import read_tie_rules
 from coordinator.interval.chain.hub_books import HELD, NAME, ZERO_EXCHANGE, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_state import Member, TreeRules
+from coordinator.interval.statements.changes import SUSPENSION_PRICE_MAX
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of, objects_of, text_of
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 REGIONS_MAX = LEGS_MAX - 1
@@ -41,6 +43,7 @@ def initialize(context: Context, section: Mapping[str, object]) -> None:
         **numbers,
         holds=_fallback(section) == HELD,
         price_seed=hash_of(section["price_seed"], "price_seed", NAME) if "price_seed" in section else b"",
+        suspension_price=_suspension_price(context, section),
     )
     books = HubIntervals(context)
     books.put_parameters(parameters)
@@ -52,6 +55,14 @@ def initialize(context: Context, section: Mapping[str, object]) -> None:
         if rules is not None or parameters.holds:
             raise GenesisError(f"{NAME}: a tree supports neither `tie_meters` nor the fallback {HELD}; remove them")
         books.put_tree(_tree(section["tree"], len(names)))
+
+
+def _suspension_price(context: Context, section: Mapping[str, object]) -> int:
+    if "suspension_price" not in section:
+        return 0
+    if not Rule.SUSPENSION.applies(context.view):
+        raise GenesisError(f"{NAME}: `suspension_price` needs protocol version {Rule.SUSPENSION.since}; remove it")
+    return number_of(section, "suspension_price", NAME, most=SUSPENSION_PRICE_MAX)
 
 
 def _tree(section: object, count: int) -> TreeRules:

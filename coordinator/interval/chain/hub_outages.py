@@ -45,12 +45,16 @@ class HubOutages:
 
     def ties_out(self, start_s: int) -> tuple[str, ...]:
         """Return the tie-lines that are out of service in the interval that starts at this time, in byte order."""
-        open_ends = {
-            key[len(_BREAKER) + _NUMBER_BYTES :]
-            for key, value in self.records.items(_BREAKER)
-            if Breaker.decode(value).is_open(start_s)
-        }
-        return tuple(name.decode() for name in sorted(open_ends))
+        return tuple(sorted({tie for (_, tie), is_open in self.breakers(start_s).items() if is_open}, key=str.encode))
+
+    def breakers(self, start_s: int) -> dict[tuple[int, str], bool]:
+        """Return whether each breaker with an announcement is open at this time, by region number and tie-line."""
+        is_open = {}
+        for key, value in self.records.items(_BREAKER):
+            end = key[len(_BREAKER) :]
+            region = int.from_bytes(end[:_NUMBER_BYTES], "big")
+            is_open[region, end[_NUMBER_BYTES:].decode()] = Breaker.decode(value).is_open(start_s)
+        return is_open
 
     def last_statement(self, region: int) -> int:
         """Return the number of a region's last accepted statement, or 0."""

@@ -8,6 +8,9 @@ fallback        decides how much an excluded region exports or imports
 dispatch        converts offers to a market problem, and the solution to a schedule
 changed_public  the public network after regions have changed their grids
 changed_grid    a region's grid after its operator's changes
+suspension_terms  the suspension prices, and the room on the tie-lines
+suspended_market  dispatch and prices on these terms
+absence         the intervals that a region has missed, and those that it sits out
 region_party    a region's messages and schedule
 hub_party       a hub validator's proposals, and its checks of other proposals
 hub_duty        finds the statements that a hub validator must sign next

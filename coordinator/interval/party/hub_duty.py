@@ -13,6 +13,7 @@ from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.signed import digest_of
 from coordinator.interval.statements.topics import HUB_STEPS, Step, Topic
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.excluded_region import ExcludedRegion
@@ -85,7 +86,8 @@ class HubDuty:
         if running is None or beacon is None:
             self._party.abstain("the gate closed before this node began to follow the chain")
             return
-        closure = GateClosure(running.excluded, beacon, books.openings(topic), books.held_injections())
+        can_suspend = Rule.SUSPENSION.applies(books.context.view)
+        closure = GateClosure(running.excluded, beacon, books.openings(topic), books.held_injections(), can_suspend)
         self._party.close_gate(topic, self._region_messages(books, topic), closure)
 
     def _region_messages(self, books: HubIntervals, topic: Topic) -> dict[int, bytes]:

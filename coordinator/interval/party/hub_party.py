@@ -16,6 +16,8 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+import numpy as np
+
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_state import FOLLOWING
 from coordinator.interval.party.fallback import stand_in
@@ -23,6 +25,7 @@ from coordinator.interval.party.region_party import UNUSABLE, message_interval
 from coordinator.interval.statements.decisions import (
     ROUNDED_FLOWS,
     ROUNDING_MAX,
+    SUSPENDED,
     Agreed,
     Blamed,
     Committed,
@@ -41,7 +44,7 @@ from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.hub import Decision, Hub
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import CertificateError, ProtocolError
-from coordinator.market.fixed_point import divide_half_even
+from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 
@@ -68,13 +71,14 @@ class GateClosure:
 
     `beacon` is the random seed for choosing among equally good prices. `openings` are the hub's announcements of the
     active flowgates. `held` maps a region's number to its last agreed INJECT message. If the region is excluded, it
-    keeps importing or exporting the power stated in that message.
+    keeps importing or exporting the power stated in that message. `can_suspend` is true under `Rule.SUSPENSION`.
     """
 
     excluded: tuple[int, ...]
     beacon: bytes
     openings: tuple[bytes, ...] = ()
     held: Mapping[int, bytes] = field(default_factory=dict)
+    can_suspend: bool = False
 
 
 class HubParty:
@@ -86,6 +90,7 @@ class HubParty:
         self._ties_out: tuple[str, ...] = ()
         self._hub: Hub | None = None
         self._excluded: list[ExcludedRegion] = []
+        self._can_suspend = False
         self._result = b""
         self._messages: list[bytes] = []
         self._stand_in_messages: dict[int, bytes] = {}
@@ -132,6 +137,7 @@ class HubParty:
             return
         asset, held = self._known.asset, closure.held
         self._excluded = [stand_in(k, self._public, asset, held.get(k)) for k in closure.excluded]
+        self._can_suspend = closure.can_suspend
         if not self._is_complete(commitments):
             return
         interval = message_interval(topic.interval)
@@ -144,6 +150,8 @@ class HubParty:
             self._blame = Blamed((error.region,), str(error))
         if unusable := sorted(self._known.unusable.keys() - {*closure.excluded}):
             self._blame = Blamed(tuple(unusable), "the summary of its changed grid is unusable")
+        if len(self._coupled_numbers) == 1 and self._suspended_buses:
+            self._blame = Blamed(self._coupled_numbers, f"no other region is left; {SUSPENDED}")
         self._await_submissions(hub, topic, 1)
 
     def _await_submissions(self, hub: Hub, topic: Topic, number: int) -> None:
@@ -176,6 +184,18 @@ class HubParty:
     @property
     def _excluded_numbers(self) -> tuple[int, ...]:
         return tuple(region.index for region in self._excluded)
+
+    @property
+    def _coupled_numbers(self) -> tuple[int, ...]:
+        return tuple(sorted({*range(self._public.interconnection.region_count)} - {*self._excluded_numbers}))
+
+    @property
+    def _suspended_buses(self) -> list[int]:
+        """The boundary buses of excluded regions from which a tie-line in service leads to a coupled region."""
+        ties = self._public.interconnection
+        is_excluded = np.isin(ties.boundary_region, self._excluded_numbers if self._can_suspend else ())
+        ends = np.stack([ties.tie_from, ties.tie_to])
+        return [*ends[is_excluded[ends] & ~is_excluded[ends[::-1]]].tolist()]
 
     @property
     def stand_ins(self) -> tuple[ExcludedRegion, ...]:
@@ -221,6 +241,9 @@ class HubParty:
         if decision.agreement is None:
             votes = [pb.Vote.FromString(data).intervals[0] for data in self._messages]
             return NextRound(tuple(k for k, vote in enumerate(votes) if not vote.accept), decision.opening)
+        prices = hub.public_outcome().boundary_price[self._suspended_buses] >> PRICE_BITS
+        if any(map(self._known.rules.is_scarcity, prices.tolist())):
+            return Blamed(self._coupled_numbers, f"they cannot do without an excluded region; {SUSPENDED}")
         money = settle(self._public, hub.public_outcome(), interval.duration_s)
         regions = self._transfers(money.transfers, hub.public_outcome(), interval.duration_s)
         uncovered = [

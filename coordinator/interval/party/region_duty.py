@@ -12,23 +12,27 @@ from coordinator.interval.chain.hub_claims import amount_to_repay, due_repayment
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals, are_offers_final
+from coordinator.interval.party.absence import can_price_without_offers, next_missed, sits_out
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import follow_attempt, has_passed
 from coordinator.interval.party.own_grid import OwnGrid
 from coordinator.interval.party.patience import Patience
 from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
 from coordinator.interval.party.rounding import is_same
+from coordinator.interval.party.suspended_market import schedule_without_offers
+from coordinator.interval.party.suspension_terms import can_suspend, open_ties, suspension_prices
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.grids import Summaries
-from coordinator.interval.statements.schedules import Metered, TieMeters
+from coordinator.interval.statements.schedules import Metered, Schedule, TieMeters
 from coordinator.interval.statements.signed import digest_of
-from coordinator.interval.statements.topics import ALONE, REGION_STEPS, Amount, Interval, Step, Topic
+from coordinator.interval.statements.suspension import Suspension
+from coordinator.interval.statements.topics import ALONE, MISSED, REGION_STEPS, Amount, Interval, Step, Topic
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from topology.regions import RegionGrid
 
-_AloneKey = tuple[Interval, bytes | None, tuple[str, ...]]
-"""The cache key for a schedule that the region cleared alone: (interval, last agreed exchange, tie-line outages)."""
+_AloneKey = tuple[Interval, bytes | None, tuple[str, ...], Suspension | None]
+"""The cache key for a schedule that the region cleared alone: (interval, held exchange, tie-line outages, prices)."""
 TieRows = Callable[[Interval, bool], Sequence[Metered] | None]
 """A function that returns the energy at a region's tie-lines in an interval, or None while readings are missing.
 
@@ -64,6 +68,7 @@ class RegionDuty:
         self._number = known.grid.index if number is None else number
         self._transcript = transcript
         self._grid = OwnGrid(known)
+        self._rules = known.rules
         self._summaries: Summaries = ()
         self._party = RegionParty(known)
         self._grid_fault = ""
@@ -187,6 +192,8 @@ class RegionDuty:
             rows = None if here.ties.stated(interval) else tie_rows(interval, is_urgent)
             if rows is not None:
                 drafts[Topic(interval, Step.TIES)] = TieMeters(tuple(rows)).encode()
+        if missed := next_missed(on_hub, here, target):
+            return drafts | {Topic(missed, Step.SCHEDULE, ALONE, MISSED): self._only_prices(here, missed, on_hub)}
         if here.gate is not None and not are_offers_final(region, here.gate):
             return drafts
         return drafts | self._for_gate(on_hub, here, target, time_ms // 1000)
@@ -200,14 +207,22 @@ class RegionDuty:
         if gate is not None and (scheduled is None or scheduled.interval != gate):
             is_over = on_hub.last is not None and on_hub.last >= gate
             gives_up = is_late or is_over or self._patience.has_run_out(on_hub, here, gate, now_s)
-            alone = self._schedule_alone(here, gate, on_hub) if gives_up and here.offers(gate) else None
+            alone = self._schedule_alone(here, gate, on_hub) if gives_up or sits_out(on_hub, here, gate) else None
             if alone is not None:
                 return {Topic(gate, Step.SCHEDULE, ALONE): self._with_limits(alone, here, gate, on_hub)}
             topic = self._awaited_topic(on_hub, here)
             if topic is not None and (topic.interval, topic.step) == (gate, Step.SCHEDULE) and not is_late:
-                message = self._party.message(topic)
+                message = self._coupled_schedule(topic, on_hub, here)
                 return {} if message is None else {topic: self._with_limits(message, here, gate, on_hub)}
         return {Topic(target, Step.GATE): b""} if target is not None and is_late else {}
+
+    def _coupled_schedule(self, topic: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bytes | None:
+        """Return the agreed schedule. If a region is excluded, it says so, because that region's power may flow on."""
+        message = self._party.message(topic)
+        running = on_hub.running
+        if message is None or running is None or not running.excluded or not can_suspend(on_hub, here):
+            return message
+        return replace(Schedule.decode(message), suspension=Suspension()).encode()
 
     def _with_limits(self, message: bytes, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes:
         """Return a schedule with the limits of its connections, if the region gives any."""
@@ -221,14 +236,31 @@ class RegionDuty:
         return self._limited[1]
 
     def _schedule_alone(self, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes | None:
-        held, ties_out = on_hub.held_injections().get(self._number), on_hub.ties_out(interval)
-        key = interval, held, ties_out
+        offers = here.offers(interval)
+        if not offers:
+            return self._only_prices(here, interval, on_hub) if can_price_without_offers(on_hub, here) else None
+        held = on_hub.held_injections().get(self._number)
+        ties_out = on_hub.ties_out(interval)
+        prices = None
+        if can_suspend(on_hub, here):
+            ties_out = open_ties(on_hub, here, self._number, interval)
+            prices = suspension_prices(on_hub, here, self.grid_in(here.context.view, interval).network, self._rules)
+        key = interval, held, ties_out, prices
         if self._cleared_alone is None or self._cleared_alone[0] != key:
             message = self._party.schedule_alone(
-                here.offers(interval), here.resources(), held, ties_out, here.unoffered(interval), interval.duration_s
+                offers, here.resources(), held, ties_out, here.unoffered(interval), interval.duration_s, prices
             )
             self._cleared_alone = key, message
         return self._cleared_alone[1]
+
+    def _only_prices(self, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes:
+        """Return a schedule that gives all resources the suspension price, and no instruction."""
+        network = self.grid_in(here.context.view, interval).network
+        resources = {name: item for name, item in here.resources().items() if here.was_connected(name, interval)}
+        if interval == here.gate and here.period(interval) is None:
+            resources = {}  # The gate closed under protocol version 1, which bills nothing without an offer.
+        terms = suspension_prices(on_hub, here, network, self._rules)
+        return schedule_without_offers(network, resources, terms).encode()
 
     def _awaited_topic(self, on_hub: HubIntervals, here: RegionIntervals) -> Topic | None:
         """Return the topic of the statement that the hub needs from this region in the current step, or None."""
@@ -268,16 +300,18 @@ class RegionDuty:
         topic = self._awaited_topic(on_hub, here)
         if topic is not None and topic.step is Step.COMMIT and not self._grid.is_on_hub(on_hub, here, topic.interval):
             return drafts
-        message = None if topic is None else self._message_for_hub(topic, here)
+        message = None if topic is None else self._message_for_hub(topic, on_hub, here)
         if topic is not None and message is not None and not self._is_known_commitment(on_hub, topic, message):
             drafts[topic] = message
         return drafts
 
-    def _message_for_hub(self, topic: Topic, here: RegionIntervals) -> bytes | None:
+    def _message_for_hub(self, topic: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bytes | None:
         """Return the message for the hub. A schedule stays in the region; the hub only learns that it is set."""
         if topic.step is Step.SCHEDULE:
             return b"" if here.scheduled_topic == topic else None
-        if here.scheduled_topic == Topic(topic.interval, Step.SCHEDULE, ALONE):
+        last = here.scheduled_topic
+        is_alone = last is not None and (last.interval, last.attempt) == (topic.interval, ALONE)
+        if is_alone or sits_out(on_hub, here, topic.interval):
             return None  # The region can no longer deliver a coupled result, so it must not help to agree on one.
         return self._party.message(topic)
 
@@ -318,6 +352,11 @@ class RegionDuty:
 def _can_accept(here: RegionIntervals, topic: Topic, amount: int) -> bool:
     """Return True if the region has not yet accepted the amount and its neutral account can pay it.
 
-    If the account could not pay, the region would later reject the settlement.
+    If the account could not pay, the region would later reject the settlement. Metered exchange waits for its
+    interval's schedule, which decides how it is booked.
     """
+    last = here.scheduled_topic
+    is_early = topic.step is Step.ACCEPT and last is not None and last.interval < topic.interval
+    if is_early and Rule.SUSPENSION.applies(here.context.view):
+        return False
     return here.escrow.can_take(NEUTRAL, here.parameters.asset, amount) and here.accepted(topic) is None

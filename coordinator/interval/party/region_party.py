@@ -23,6 +23,8 @@ from coordinator.interval.party.dispatch import (
     scheduled_voltages,
 )
 from coordinator.interval.party.fallback import fixed_injection_w
+from coordinator.interval.party.suspended_market import suspended_schedule
+from coordinator.interval.party.suspension_terms import boundary_exports
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.decisions import (
     Agreed,
@@ -34,6 +36,7 @@ from coordinator.interval.statements.decisions import (
     Transfer,
 )
 from coordinator.interval.statements.schedules import Curve, Schedule
+from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow
@@ -153,17 +156,27 @@ class RegionParty:
         ties_out: tuple[str, ...] = (),
         unoffered: Sequence[str] = (),
         duration_s: int = 3600,
+        prices: Suspension | None = None,
     ) -> bytes | None:
         """Clear the market of an excluded region on its own, and return the schedule.
 
         The consortium's fallback rule may tell the region to keep its last agreed exchange. In that case, `held` is the
         INJECT message that describes this exchange. Without `held`, the exchange is zero. It is also zero if the old
         exchange is not feasible with the current offers. If the offers do not clear at all, return None and set
-        `fault`.
+        `fault`. With `prices`, the market is suspended, unless the region is islanded.
         """
         for message in dict.fromkeys((held, None)):
             try:
                 injection_w = None if message is None else self._fixed_injection_w(message, ties_out)
+                known = self._known
+                ties = known.public.interconnection.without_ties(ties_out)
+                exports = boundary_exports(ties, known.grid.index, injection_w)
+                if prices is not None and any(export.is_tied for export in exports):
+                    terms = replace(prices, exports=exports)
+                    grid = known.grid
+                    return suspended_schedule(
+                        grid, known.rules, offers, resources, unoffered, terms, duration_s
+                    ).encode()
                 return self._cleared_alone(offers, resources, injection_w, unoffered, duration_s)
             except UNUSABLE as error:
                 self.fault = f"clearing alone: {error}"

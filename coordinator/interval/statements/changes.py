@@ -7,16 +7,18 @@ its time settings against the same ranges.
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass, replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, ClassVar, TypeVar
 
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Uint32
 from coordinator.ledger.machine.genesis_section import SMALL
+from coordinator.market.offers import MarketRules
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
 WAIT_MAX_S, GATE_CLOSURE_MAX_S, BILLING_DELAY_MAX_S = 86_400, 7 * 86_400, 365 * 86_400
+SUSPENSION_PRICE_MAX = MarketRules().price_cap_micro_per_mwh
 _BOUNDS = {
     "gate_closure_s": (0, GATE_CLOSURE_MAX_S),
     "billing_delay_s": (0, BILLING_DELAY_MAX_S),
@@ -27,6 +29,7 @@ _BOUNDS = {
     "step_s": (1, WAIT_MAX_S),
     "absent_s": (1, WAIT_MAX_S),
     "round_limit": (1, SMALL),
+    "suspension_price": (0, SUSPENSION_PRICE_MAX),
 }
 _Rules = TypeVar("_Rules", bound="DataclassInstance")
 
@@ -54,9 +57,11 @@ class SealingChange(Record):
 class CouplingChange(Record):
     """The change `coupling_rules`: new parameters of the hub."""
 
+    ADDED: ClassVar[int] = 1
     step_s: Uint32 | None = None
     absent_s: Uint32 | None = None
     round_limit: Uint32 | None = None
+    suspension_price: Int64 | None = None
 
 
 def changed(rules: _Rules, change: IntervalChange | SealingChange | CouplingChange) -> _Rules:

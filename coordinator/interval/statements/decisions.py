@@ -13,6 +13,8 @@ Numbers = Annotated[tuple[Uint32, ...], Size(0, _COUNT_MAX)]
 """A list of regions, each identified by its position in the hub's genesis."""
 ROUNDING_MAX = 64
 """The transfers of an agreement must sum to zero, apart from this many micro-units for each transfer."""
+SUSPENDED = "the market is suspended"
+"""The end of the reason with which the hub excludes all remaining regions, although none has done wrong."""
 ROUNDED_FLOWS = "rounding of flows"
 """The owner that takes a larger remainder. Flows are paid in whole watts, and in a shortage a watt is worth a cent."""
 

@@ -15,6 +15,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.statements.connection_limits import ScheduledLimits
 from coordinator.interval.statements.positions import ForPositions
+from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import Interval
 from coordinator.interval.statements.voltages import ScheduledVoltages
 from coordinator.ledger.formats.codec import (
@@ -183,6 +184,7 @@ class Schedule(Record):
     limits: Annotated[ScheduledLimits | None, _if_marked(ScheduledLimits)] = None
     for_positions: Annotated[ForPositions | None, _if_marked(ForPositions)] = None
     voltages: Annotated[ScheduledVoltages | None, _if_marked(ScheduledVoltages)] = None
+    suspension: Annotated[Suspension | None, _if_marked(Suspension)] = None
 
     def check(self) -> None:
         """Raise DecodeError unless resources are in ascending order."""

@@ -4,6 +4,8 @@ All shipments travel through the hub. Between a region and the hub, each directi
 The sending chain stores the queue. The region's validators read both chains, and copy queued shipments to the receiving
 chain with a SHIPMENTS statement. The numbering ensures that shipments arrive exactly once, and in order.
 
+The same queues carry the sums with which a region and the hub settle a suspension.
+
 Key                     entry
 <prefix>counts          Counts
 <prefix>queue/<number>  Shipment; kept until the other chain has confirmed it
@@ -21,8 +23,9 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.types import RegionName
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import Height, Int64, Record, Size
+from coordinator.ledger.formats.codec import INT64_MAX, Height, Int64, Record, Size
 from coordinator.ledger.formats.records import checked_name
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Records
 from topology.grid import ELECTRICITY
 
@@ -40,6 +43,21 @@ class Cargo(IntEnum):
     """Certificates for one of the party's meters. They stay in escrow until the reply (CLAIMED or REFUSED) arrives."""
     CLAIMED = 4
     REFUSED = 5
+    BILLED = 6
+    """To the hub: a change of the sum that the region should receive for an interval with a suspension."""
+    AWARD = 7
+    """From the hub: a change of the settled part of that sum."""
+    SURCHARGE = 8
+    """From the hub: a change of what the region pays beyond that sum."""
+
+    @property
+    def is_of_suspension(self) -> bool:
+        return self in (Cargo.BILLED, Cargo.AWARD, Cargo.SURCHARGE)
+
+
+def within_int64(amount: int) -> int:
+    """Return the nearest amount that a shipment or an event can hold. Absurd bills must not stop a chain."""
+    return max(-INT64_MAX, min(amount, INT64_MAX))
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,9 +78,14 @@ class Shipment(Record):
     meter: str = ""
     carrier: Annotated[str, Size(0, 256)] = ELECTRICITY
 
+    @staticmethod
+    def of_suspension(cargo: Cargo, region: str, amount: int, interval: Interval) -> Shipment:
+        """Return a shipment between a region and the hub itself. Its amount can have either sign."""
+        return Shipment(cargo, region, "suspension", within_int64(amount), interval)
+
     def check(self) -> None:
         """Raise DecodeError for an amount or a name that the destination could not store."""
-        if self.amount <= 0:
+        if self.amount <= 0 and not self.cargo.is_of_suspension:
             raise DecodeError(f"a shipment has the amount {self.amount}; it must be positive")
         try:
             for name in (self.party, *filter(None, (self.resource, self.meter))):
@@ -143,6 +166,9 @@ class Channel:
         Raises Rejected.
         """
         batch, counts = Batch.decode(message), self.counts
+        has_suspension = any(shipment.cargo.is_of_suspension for shipment in batch.shipments)
+        if has_suspension and not Rule.SUSPENSION.applies(self.records.view):
+            raise DecodeError(f"the sums of a suspension need protocol version {Rule.SUSPENSION.since}")
         if batch.first != counts.received or batch.received < counts.confirmed:
             rule = f"start with shipment {counts.received} and confirm at least {counts.confirmed} shipments"
             raise Rejected("again", f"the batch is out of sequence; it must {rule}")

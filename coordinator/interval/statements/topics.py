@@ -126,6 +126,8 @@ class Amount(Record):
 
 ALONE = 2**32 - 1
 """A special value of `Topic.attempt`. It marks the schedule of a region that cleared its own market."""
+MISSED = 1
+"""The `Topic.round` of such a schedule, if the region's chain stood still until it was too late for a dispatch."""
 
 
 @dataclass(frozen=True, slots=True, order=True)

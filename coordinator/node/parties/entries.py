@@ -57,7 +57,8 @@ def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator
         charged = (
             region.PREFIX + charge_key(one, Interval.decode(interval), name) for one in Reason for name in sorted(names)
         )
-        found = [key for key in (*paid, *charged) if view.get(key) is not None]
+        suspended = region.PREFIX + region.SUSPENDED_KEY + interval
+        found = [key for key in (suspended, *paid, *charged) if view.get(key) is not None]
         yield billed + found + [key for keys in origin for key in keys]
 
 

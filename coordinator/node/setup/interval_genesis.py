@@ -22,6 +22,7 @@ intervals:
   renewable_kinds: [wind, solar]     # kinds of units that get certificates of origin; default: `RENEWABLE_KINDS`
   contracts: []                      # initial contracts, in the file format of `gridaccord contract propose`
   fallback: zero_exchange            # an excluded region stops importing and exporting; `held` keeps its last exchange
+  suspension_price: 80000000         # micro-units per MWh while a region is not coupled; default: its usual price
   price_seed: 1f3a...                # for simulations: a fixed seed of 32 bytes for choosing among equally good prices;
                                      # the default seed is a block's digest, which nobody can predict
   tie_meters:                        # settle differences between metered and scheduled exchange; off by default
@@ -60,7 +61,12 @@ from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.region import recovery, sealing
 from coordinator.interval.chain.region.books import CONNECTION_LIMITS
 from coordinator.interval.connections.limits import check_limitable
-from coordinator.interval.statements.changes import BILLING_DELAY_MAX_S, GATE_CLOSURE_MAX_S, WAIT_MAX_S
+from coordinator.interval.statements.changes import (
+    BILLING_DELAY_MAX_S,
+    GATE_CLOSURE_MAX_S,
+    SUSPENSION_PRICE_MAX,
+    WAIT_MAX_S,
+)
 from coordinator.interval.statements.connection_limits import HOLD_MAX_S, LIMIT_MAX_W, LimitRules
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.formats.codec import INT64_MAX
@@ -205,6 +211,9 @@ class IntervalSettings(Strict):
     contracts: tuple[ContractTerms, ...] = ()
     """Contracts that are in force from the beginning."""
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
+    suspension_price: Annotated[int, Field(ge=0, le=SUSPENSION_PRICE_MAX)] = 0
+    """The price of electricity while a region is not coupled, in micro-units per MWh. With 0, it is the region's median
+    price of the day before."""
     tie_meters: TieMeters | None = None
     collateral: Micro = 10**12
     step_s: Seconds = Field(default=60, validation_alias=AliasChoices("step_s", "step_blocks"))
@@ -261,6 +270,8 @@ class CutGrid:
         numbers = ("duration_s", "step_s", "absent_s", "round_limit", "session_intervals", "collateral")
         section = {**self._common(), **{name: getattr(settings, name) for name in numbers}}
         rules: dict[str, object] = {"fallback": settings.fallback}
+        if settings.suspension_price:
+            rules["suspension_price"] = settings.suspension_price
         if settings.price_seed is not None:
             rules["price_seed"] = settings.price_seed
         return {hub_books.NAME: {**section, **self._tie_rules(), **rules, "regions": list(self.names)}}

@@ -58,6 +58,8 @@ class Row:
     paid: float | None
     kind: str = _ENERGY
     owed: float = 0.0
+    suspended: bool = False
+    """True if the market of the interval was suspended."""
 
 
 def bills(
@@ -164,6 +166,7 @@ def _energy_rows(view: View, region: str, owner: str | None, intervals: Sequence
                     position.substituted,
                     None if suspected is None else name in suspected,
                     position.credited / MICRO if is_billed else None,
+                    suspended=books.is_suspended(interval),
                 )
 
 
@@ -176,15 +179,21 @@ def _show(rows: list[Row]) -> None:
     money = ("paid", "owed") if any(row.owed for row in rows) else ("paid",)
     for name in (f"scheduled {unit}", "price per MWh", f"metered {unit}h", *money):
         table.add_column(name, justify="right", no_wrap=True)
+    is_suspended = any(row.suspended for row in rows)
+    if is_suspended:
+        table.add_column("market", no_wrap=True)
     for row in rows:
         mark = " suspected" if row.suspected else " estimated" if row.estimated else ""
         metered = "" if row.metered_mwh is None else f"{row.metered_mwh * factor:,.3f}{mark}"
         paid = "" if row.paid is None else f"{row.paid - row.owed:,.{places}f}"
-        owed = [f"{row.owed:,.{places}f}"] if row.owed else []
+        owed = [f"{row.owed:,.{places}f}"] if row.owed else [""] * (len(money) - 1)
+        market = ["suspended"] if row.suspended else []
         place = (row.interval.removesuffix("+00:00"), row.region, row.resource)
         energy = f"{row.scheduled_mw * factor:,.3f}", f"{row.price_per_mwh:,.2f}", metered
-        table.add_row(*place, *(energy if row.kind == _ENERGY else ("",) * 3), paid, *owed)
+        table.add_row(*place, *(energy if row.kind == _ENERGY else ("",) * 3), paid, *owed, *market)
     table_console(140).print(table)
+    if is_suspended:
+        echo("suspended: the region was not coupled, so its energy has the suspension price unless it was scarce")
     billed = sum(row.paid or 0.0 for row in rows if row.kind != _CONTRACT)
     echo(f"sum of the bills: {billed:,.2f}; negative if the owner pays")
     if any(row.kind == _CONTRACT for row in rows):

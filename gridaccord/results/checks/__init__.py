@@ -14,6 +14,7 @@ registers       meter readings, as they were known at any block
 energy          does the energy in bills follow from the readings?
 economy         do contracts, certificates and shipments follow from the transactions?
 day_ahead/      do units keep their limits, and are positions and side payments right?
+suspension/     do uncoupled intervals have the suspension price, and do regions settle what flowed?
 money           is everything paid for, and do payments sum to zero?
 verification    all checks
 ac              voltages, loadings and losses in an AC power flow; needs the case, and is no part of the verdict

@@ -77,6 +77,8 @@ class Part:
     """`injection_w` includes the losses."""
     sum_price: FloatArray | None = None
     """The shadow price of each public sum of flows: positive at its lower limit, and negative at its upper one."""
+    is_suspended: bool = False
+    """If true, `suspension/prices.py` checks the prices."""
 
 
 class MarketChecks:
@@ -148,7 +150,8 @@ class MarketChecks:
         """Check that every region took part in the coupling, unless the scenario silenced it.
 
         A silenced region is also excused in the next interval. This is because the hub waits only briefly for a region
-        that was just silent, and may exclude the region again.
+        that was just silent, and may exclude the region again. The others are excused if the hub has then
+        suspended the market for all.
 
         The check needs the run's event log to know which regions were silent. A node's folder has no such log, so the
         check is skipped there.
@@ -156,10 +159,11 @@ class MarketChecks:
         if not self._record.events:
             return
         names = self._record.hub.parameters.regions
+        is_suspended = bool(silent) and ended.interval in self._record.hub.suspensions.declared
         for number, name in enumerate(names):
             is_coupled = ended.coupled and number not in ended.excluded
             problem = "it cleared its own market, and no fault of the scenario explains that; see the logs of its nodes"
-            self.coupled.add_condition(is_coupled or name in silent, ended.interval, name, "", problem)
+            self.coupled.add_condition(is_coupled or is_suspended or name in silent, ended.interval, name, "", problem)
 
     def _part(self, part: Part, outcome: IntervalOutcome) -> None:
         voltages = stated_voltages(part.network, (one.schedules[outcome.interval].schedule for one in part.regions))
@@ -178,9 +182,10 @@ class MarketChecks:
         self._balance(part, outcome)
         self._limits(part, outcome)
         self._sums(part, outcome.interval)
-        self._prices(part, outcome)
-        for region, _, row in _rows(part, outcome):
-            self._acceptance(outcome.interval, region, row, optimum)
+        if not part.is_suspended:
+            self._prices(part, outcome)
+            for region, _, row in _rows(part, outcome):
+                self._acceptance(outcome.interval, region, row, optimum)
         if part.network.security is not None:
             self.lines.check_outages(outcome.interval, part.network, part.outages, _flow_w(part))
             self.lines.add_costs(outcome.interval, problem, part.outages, _flow_w(part), optimum * MICRO)
@@ -211,7 +216,7 @@ class MarketChecks:
             number = self._record.hub.parameters.regions.index(region.name)
             own = np.unique(losses.zone[region_of_bus == number])
             stated = region.schedules[interval].schedule.losses
-            due_exact = -dot(losses.shadow_price[own], losses.limit_w[own])
+            due_exact = 0 if part.is_suspended else -dot(losses.shadow_price[own], losses.limit_w[own])
             self.lines.check_surplus(interval, region.name, due_exact, 0 if stated is None else stated.surplus)
             zones += own.tolist()
         self.lines.check_losses(interval, part.name, losses, _flow_w(part), zones)
@@ -375,6 +380,9 @@ def _coupled_part(record: RunRecord, ended: EndedInterval, outcome: IntervalOutc
 def _parts_alone(record: RunRecord, _ended: EndedInterval, outcome: IntervalOutcome) -> Iterator[Part]:
     for number, boundary_w in outcome.alone.items():
         own, region = record.study.grid.regions[number], record.regions[number]
+        signed = region.schedules[outcome.interval]
+        if not signed.has_dispatch:
+            continue
         delivered_w = np.zeros(own.network.bus_count, dtype=np.int64)
         delivered_w[own.boundary] = boundary_w
         losses = outcome.losses_alone.get(number)
@@ -392,6 +400,7 @@ def _parts_alone(record: RunRecord, _ended: EndedInterval, outcome: IntervalOutc
             outages=outcome.outages.on_lines(own.branches),
             losses=losses,
             sum_price=outcome.sum_price.get(number),
+            is_suspended=signed.suspension is not None,
         )
 
 

@@ -16,6 +16,8 @@ from gridaccord.results.checks.day_ahead.stores import StoreChecks
 from gridaccord.results.checks.ledgers import LedgerChecks
 from gridaccord.results.checks.market import MarketChecks
 from gridaccord.results.checks.money import MoneyChecks
+from gridaccord.results.checks.suspension.payments import SuspensionPayments
+from gridaccord.results.checks.suspension.prices import SuspensionPrices
 from gridaccord.results.checks.verdict import Verification
 from gridaccord.results.collect import RunRecord, complete_manifest, read_run
 from gridaccord.results.tables import FOLDER, PROOFS, Row, write_tables
@@ -39,9 +41,14 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
     sold.run()
     stores = StoreChecks(record)
     stores.run()
+    suspension_prices = SuspensionPrices(record)
+    suspension_prices.run()
+    suspension_payments = SuspensionPayments(record)
+    suspension_payments.run()
     checks = (
         *market.checks,
         *money.checks,
+        *(check for check in (suspension_prices.check, suspension_payments.check) if check.checked),
         *planned.checks,
         *sold.checks,
         *stores.checks,
@@ -49,6 +56,7 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
         whole.check,
     )
     unchecked = (*whole.unchecked, *planned.unchecked, *sold.unchecked, *stores.unchecked, *ledgers.unchecked)
+    unchecked += (*suspension_prices.unchecked, *suspension_payments.unchecked)
     if any(one.schedule.limits is not None for region in record.regions for one in region.schedules.values()):
         unchecked += ("whether the limits of connections follow from the grid; they rest on the quorum's signatures",)
     if unseen := record.folder.unseen:

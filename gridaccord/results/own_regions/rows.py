@@ -12,7 +12,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import electric_shares
 from gridaccord.results.hub_history import EndedInterval, HubHistory
-from gridaccord.results.interval_outcome import flow_columns
+from gridaccord.results.interval_outcome import flow_columns, suspended_outcome
 from gridaccord.results.own_regions.flows import RegionFlows, region_flows
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.run_grid import RunLedgers
@@ -36,8 +36,12 @@ def own_rows(folder: RunLedgers, hub: HubHistory, regions: Sequence[RegionHistor
     rows: dict[str, list[Row]] = {"regions": [], "prices": []}
     for first, region in zip(folder.grids, regions, strict=True):
         for interval, stated in sorted(region.schedules.items()):
-            network = folder.grid_in(first.index, interval).network
+            grid = folder.grid_in(first.index, interval)
+            network = grid.network
             prices = {region.resources[row.resource].bus: per_mwh(row.price) for row in stated.schedule.rows}
+            if stated.suspension is not None:
+                _, at_buses = suspended_outcome(grid, region, interval, stated.suspension)
+                prices = dict(zip(network.bus_ids, at_buses.tolist(), strict=True))
             carriers = dict(zip(network.bus_ids, network.carriers, strict=True))
             rows["prices"] += (
                 (interval.start_s * 1000, region.name, bus, carrier, prices[bus], None, None, None, None)

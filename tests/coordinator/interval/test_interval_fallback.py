@@ -100,14 +100,18 @@ def test_an_excluded_region_exchanges_nothing_after_an_attempt_without_a_result(
     assert sorted(net.books.held_injections()) == [0, 1]
 
 
-def test_no_exchange_is_fixed_after_an_interval_that_was_not_coupled() -> None:
+@pytest.mark.parametrize(("limit", "holding"), [(COLLATERAL, [0, 1, C]), (COLLATERAL - 5, [])])
+def test_all_regions_hold_or_none_after_an_interval_that_was_not_coupled(limit: int, holding: list[int]) -> None:
     net = after_an_agreement()
+    view = net.hub.state.view
+    HubIntervals.of(view).escrow.put_limit("C", "EUR", limit)
+    net.hub.state = replace(net.hub.state, tree=view.tree)
     net.close_gates(NEXT)
     say_next(net, Step.COMMIT, 0)
     for _ in range(200):
         net.hub.block()
     assert net.ends() == [(HOUR, True), (NEXT, False)]
-    assert net.books.held_injections() == {}
+    assert sorted(net.books.held_injections()) == holding
 
 
 def test_an_excluded_region_exchanges_nothing_if_it_cannot_deliver_its_fixed_exchange() -> None:

@@ -105,7 +105,8 @@ def test_prices_split_into_energy_and_congestion(tables: dict[str, pa.Table]) ->
     for row in prices:
         parts = [row[f"{part}_eur_per_mwh"] for part in ("energy", "congestion", "loss")]
         assert sum(parts) == pytest.approx(row["lmp_eur_per_mwh"], abs=1e-9)  # type: ignore[arg-type]
-    scheduled = {(row["interval"], row["bus"]): row["lmp_eur_per_mwh"] for row in rows(tables["dispatch"])}
+    uncompensated = [row for row in rows(tables["dispatch"]) if not (row["alone"] and row["power_mw"])]
+    scheduled = {(row["interval"], row["bus"]): row["lmp_eur_per_mwh"] for row in uncompensated}
     by_bus = {(row["interval"], row["bus"]): row["lmp_eur_per_mwh"] for row in prices}
     assert scheduled.items() <= by_bus.items()
 

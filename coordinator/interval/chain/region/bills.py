@@ -20,6 +20,7 @@ from coordinator.interval.chain.region.books import (
 )
 from coordinator.interval.chain.region.charges import Charge, Reason, follow_withdrawals, note, pay, withdrawals_wh
 from coordinator.interval.chain.region.loss_surplus import take_loss_refunds
+from coordinator.interval.chain.region.suspension import ship_bill
 from coordinator.interval.chain.region_records import (
     Position,
 )
@@ -80,10 +81,13 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     elif topic.round > 1:
         withdrawn_wh.subtract(withdrawn_before_wh)
         follow_withdrawals(books, interval, withdrawn_wh)
+    ship_bill(books, interval, positions.values())
     books.context.emit(BILLED_EVENT, Billed(interval, topic.round, paid).encode())
+    is_excused = books.is_suspended(interval)
     for name, missed_ppm in _missed_ppm(positions, interval.duration_s).items():
         is_unpaid = topic.round == 1 and books.owed(name) < 0
-        books.scores.lose(name, PPM if is_unpaid else missed_ppm - missed_before[name], interval)
+        if is_unpaid or not is_excused:
+            books.scores.lose(name, PPM if is_unpaid else missed_ppm - missed_before[name], interval)
 
 
 def _keep_flows(books: RegionIntervals, interval: Interval, bill: Bill) -> None:

@@ -21,7 +21,7 @@ loss_surplus/<interval>          the surplus of marginal loss prices (16 bytes);
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
 
-`charges`, `region_ties`, `region_outages`, `region_grids`, `conduct/suspects` and `conduct/scores` list more entries.
+`charges`, `suspension`, `region_ties`, `region_outages`, `region_grids` and `conduct/` list more entries.
 """
 
 from __future__ import annotations
@@ -82,6 +82,7 @@ PARAMETERS_KEY, RESOURCE_KEY, GATE_KEY, TARGET_KEY = b"parameters", b"resource/"
 OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
 OWED_KEY, STATED_KEY = b"owed/", b"stated/"
 PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
+SUSPENDED_KEY = b"suspended/"
 _FIRST_NOTED_VERSION = 3
 _FIRST_GATE_KEY = b"version_%d"
 FLOWS_KEY, WANTS_FLOWS_KEY = b"flows/", b"wants_flows/"
@@ -261,9 +262,19 @@ class RegionIntervals:
         names = (key[len(RESOURCE_KEY) :] for key, _ in self.records.items(RESOURCE_KEY))
         offers = OFFER_KEY + interval.encode()
         silent = (name for name in names if self.records.get(offers + name) is None)
-        return [
-            name.decode() for name in silent if (self.records.find(SINCE_KEY + name, Interval) or interval) <= interval
-        ]
+        return [name.decode() for name in silent if self.was_connected(name.decode(), interval)]
+
+    def was_connected(self, resource: str, interval: Interval) -> bool:
+        """Return whether a registered resource already existed in an interval."""
+        return (self.records.find(SINCE_KEY + resource.encode(), Interval) or interval) <= interval
+
+    def has_prices(self, interval: Interval | None = None) -> bool:
+        """Return whether some resource has a schedule in this interval, or by default in any."""
+        return any(self.records.items(SCHEDULE_KEY + (b"" if interval is None else interval.encode())))
+
+    def is_suspended(self, interval: Interval) -> bool:
+        """Return whether an interval's market was suspended, so that the suspension price applies."""
+        return self.records.get(SUSPENDED_KEY + interval.encode()) is not None
 
     @property
     def for_positions(self) -> ForPositions | None:

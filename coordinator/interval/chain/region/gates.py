@@ -79,6 +79,17 @@ def close_gate(books: RegionIntervals, interval: Interval) -> None:
     books.note_versions(interval)
 
 
+def close_missed_gate(books: RegionIntervals, interval: Interval) -> None:
+    """Close the gate of an interval that the chain has missed. Its offers lapse, and sealed ones cost no penalty."""
+    if interval != books.gate:
+        check_open(books, interval)
+        close_gate(books, interval)
+    for key, _ in books.records.items(OFFER_KEY + interval.encode()):
+        books.records.delete(key)
+    for key, _ in books.context.view.items(SEALING_NAME.encode() + b"/" + SEALED + interval.encode()):
+        books.context.view.delete(key)
+
+
 def _unbilled_from_s(books: RegionIntervals, interval: Interval) -> int:
     """Return the time from which no schedule covers the energy. An empty schedule covers none."""
     last = books.scheduled_topic

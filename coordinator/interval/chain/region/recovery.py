@@ -48,6 +48,7 @@ from coordinator.interval.chain.region.books import (
 )
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges, share
 from coordinator.interval.chain.region.sealing import COLLECTED_EVENT
+from coordinator.interval.chain.region.suspension import UNSETTLED_EVENT
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX
@@ -77,6 +78,11 @@ def expect_payment(context: Context, interval: Interval, amount: int) -> None:
     set_sum(records, key, money(records, key) - amount)
 
 
+def _on_unsettled(context: Context, payload: bytes) -> None:
+    expected = Paid.decode(payload)
+    expect_payment(context, expected.interval, -expected.amount)
+
+
 def _on_paid(context: Context, payload: bytes) -> None:
     _add_to_position(context, Paid.decode(payload).amount)
 
@@ -84,7 +90,8 @@ def _on_paid(context: Context, payload: bytes) -> None:
 def _on_billed(context: Context, payload: bytes) -> None:
     billed = Billed.decode(payload)
     received = _RECEIVED + billed.interval.encode()
-    _add_to_position(context, money(context.records, received) - billed.paid)
+    cost = billed.paid - money(context.records, received)
+    _add_to_position(context, -cost)
     set_sum(context.records, received, 0)
     deficit = -money(context.records, _POSITION)
     is_due = deficit > money(context.records, _THRESHOLD)
@@ -96,9 +103,9 @@ def _on_billed(context: Context, payload: bytes) -> None:
             _charge(context, billed.interval, deficit)
         _give_back(context, billed.interval, 0)
     else:
-        back = min(_covered(context, billed.interval), max(0, -billed.paid))
-        _charge(context, billed.interval, min(deficit, billed.paid) if is_due and billed.paid > 0 else -back)
-        _give_back(context, billed.interval, max(0, -billed.paid) - back)
+        back = min(_covered(context, billed.interval), max(0, -cost))
+        _charge(context, billed.interval, min(deficit, cost) if is_due and cost > 0 else -back)
+        _give_back(context, billed.interval, max(0, -cost) - back)
 
 
 def _covered(context: Context, interval: Interval) -> int:
@@ -179,6 +186,7 @@ RECOVERY = Module(
         RENT_EVENT: _on_paid,
         LOSS_REFUND_EVENT: _on_paid,
         COLLECTED_EVENT: _on_paid,
+        UNSETTLED_EVENT: _on_unsettled,
         BILLED_EVENT: _on_billed,
     },
 )

@@ -18,12 +18,15 @@ from coordinator.interval.chain.region.books import (
     SCHEDULE_KEY,
     SCHEDULED_KEY,
     STATED_KEY,
+    SUSPENDED_KEY,
     OwnOffer,
     RegionIntervals,
 )
 from coordinator.interval.chain.region.ceilings import update_ceiling
 from coordinator.interval.chain.region.charges import Reason
+from coordinator.interval.chain.region.gates import close_missed_gate
 from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
+from coordinator.interval.chain.region.suspension import note_suspension, write_off
 from coordinator.interval.chain.region_records import (
     Position,
 )
@@ -35,6 +38,8 @@ from coordinator.interval.statements.schedules import (
     setpoints,
 )
 from coordinator.interval.statements.topics import (
+    ALONE,
+    MISSED,
     Interval,
     Topic,
 )
@@ -46,22 +51,27 @@ from coordinator.ledger.machine.versions import Rule
 
 def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     interval, last = topic.interval, books.scheduled_topic
+    if (topic.attempt, topic.round) == (ALONE, MISSED) and Rule.SUSPENSION.applies(books.context.view):
+        close_missed_gate(books, interval)
     if interval != books.gate or (last is not None and last.interval == interval):
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
+    note_suspension(books, topic, schedule)
+    spread = 0 if books.is_suspended(interval) else books.parameters.imbalance_spread
     if schedule.voltages is not None and not books.applies(Rule.VOLTAGES_IN_SCHEDULES, interval):
         raise DecodeError(f"a schedule with voltages needs protocol version {Rule.VOLTAGES_IN_SCHEDULES.since}")
     if schedule.limits is not None:
         _check_limits(books, interval, schedule.limits)
-    _add_unoffered(books, interval, schedule.unoffered)
+    _add_unoffered(books, interval, schedule.unoffered, spread)
     if [row.resource for row in schedule.rows] != list(offers):
         raise Rejected("other_resources", "a schedule must have one row for each resource with an offer, and no others")
     for row in schedule.rows:
         curve = offers[row.resource]
         if not curve.lowest_w <= row.power_w <= curve.highest_w:
             raise Rejected("beyond_offer", f"{row.resource}: {row.power_w} W is outside its offer")
-    prefix, scores, spread = interval.encode(), books.scores, books.parameters.imbalance_spread
+    prefix = interval.encode()
+    scores = books.scores
     for row in schedule.rows:
         offer = books.records.find(OFFER_KEY + prefix + row.resource.encode(), OwnOffer)
         assert offer is not None, "the schedule has the resources with offers"
@@ -91,9 +101,9 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     _prune(books, interval)
 
 
-def _add_unoffered(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled]) -> None:
+def _add_unoffered(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled], spread: int) -> None:
     """Give resources without an offer a schedule of 0, so that their metered energy is billed."""
-    expected, spread = {*books.unoffered(interval)} if rows else (), books.parameters.imbalance_spread
+    expected = {*books.unoffered(interval)} if rows else ()
     for row in rows:
         resource = books.resource(row.resource)
         if resource is None or row.resource not in expected or row.power_w:
@@ -128,11 +138,12 @@ def _emit_root(books: RegionIntervals, kind: str, interval: Interval, leaves: Se
 def _prune(books: RegionIntervals, interval: Interval) -> None:
     """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
-    prefixes = SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY
+    prefixes = SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY, SUSPENDED_KEY
     for prefix in (*prefixes, *(one.prefix for one in Reason)):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break
             books.records.delete(key)
+    write_off(books, interval)
     books.ties.prune(late_s, interval.start_s)
     books.suspects.prune(late_s, interval.start_s)

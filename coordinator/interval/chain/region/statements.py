@@ -16,6 +16,7 @@ from coordinator.interval.chain.region.gates import (
     close_gate,
 )
 from coordinator.interval.chain.region.scheduling import set_schedule
+from coordinator.interval.chain.region.suspension import take_results, unsettled
 from coordinator.interval.statements.signed import Statement, check_quorum
 from coordinator.interval.statements.topics import (
     SETTLEMENT_STEPS,
@@ -44,7 +45,7 @@ def on_statement(context: Context, content: bytes) -> None:
     elif topic.step is Step.SUSPECTS:
         _suspect(books, topic, statement.message)
     elif topic.step is Step.SHIPMENTS:
-        books.shipments.receive(statement.message)
+        take_results(books, books.shipments.receive(statement.message))
         context.emit(DELIVERED_EVENT, statement.message)
     elif topic.step in SETTLEMENT_STEPS:
         _check_settlement_step(books, topic)
@@ -78,5 +79,6 @@ def _accept(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     """Store the amount to which the region agrees. The region votes against a netting with a different amount."""
     amount = Amount.decode(message).amount
     books.escrow.put_expected_amount(books.nonce_of(topic), NEUTRAL, books.parameters.asset, amount)
-    if topic.step is Step.ACCEPT:
+    # With a suspension, the hub's award includes this amount.
+    if topic.step is Step.ACCEPT and unsettled(books, topic.interval) is None:
         books.context.emit(EXCHANGED_EVENT, Paid(topic.interval, amount).encode())

@@ -80,7 +80,10 @@ class DayAheadChecks:
         """
         planned, intervals = day.planned, day.planned.intervals
         schedules = [region.schedules.get(interval) for interval in intervals]
-        rows = [{row.resource: row.power_w for row in one.schedule.rows} if one else {} for one in schedules]
+        rows = [
+            {row.resource: row.power_w for row in one.schedule.rows} if one and one.has_dispatch else {}
+            for one in schedules
+        ]
         if planned.priced:
             rows = [{one.name: one.power_w[at] for one in planned.priced.positions} for at in range(len(intervals))]
         self._gaps.update("a unit or store that was released from its plan" for _ in day.released)

@@ -1,0 +1,39 @@
+"""Finds the intervals that get the suspension price without any dispatch, because the region's computers were off."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.books import OFFER_KEY
+from coordinator.interval.chain.region.suspension import has_offered
+from coordinator.interval.party.suspension_terms import can_suspend
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.readings import reading_rules
+
+
+def can_price_without_offers(on_hub: HubIntervals, here: RegionIntervals) -> bool:
+    """Return whether an interval without offers gets the suspension price. A region without a market waits for one."""
+    return can_suspend(on_hub, here) and here.has_prices()
+
+
+def next_missed(on_hub: HubIntervals, here: RegionIntervals, target: Interval | None) -> Interval | None:
+    """Return the next interval that is too late for a dispatch. `target` is the one whose gate should be closed now."""
+    gate = here.gate
+    if gate is None or target is None or target.start_s <= gate.end_s or not can_price_without_offers(on_hub, here):
+        return None
+    last = here.scheduled_topic
+    if last is None or last.interval != gate:
+        return None if here.parameters.stepper else gate
+    billable = max(1, reading_rules(here.context.view).late_limit_s // gate.duration_s)
+    return replace(gate, start_s=max(gate.end_s, target.start_s - billable * gate.duration_s))
+
+
+def sits_out(on_hub: HubIntervals, here: RegionIntervals, gate: Interval) -> bool:
+    """Return whether the clock has closed a gate without any offer, in a region that has had offers before.
+
+    Its gateways are then off, or not back yet. Coupled, it would look as if its units and loads were gone.
+    """
+    has_offers = any(here.records.items(OFFER_KEY + gate.encode())) or here.has_prices(gate)
+    return not (has_offers or here.parameters.stepper) and has_offered(here) and can_price_without_offers(on_hub, here)

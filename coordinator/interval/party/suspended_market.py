@@ -1,0 +1,163 @@
+"""Dispatch and prices of a region whose market is suspended.
+
+Neighbours plan with the fallback exchange, so the region keeps it as far as its own offers allow. The tie-lines take
+the rest, before any demand is shed or any fixed injection is curtailed. All energy then has the suspension price.
+A part of the grid that has no tie-line in service, or is short in spite of them, keeps the prices of its own market.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.party.dispatch import offered, priced, scheduled, scheduled_losses, scheduled_voltages
+from coordinator.interval.statements.schedules import Curve, Schedule, Scheduled
+from coordinator.interval.statements.suspension import BoundaryExport, Suspension
+from coordinator.market.direct.alone import ClearedAlone, clear_alone
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MarketRules, Step, StepKind, sheddable_w
+from coordinator.market.sites import price_at_sites
+from topology.arrays import BoolArray, IntArray
+from topology.dc import DcNetwork
+from topology.regions import RegionGrid
+
+_LAST_RESORT_MICRO_PER_MWH = 10_000
+"""In the dispatch, the tie-lines are this much less attractive than the region's own offers."""
+_HEADROOM = 16
+"""Even with losses and converters, a region needs less than this multiple of its offered power from tie-lines."""
+
+
+@dataclass(frozen=True, slots=True)
+class SuspendedDispatch:
+    """`rows` still have the prices of the region's own market. `is_suspended` marks the buses that lose these."""
+
+    cleared: ClearedAlone
+    rows: tuple[Scheduled, ...]
+    exports: tuple[BoundaryExport, ...]
+    is_suspended: BoolArray
+
+
+def suspended_dispatch(
+    grid: RegionGrid,
+    rules: MarketRules,
+    offers: Mapping[str, Curve],
+    resources: Mapping[str, Resource],
+    terms: Suspension,
+) -> SuspendedDispatch:
+    """Clear a region's offers with its tie-lines as the last resort. Raises the errors of `clear_alone`."""
+    network = grid.network
+    curves = dict(offers)
+    sites = dict(resources)
+    for bus, export in zip(grid.boundary.tolist(), terms.exports, strict=True):
+        name = f"\0{bus}"  # No resource can have this name.
+        curves[name] = _tie_offer(export, offers, terms.prices_micro_per_mwh[network.carriers[bus]], rules)
+        sites[name] = Resource(network.bus_ids[bus], "")
+    book = offered(curves, sites, network, rules)
+    fallback_w = np.array([export.fallback_w for export in terms.exports], dtype=np.int64)
+    cleared = clear_alone(grid, book.table.steps, rules, fallback_w)
+    rows = scheduled(book, cleared.clearing)
+    exports = tuple(
+        replace(export, scheduled_w=export.fallback_w - row.power_w)
+        for export, row in zip(terms.exports, rows[len(offers) :], strict=True)
+    )
+    tied = grid.boundary[[export.is_tied for export in exports]]
+    steps = book.table.steps
+    accepted_w = cleared.clearing.accepted_w
+    shed = (steps.kind == StepKind.SHED) & (accepted_w > rules.tolerance_w)
+    curtailed = (steps.kind == StepKind.CURTAILABLE) & (steps.width_w - accepted_w > rules.tolerance_w)
+    short = steps.bus[(shed | curtailed) & (steps.bus < network.bus_count)]
+    is_suspended = np.isin(network.components, np.setdiff1d(network.components[tied], network.components[short]))
+    return SuspendedDispatch(cleared, rows[: len(offers)], exports, is_suspended)
+
+
+def _tie_offer(export: BoundaryExport, offers: Mapping[str, Curve], price: int, rules: MarketRules) -> Curve:
+    """Return the offer of a bus's tie-lines to deviate from the fallback exchange."""
+    steps = [span for curve in offers.values() for span in _spans(curve)]
+    cheapest = min([price, *(step_price for _, _, step_price in steps)])
+    dearest = max([price, *(step_price for _, until_w, step_price in steps if until_w > 0)])
+    # Lines without a limit would dwarf the offers, and spoil the solver's precision.
+    enough_w = _HEADROOM * (abs(export.fallback_w) + sum(curve.highest_w - curve.lowest_w for curve in offers.values()))
+    more_w = max(0, min(export.highest_w - export.fallback_w, enough_w))
+    less_w = max(0, min(export.fallback_w - export.lowest_w, enough_w))
+    buying = Step(more_w, max(cheapest - _LAST_RESORT_MICRO_PER_MWH, rules.price_floor_micro_per_mwh))
+    selling = Step(less_w, min(dearest + _LAST_RESORT_MICRO_PER_MWH, rules.price_cap_micro_per_mwh))
+    return Curve(-more_w, tuple(step for step in (buying, selling) if step.width_w))
+
+
+def _spans(curve: Curve) -> Iterator[tuple[int, int, int]]:
+    """Yield each step of an offer as the powers at which it begins and ends, and its price."""
+    from_w = curve.fixed_w
+    for step in curve.steps:
+        yield from_w, from_w + step.width_w, step.price_micro_per_mwh
+        from_w += step.width_w
+
+
+def bus_prices(network: DcNetwork, terms: Suspension) -> IntArray:
+    """Return the suspension price at each bus, in 2**-20 micro-units per MWh."""
+    prices = terms.prices_micro_per_mwh
+    return np.array([prices[carrier] << PRICE_BITS for carrier in network.carriers], dtype=np.int64)
+
+
+def schedule_without_offers(network: DcNetwork, resources: Mapping[str, Resource], terms: Suspension) -> Schedule:
+    """Return a schedule that only gives these resources the suspension price."""
+    prices = dict(zip(network.site_ids, price_at_sites(network, bus_prices(network, terms)).tolist(), strict=True))
+    rows = (Scheduled(name, 0, prices[resource.bus]) for name, resource in resources.items() if resource.bus in prices)
+    return Schedule(0, (), tuple(rows), suspension=terms)
+
+
+def suspended_schedule(
+    grid: RegionGrid,
+    rules: MarketRules,
+    offers: Mapping[str, Curve],
+    resources: Mapping[str, Resource],
+    unoffered: Sequence[str],
+    terms: Suspension,
+    duration_s: int,
+) -> Schedule:
+    """Return the schedule of a region with offers. Raises the errors of `clear_alone`."""
+    network = grid.network
+    dispatch = suspended_dispatch(grid, rules, offers, resources, terms)
+    clearing = dispatch.cleared.clearing
+    clearing = replace(clearing, price=np.where(dispatch.is_suspended, bus_prices(network, terms), clearing.price))
+    prices = {row.resource: row.price for row in priced(resources, network, clearing)}
+    rows = _compensated([replace(row, price=prices.get(row.resource, row.price)) for row in dispatch.rows], offers)
+    losses = scheduled_losses(clearing, duration_s)
+    return Schedule(
+        0,
+        rows,
+        priced({name: resources[name] for name in unoffered}, network, clearing),
+        losses and replace(losses, surplus=0),
+        voltages=scheduled_voltages(clearing),
+        suspension=replace(terms, exports=dispatch.exports),
+    )
+
+
+def _compensated(rows: Sequence[Scheduled], offers: Mapping[str, Curve]) -> tuple[Scheduled, ...]:
+    """Return the rows with prices at which nobody loses by following its schedule.
+
+    Demand without a price limit pays for this. Its price rises by at most the largest compensation per MWh.
+    """
+    losses = [_loss(offers[row.resource], row) for row in rows]
+    firm_w = [
+        min(max(0, -row.power_w), sheddable_w(offers[row.resource].fixed_w, offers[row.resource].steps)) for row in rows
+    ]
+    largest = max((loss // abs(row.power_w) for row, loss in zip(rows, losses, strict=True) if loss), default=0)
+    markup = min(largest, sum(losses) // max(1, sum(firm_w)))
+    return tuple(
+        replace(row, price=row.price + (loss - markup * demand_w) // row.power_w) if row.power_w else row
+        for row, loss, demand_w in zip(rows, losses, firm_w, strict=True)
+    )
+
+
+def _loss(curve: Curve, row: Scheduled) -> int:
+    """Return the loss on the steps that a resource sells below its offer or buys above it, as power times price."""
+    loss = 0
+    for from_w, until_w, price_micro_per_mwh in _spans(curve):
+        excess = (price_micro_per_mwh << PRICE_BITS) - row.price
+        sold_w = max(0, min(until_w, row.power_w) - max(from_w, 0))
+        bought_w = max(0, min(until_w, 0) - max(from_w, row.power_w))
+        loss += max(0, excess * (sold_w - bought_w))
+    return loss

@@ -1,0 +1,45 @@
+"""The part of a schedule that says that not all regions were coupled, and on which terms the region went on."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import ClassVar
+
+from coordinator.ledger.formats.codec import Int64, Record
+from topology.grid import ELECTRICITY
+
+
+@dataclass(frozen=True, slots=True)
+class BoundaryExport(Record):
+    """The export at one boundary bus. The tie-lines in service there can carry `lowest_w` to `highest_w`.
+
+    The fallback rule asks for `fallback_w`, and the schedule has `scheduled_w`.
+    """
+
+    lowest_w: Int64
+    highest_w: Int64
+    fallback_w: Int64
+    scheduled_w: Int64
+
+    @property
+    def is_tied(self) -> bool:
+        return self.lowest_w < self.highest_w
+
+
+@dataclass(frozen=True, slots=True)
+class Suspension(Record):
+    """The terms of a suspended market. They are empty in a region that stayed coupled while another was excluded.
+
+    `usual_prices` has the usual price of each carrier before the suspension. Unless `fixed_price` is 0, the consortium
+    has chosen it for electricity instead. Both are in micro-units per MWh. A schedule without offers has no `exports`.
+    """
+
+    MAGIC: ClassVar[bytes] = b"\xffS"
+    usual_prices: tuple[tuple[str, Int64], ...] = ()
+    fixed_price: Int64 = 0
+    exports: tuple[BoundaryExport, ...] = ()
+
+    @property
+    def prices_micro_per_mwh(self) -> dict[str, int]:
+        """The suspension price of each carrier."""
+        return dict(self.usual_prices) | ({ELECTRICITY: self.fixed_price} if self.fixed_price else {})
