@@ -163,7 +163,7 @@ def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> t
     """Return the payments in a folder's `payments.csv`, if it has one, and warnings. Raises GridError."""
     if not (folder / PAYMENTS).exists():
         return [], []
-    table, warnings = _table(folder / PAYMENTS, _PAYMENT_COLUMNS)
+    table, warnings = _table(folder / PAYMENTS, _PAYMENT_COLUMNS, ("instalment",))
     number = table.number_reader(_cells(table, "amount"))
 
     def customer(text: str) -> str:
@@ -181,7 +181,13 @@ def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> t
             raise CellError("is too large", "give the amount in currency units; a refund is negative")
         return round(value * MICRO)
 
-    readers = {"customer": customer, "reference": reference, "date": _times(table, zone, "date"), "amount": amount}
+    readers = {
+        "customer": customer,
+        "reference": reference,
+        "date": _times(table, zone, "date"),
+        "amount": amount,
+        "instalment": _is_yes,
+    }
     payments = list(map(Payment, *(_column(table, name, read) for name, read in readers.items())))
     rows: dict[tuple[str, str], int] = {}
     for row, one in enumerate(payments):

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from coordinator.economy.supply.courses import meter_of
 from gridaccord.meter_files.formats import FORMATS_FILE, Formats
 from gridaccord.meter_files.series import MeterFormat, MeterSeries
-from gridaccord.readings.naming import Naming, by_device
+from gridaccord.readings.naming import Naming, by_device, parts_by_device
 from gridaccord.readings.own_meters import MeterError
 from topology.validation import counted
 
@@ -62,6 +62,7 @@ class FolderFiles:
         naming = Naming(direction=form.direction, how_to_set=_FORM.how_to_set)
         try:
             of_device = by_device(used, naming, self._meters, (), notes.append)
+            of_device |= parts_by_device(used, naming, self._meters)
         except MeterError as error:
             raise MeterError(f"{path}: {error}") from None
         return Content(targets, of_device, [f"{name}: {note}" for note in notes])

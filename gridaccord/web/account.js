@@ -6,7 +6,7 @@ let periods, chosenPeriod;
 // Return the invoices, newest first, each with its `open` amount. Payments and credits settle the oldest invoices first.
 function ledgerOf(own) {
   const invoices = own("supply/invoice/").map(({ value }) => record(value, layouts.INVOICE)).sort((one, other) => Number(other.number - one.number));
-  const payments = own("supply/payment/").map(({ value }) => record(value, "_:t reference:t at:u8 amount:i8")).sort((one, other) => Number(other.at - one.at));
+  const payments = own("supply/payment/").map(({ value }) => record(value, "_:t reference:t at:u8 amount:i8 isInstalment:+u1")).sort((one, other) => Number(other.at - one.at));
   const [entry] = own("supply/account/"), { invoiced, paid } = entry ? record(entry.value, "invoiced:i16 paid:i16") : { invoiced: 0n, paid: 0n };
   Proof.need(total(invoices, "total") === invoiced && total(payments, "amount") === paid, "entries: an invoice or a payment is missing");
   let left = invoiced - paid;

@@ -300,11 +300,13 @@ def _book(books: SupplyBooks, supplier: str, customer: str, more: CustomerAccoun
 
 
 def _add_payments(context: Context, content: bytes) -> None:
+    payments = Payments.decode(content).payments
+    _refuse_before_components(context.view, has_additions(payments))
     books = SupplyBooks(context.records)
     run = books.open_run(context.block.time_ms)
     if run is not None and run.has_components and run.supplier == context.signer:
         raise Rejected("busy", f"the invoices for {run.month.name} are under way and state payments; try again later")
-    for payment in Payments.decode(content).payments:
+    for payment in payments:
         key = payment_key(context.signer, payment)
         known = context.records.find(key, Payment)
         if known is None:

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from itertools import product
+from statistics import median_low
 from typing import Annotated, ClassVar, NamedTuple
 
 from coordinator.economy.supply.books import SupplyBooks
@@ -22,6 +23,8 @@ from coordinator.economy.supply.records import (
     Invoice,
     Item,
     Line,
+    Month,
+    Payment,
     Register,
     Run,
     Supply,
@@ -203,22 +206,15 @@ class Pricing:
         return invoice.from_s, invoice.until_s, content, invoice.vat, invoice.is_estimated
 
     def _paid(self, customer: str, replaced: Invoice | None) -> int:
-        """Return the payments that count towards an invoice. They settle the invoices of earlier periods first.
-
-        Payments after the period are instalments for the next one, unless they were made for the replaced invoice.
-        """
+        """Return the payments that count towards a new invoice."""
         supplier = self._run.supplier
-        month = self._run.month
         account = self._books.account(supplier, customer)
         if account.paid <= 0:
             return 0
         not_earlier = (self._books.valid_invoice(supplier, name, customer) for name in self._periods_from_now)
         invoiced_before = account.invoiced - sum(invoice.total for invoice in not_earlier if invoice)
         payments = self._books.payments(supplier, customer)
-        paid_until_end = sum(payment.amount for payment in payments if payment.paid_s < month.until_s)
-        paid_later = account.paid - paid_until_end
-        instalments = paid_until_end - invoiced_before
-        return max(0, min(max(instalments, replaced.total if replaced else 0), instalments + paid_later, account.paid))
+        return paid_towards(self._run.month, payments, invoiced_before, replaced.total if replaced else None)
 
     @cached_property
     def _periods_from_now(self) -> list[str]:
@@ -306,6 +302,24 @@ class Pricing:
         ):
             return charges[0] if charges else Charge(0, "", 0, Rate(0), self.prices.vat_ppm, 0, FOREVER_S)
         raise Rejected("no_prices", f"{measured.terms!r} has no such price in {self._run.month.name}")
+
+
+def paid_towards(period: Month, payments: Sequence[Payment], invoiced_before: int, replaced_total: int | None) -> int:
+    """Return how much of a customer's payments an invoice deducts.
+
+    These are the period's instalments. If it has none, it is the credit at its end, after all earlier invoices.
+    A replacement also counts the money that has settled the replaced invoice.
+    """
+    until_end = [payment for payment in payments if payment.paid_s < period.until_s]
+    instalments = sum(
+        payment.amount for payment in until_end if payment.is_instalment and payment.paid_s >= period.from_s
+    )
+    usable = sum(payment.amount for payment in payments if payment.paid_s < period.until_s or not payment.is_instalment)
+    credit_now = usable - invoiced_before
+    if instalments:
+        return instalments if replaced_total is None else median_low((instalments, credit_now, replaced_total))
+    credit_at_end = sum(payment.amount for payment in until_end) - invoiced_before
+    return max(0, min(max(credit_at_end, replaced_total or 0), credit_now, usable))
 
 
 def _vat_spans(rates: Sequence[VatRate]) -> Iterator[tuple[VatRate, int]]:

@@ -271,10 +271,13 @@ class Invoice(Record):
 class Payment(Record):
     """Money that a customer has paid outside the chain, on the day of `paid_s`. A refund is negative."""
 
+    ADDED: ClassVar[int] = 1
     customer: Id
     reference: Annotated[str, Size(1, 140)]
     paid_s: Height
     amount: Int64
+    is_instalment: bool = False
+    """True if it is meant for the invoice of the period in which it was paid."""
 
     def check(self) -> None:
         check_ids(self.customer, self.reference)

@@ -1,4 +1,4 @@
-"""Small folders for tests of prices. Unless a test says otherwise, A takes 0.5 kWh in each hour of January 2025."""
+"""Small folders for tests of prices. By default, A takes 0.5 kWh in each hour of January 2025. P only exports."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ def write_tariff(folder, home, more="", vat="20"):
 
 def write_folder(folder, home, more="", vat="20", customers=("A,M1,home,,2025-01-01",), **meters):
     write_tariff(folder, home, more, vat)
-    (folder / "customers.csv").write_text("\n".join(["customer,meter,tariff,community,from", *customers, ""]))
+    rows = (f"{row},{row.startswith('P,')}" for row in customers)
+    (folder / "customers.csv").write_text("\n".join(["customer,meter,tariff,community,from,only_exports", *rows, ""]))
     (folder / "meters").mkdir(exist_ok=True)
     for meter, text in ({"M1": table("import usage kWh", lambda at: 0.5)} | meters).items():
         (folder / f"meters/{meter}.csv").write_text(text, "utf-8")

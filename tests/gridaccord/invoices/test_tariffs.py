@@ -22,7 +22,7 @@ from tests.gridaccord.invoices.priced import (
     write_tariff,
 )
 from tests.gridaccord.invoices.support import assert_books_add_up, books_of, edit, invoice, totals
-from tests.gridaccord.support import rows
+from tests.gridaccord.support import ROOT, rows
 
 slow = pytest.mark.slow
 COMMUNITY = "communities:\n  c: {key: by_use, buy_per_kwh: 0.10, sell_per_kwh: 0.10}\n"
@@ -95,6 +95,16 @@ def test_rates_follow_the_calendar(tmp_path, home, more, total):
 
 
 @slow
+def test_the_tariff_in_the_manual(tmp_path):
+    write_folder(tmp_path, "")
+    manual = (ROOT / "docs/reference/invoices.md").read_text("utf-8")
+    (tmp_path / "tariffs.yaml").write_text(re.findall("```yaml\n(currency.*?)```", manual, re.DOTALL)[0])
+    (tmp_path / "prices.csv").write_text(table("price", lambda at: 0.1))
+    # Energy, 10 free days, 21 working days by day and by night, and the meter.
+    assert [line["amount"] for line in only_invoice(tmp_path)["lines"]] == [42.78, 4.80, 14.18, 5.67, 2.40]
+
+
+@slow
 def test_only_the_total_is_rounded_to_five_cents(tmp_path):
     write_folder(tmp_path, "{per_kwh: 0.25, per_month: 8.60}", "round_to: 0.05", vat="8.1")
     assert "round_total_to" in warnings_of(invoice(tmp_path, JANUARY, "--preview"))
@@ -109,7 +119,9 @@ def test_only_the_total_is_rounded_to_five_cents(tmp_path):
 def test_a_community_bills_only_its_shared_energy(tmp_path):
     write_folder(tmp_path, "", M3=ROOF)
     (tmp_path / "tariffs.yaml").write_text(f"{HEAD}vat_percent: 20\n{COMMUNITY}")
-    (tmp_path / "customers.csv").write_text("customer,meter,community,from\nA,M1,c,2025-01-01\nP,M3,c,2025-01-01\n")
+    (tmp_path / "customers.csv").write_text(
+        "customer,meter,community,from,only_exports\nA,M1,c,2025-01-01,\nP,M3,c,2025-01-01,yes\n"
+    )
     ran = invoice(tmp_path, JANUARY)
     assert totals(ran) == {"A": 7.44, "P": -6.20}
     assert [line["item"] for document in ran.json["invoices"] for line in document["lines"]] == [
@@ -272,15 +284,16 @@ def test_a_year_equals_a_separate_calculation(tmp_path, months):
         gross = net * (1.2 if at.date() < date(2025, 7, 15) else 1.1)
         right[(at.month - 1) // months + 1] += gross - given_kwh * (per_mwh / 1000 - 0.01)
 
-    payments = ["customer,date,amount,reference", "A,2026-01-05,50,next year"]
+    payments = ["customer,date,amount,reference,instalment", "A,2026-01-05,50,next year,yes"]
     for number, total in right.items():
         end = number * months
-        payments += [f"A,2025-{month + 1:02}-05,50,instalment {month}" for month in range(end - months, end)]
+        payments += [f"A,2025-{month + 1:02}-05,50,month {month},yes" for month in range(end - months, end)]
         (tmp_path / "payments.csv").write_text("\n".join(payments))
         document = only_invoice(tmp_path, {1: f"2025-{number:02}", 3: f"2025-Q{number}", 12: "2025"}[months])
         assert (document["number"], document["paid"]) == (number, 50 * months)
         assert (document["total"], document["due"]) == pytest.approx((total, total - 50 * months), abs=0.02)
         assert f"already paid {50 * months}.00 EUR" in proven(document)
-        payments.append(f"A,{2025 + end // 12}-{end % 12 + 1:02}-20,{document['due']},invoice {number}")
+        if number % 2:
+            payments.append(f"A,{2025 + end // 12}-{end % 12 + 1:02}-20,{document['due']},invoice {number},")
     assert "which is invoiced" in invoice(tmp_path, "2025" if months == 1 else "2025-03").err
     assert_books_add_up(tmp_path)

@@ -11,7 +11,7 @@ from coordinator.economy.supply import module
 from coordinator.economy.supply.books import ACCOUNT, PREFIX, SupplyBooks, key_of
 from coordinator.economy.supply.courses import Amendment, blank_marks
 from coordinator.economy.supply.module import SUPPLY, Confirmed, Connections, Payments, Shares
-from coordinator.economy.supply.pricing import Quantity, Usage
+from coordinator.economy.supply.pricing import Quantity, Usage, paid_towards
 from coordinator.economy.supply.records import (
     DAY_S,
     FOREVER_S,
@@ -175,9 +175,31 @@ def test_version_3_refuses_all_that_its_release_cannot_decode(version):
     sent = [
         chain.send("price_list", replace(PRICES, tariffs=(Tariff.of("home", [constant(Item.MONTHS, 1)]),))),
         chain.send("community", Community.of("street", "alice", 0, SharingKey.BY_OPERATOR, ())),
+        chain.send("payments", Payments((Payment("C1", "a", FROM_S, 1, is_instalment=True),))),
         chain.send("invoice_month", quarter),
         chain.send("signal", Change("invoices", Confirmed("alice", MONTH.name, 1, (usage,), True).encode()), "v0"),
     ]
-    assert sent == (["malformed"] * 4 if version == 3 else ["", "", "too_late", "no_run"])
+    assert sent == (["malformed"] * 5 if version == 3 else ["", "", "", "too_late", "no_run"])
     assert bool(chain.send("price_series", PriceSeries("p.csv", FROM_S, (1,)))) == (version == 3)
     assert Tariff.of("home", PRICES.tariffs[0].components) == PRICES.tariffs[0], "simple tariffs keep their encoding"
+
+
+@pytest.mark.parametrize(
+    ("instalments", "others", "invoiced_before", "replaced_total", "paid"),
+    [
+        pytest.param({}, {5: 100}, 100, None, 0, id="a payment for the last invoice"),
+        pytest.param({}, {-25: 120, 5: 120, 35: 120}, 110, None, 130, id="advances"),
+        pytest.param({}, {35: 100, 65: 80}, 0, 100, 100, id="a paid invoice is replaced"),
+        pytest.param({-25: 50, 5: 50, 35: 50}, {}, 90, None, 50, id="the rest of the last invoice is open"),
+        pytest.param({5: 50, 35: 50}, {}, 0, 70, 50, id="the rest of a replaced invoice is open"),
+        pytest.param({5: 50, 35: 50}, {40: 20}, 0, 70, 70, id="the rest of a replaced invoice is paid"),
+        pytest.param({5: 50, 35: 50}, {40: -20}, 0, 30, 30, id="a replaced invoice has led to a refund"),
+    ],
+)
+def test_the_payments_that_an_invoice_deducts(instalments, others, invoiced_before, replaced_total, paid):
+    payments = [
+        Payment("C1", "a", FROM_S + day * DAY_S, amount, by_day is instalments)
+        for by_day in (instalments, others)
+        for day, amount in by_day.items()
+    ]
+    assert paid_towards(MONTH, payments, invoiced_before, replaced_total) == paid
