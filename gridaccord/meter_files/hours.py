@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -10,7 +11,7 @@ import numpy as np
 from gridaccord.meter_files.series import MeterFormat
 from gridaccord.meter_files.words import DATE, HOUR
 from topology.tables.clock import read_instants, zone_of
-from topology.tables.numbers import CellError
+from topology.tables.numbers import CellError, meanings
 from topology.tables.table import Table
 
 _HOUR = timedelta(hours=1)
@@ -19,7 +20,9 @@ _HOUR = timedelta(hours=1)
 def with_hours_as_times(table: Table, form: MeterFormat) -> Table:
     """Replace a date and the number of an hour. Hour 1 begins at midnight, and a day has 23 to 25. Raises GridError."""
     dates = [place for place, key in enumerate(table.keys) if key in DATE and ":" not in table.row(0)[place]]
-    hours = [place for place, key in enumerate(table.keys) if key in HOUR and table.row(0)[place].isdecimal()]
+    hours = [
+        place for place, key in enumerate(table.keys) if key in HOUR and any(map(meanings, table.labels(place).texts))
+    ]
     if len(dates) != 1 or len(hours) != 1 or form.clock_column or _has_clock(table):
         return table
     cells = table.labels(*hours)
@@ -53,6 +56,7 @@ def _has_clock(table: Table) -> bool:
 
 
 def _number(cell: str) -> int:
-    if not (cell.isdecimal() and len(cell) < 3 and 1 <= int(cell) <= 25):
+    number = re.fullmatch(r"(\d\d?)([.,]0)?", cell)
+    if not (number and 1 <= int(number[1]) <= 25):
         raise CellError("is not the number of an hour", "count from 1 to 25, or give times such as 14:00")
-    return int(cell)
+    return int(number[1])

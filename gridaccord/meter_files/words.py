@@ -16,7 +16,7 @@ def _set(names: str) -> frozenset[str]:
 START = _set("start starting begin beginning from von beginn starttime startdate van vanaf du début debut fra desde")
 END = _set("end ending to until bis ende endtime enddate tot au fin til hasta")
 TIME = START | END | _set("time timestamp ts date datetime zeit zeitstempel zeitpunkt messzeitpunkt uhrzeit datum")
-TIME |= _set("tijd tijdstip horodate heure fecha hora")
+TIME |= _set("tijd tijdstip horodate heure fecha hora changed")
 DATE = _set("date datum fecha")
 HOUR = _set("hora hour_ending")
 """Columns in which hour 1 ends at 01:00. In a plain `hour`, it may as well begin then."""

@@ -99,6 +99,13 @@ def test_the_later_register_of_a_second_counts_in_any_order(tmp_path: Path) -> N
         read(tmp_path, HISTORY + rows.replace(".100", ".900"), unit="kWh", kind="register")
 
 
+def test_a_history_may_begin_without_a_value(tmp_path: Path) -> None:
+    text = HISTORY + "s,unavailable,2025-05-31T00:00:00Z\n" + sensor("s", 1)
+    assert [(series.meter, len(series.end_s)) for series in read(tmp_path, text, unit="kWh", kind="register")] == [
+        ("s", 31)
+    ]
+
+
 def test_the_sensor_of_an_idle_rate_keeps_its_register(tmp_path: Path) -> None:
     rows = (1, 10, 0), (2, 20, 0), (1, 11, 5), (2, 23, 9), (1, 12, 23)
     text = "".join(f"sensor.import_tariff_{rate},{kwh},2025-06-01T{hour:02}:00:00Z\n" for rate, kwh, hour in rows)
