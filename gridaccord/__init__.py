@@ -18,6 +18,7 @@ backup/    backs up and restores the folder of a node
 serving/   serves an application over HTTP, with TLS and limits
 openadr/   serves prices to devices, and receives their usage reports
 web/       serves pages for the public, for customers and for operators
+sending/   writes the e-mails for invoices, and the files for the bank
 api/       the functions that this package exports
 cli/       the command `gridaccord`
 """
@@ -65,6 +66,7 @@ __all__ = [
     "read_scenario",
     "read_tables",
     "run",
+    "send",
     "sign_column",
     "sweep",
 ]
@@ -103,6 +105,7 @@ _HOMES = {
     "read_scenario": "gridaccord.api.files",
     "read_tables": "gridaccord.api.files",
     "run": "gridaccord.api.running",
+    "send": "gridaccord.api.sending",
     "sign_column": "coordinator.ledger.formats.column",
 }
 """The module of each exported name. It is imported at the first use, so that commands start without Ray and solvers."""
@@ -134,6 +137,7 @@ if TYPE_CHECKING:
     from gridaccord.api.files import read_case, read_scenario, read_tables
     from gridaccord.api.invoicing import invoice
     from gridaccord.api.running import RunListener, RunResult, run
+    from gridaccord.api.sending import send
     from gridaccord.api.studies import Study, example
     from gridaccord.api.sweeping import sweep
     from gridaccord.scenario.scenario import Scenario

@@ -6,5 +6,6 @@ running    runs a scenario to a verified report
 sweeping   runs a sweep
 sources    cases from PyPSA networks and data frames
 invoicing  turns a folder of meter files into invoices
+sending    writes the e-mails for invoices, and the files for the bank
 studies    simulates a market in memory, or runs it with the same objects
 """

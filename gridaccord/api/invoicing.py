@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from datetime import datetime
@@ -59,6 +59,11 @@ def invoice(
     work = _invoice(
         Path(folder), tariffs, tariffs.month(month), Wishes(preview, estimate, reprice, after_number), progress
     )
+    return run_to_end(work)
+
+
+def run_to_end(work: Coroutine[Any, Any, dict[str, Any]]) -> dict[str, Any]:
+    """Run a coroutine, also in a notebook, whose own loop is running."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:

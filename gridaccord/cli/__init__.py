@@ -63,6 +63,7 @@ COMMANDS = {
     "readings": (DEVICES, "gridaccord.readings.command"),
     "openadr": (DEVICES, "gridaccord.openadr.command"),
     "invoice": (ACCOUNTS, "gridaccord.cli.accounts.invoice"),
+    "send": (ACCOUNTS, "gridaccord.cli.accounts.send"),
     "bills": (ACCOUNTS, "gridaccord.cli.accounts.bills"),
     "bank": (ACCOUNTS, "gridaccord.cli.accounts.bank"),
     "pay": (ACCOUNTS, "gridaccord.cli.accounts.pay"),

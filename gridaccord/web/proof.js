@@ -311,12 +311,12 @@ const Proof = (() => {
   function wording(words = new Map()) {
     const SLOT = /\{([a-z_]+)\}/g;
     const marks = { ".": words.get("decimal mark") ?? ".", ",": words.get("thousands mark") ?? "," };
-    need(/^[.,]$/.test(marks["."]) && /^[,.'\u2019 \xa0\u202f]?$/.test(marks[","]) && marks["."] !== marks[","], "page: unknown marks in its numbers");
+    need(/^[.,]$/.test(marks["."]) && /^[,.'\u2019 \xa0\u202f]?$/.test(marks[","]) && marks["."] !== marks[","], "page: give two different, usual marks for decimals and thousands");
     for (const [phrase, text] of words) {
       const isDate = phrase.includes("{year}");
       const slots = (source) => String(isDate ? source.match(SLOT)?.sort() : source.match(SLOT));
       const hasNumber = /\p{Nd}/u.test(text) || (!isDate && /[-.,\u2010-\u2015\u2212]\{/.test(text));
-      need(slots(phrase) === slots(text.replaceAll("{mm}", "{month}")) && !hasNumber, `page: its words for '${phrase}' must keep each {...}, and add no number`);
+      need(slots(phrase) === slots(text.replaceAll("{mm}", "{month}").replaceAll("{dd}", "{day}")) && !hasNumber, `page: its words for '${phrase}' must keep each {...}, and add no number`);
     }
     const say = (phrase, values) => (words.get(phrase) ?? phrase).replace(SLOT, (_, name) => values[name]);
     const ofMonth = (year, month) => ({ year, month: say(MONTHS[month - 1]), mm: String(month).padStart(2, "0") });
@@ -336,7 +336,7 @@ const Proof = (() => {
     };
     say.date = (seconds, timeZone) => {
       const [day, month, year] = new Intl.DateTimeFormat("en-GB", { timeZone }).format(Number(seconds) * 1000).split("/").map(Number);
-      return say("{day} {month} {year}", { day, ...ofMonth(year, month) });
+      return say("{day} {month} {year}", { day, dd: String(day).padStart(2, "0"), ...ofMonth(year, month) });
     };
     say.names = (text) => text.replace(/[A-Za-z]+/g, (word) => say(word));
     return say;

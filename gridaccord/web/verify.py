@@ -292,11 +292,16 @@ class Wording:
         self.words = words
         point = words.get("decimal mark", ".")
         group = words.get("thousands mark", ",")
-        need(point in (".", ",") and group in GROUP_MARKS and point != group, "page: unknown marks in its numbers")
+        need(
+            point in (".", ",") and group in GROUP_MARKS and point != group,
+            "page: give two different, usual marks for decimals and thousands",
+        )
         self.marks = str.maketrans({".": point, ",": group})
         for phrase, text in words.items():
             order: Any = sorted if "{year}" in phrase else list
-            is_fair = order(SLOT.findall(phrase)) == order(SLOT.findall(text.replace("{mm}", "{month}")))
+            is_fair = order(SLOT.findall(phrase)) == order(
+                SLOT.findall(text.replace("{mm}", "{month}").replace("{dd}", "{day}"))
+            )
             has_number = re.search(r"\d", text) or ("{year}" not in phrase and SIGN.search(text))
             need(
                 is_fair and not has_number, f"page: its words for {phrase!r} must keep each {{...}}, and add no number"
@@ -331,8 +336,8 @@ class Wording:
         return f"{'-' * (ppm < 0)}{self.number(count)} {self('month' if count == '1' else 'months')}"
 
     def date(self, day: date) -> str:
-        month = self(MONTHS[day.month - 1])
-        return self("{day} {month} {year}", day=day.day, month=month, mm=f"{day.month:02}", year=day.year)
+        padded = {"dd": f"{day.day:02}", "mm": f"{day.month:02}"}
+        return self("{day} {month} {year}", day=day.day, month=self(MONTHS[day.month - 1]), year=day.year, **padded)
 
     def names(self, text: str) -> str:
         """Translate the short names of days and months in the times of a rate."""

@@ -8,5 +8,6 @@ bank      `gridaccord bank`
 contract  `gridaccord contract`
 origin    `gridaccord origin`
 invoice   `gridaccord invoice`
+send      `gridaccord send`
 customer  `gridaccord customer`
 """

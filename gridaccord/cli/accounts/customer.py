@@ -76,7 +76,7 @@ def erase(
     name: Annotated[str, typer.Argument(metavar="CUSTOMER", help="The id in customers.csv.")],
     yes: Annotated[bool, typer.Option("--yes", help="Erase. Default: only say what would be erased.")] = False,
 ) -> None:
-    """Erase a former customer's name, address and pages of invoices. First archive what the law makes you keep."""
+    """Erase a former customer's personal details, pages and e-mails. First archive what the law makes you keep."""
 
     async def work() -> None:
         async with _opened(folder, name) as (ledger, known):
@@ -85,11 +85,14 @@ def erase(
             prices, files = ledger.books.price_list(ledger.supplier), files_of(folder, ledger, name)
             if prices and (owed := ledger.books.account(ledger.supplier, name).owed):
                 echo(f"warning: the account of {name} is open by {money(owed, prices.currency)}", err=True)
+            for file in (file for file in files if file.suffix == ".xml"):
+                remedy = f"if the bank does not have it yet, replace it with `gridaccord send --cancel {file.name}`"
+                echo(f"warning: {file.name} may also have orders of others; {remedy}", err=True)
             if yes:
                 await erase_customer(folder, ledger, name)
             parts = (
                 *files,
-                f"the name, address and notes in {CUSTOMERS}",
+                f"the name, addresses, bank details and notes in {CUSTOMERS}",
                 f"the name in {TABLE}",
                 "the link, and all permissions",
             )

@@ -213,7 +213,7 @@ class _Parts:
 
     def _line(self, place: int) -> Row:
         item = [self.figure(f"{place}.item"), Text(" "), self.figure(f"{place}.terms", "small")]
-        for name, lead in (("dates", ", "), ("vat", f", {self._say('VAT')} ")):
+        for name, lead in (("dates", "\n"), ("vat", f", {self._say('VAT')} ")):
             if self._figures[f"{place}.{name}"]:
                 item += [Text(lead, "small"), self.figure(f"{place}.{name}", "small")]
         quantity = [self.figure(f"{place}.quantity")]

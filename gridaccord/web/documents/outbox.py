@@ -19,7 +19,6 @@ from gridaccord_base.stamps import Format
 
 OUTBOX = "outbox"
 JOURNAL = "sent.json"
-RESTORE_JOURNAL = f"restore the newest {JOURNAL}, or money could be collected twice"
 _FORMAT = Format("sent")
 
 
@@ -37,10 +36,14 @@ class Order(BaseModel):
 class Batch(BaseModel):
     """The work of one run. It covers the invoices up to `last_number`. `files` has those that name each customer."""
 
-    name: str
+    number: int
     last_number: int
     orders: list[Order]
     files: dict[str, list[str]]
+
+    @property
+    def name(self) -> str:
+        return f"batch-{self.number:04}"
 
 
 class Journal(BaseModel):
@@ -57,15 +60,10 @@ class Outbox:
         try:
             self.batches = Journal(**_FORMAT.read_json(self._file)).batches if self._file.exists() else []
         except ValidationError:
-            raise InvoiceError(f"{self._file}: is damaged; {RESTORE_JOURNAL}") from None
-        self._finish()
-        for batch in self.path.glob("batch-*"):
-            if batch.is_dir() and batch.name >= self.next_name:
-                raise InvoiceError(f"{self._file} lacks {batch}; {RESTORE_JOURNAL}")
+            raise InvoiceError(f"{self._file}: is damaged; restore its newest copy, or move it away") from None
 
-    @property
-    def next_name(self) -> str:
-        return f"batch-{len(self.batches) + 1:04}"
+    def numbers_on_disk(self) -> list[int]:
+        return [int(path.name[-4:]) for path in self.path.glob("batch-" + "[0-9]" * 4)]
 
     @property
     def orders(self) -> list[Order]:
@@ -73,12 +71,20 @@ class Outbox:
 
     def files_of(self, customer: str) -> list[Path]:
         """Return the files that name a customer. Those for the bank name others too."""
-        named = {self.path / batch.name / name for batch in self.batches for name in batch.files.get(customer, ())}
-        return sorted(named.intersection(self.path.glob("*/*")))
+        named = {(batch.name, name) for batch in self.batches for name in batch.files.get(customer, ())}
+        known = {batch.name for batch in self.batches}
+        unfinished = {file for file in self.path.glob(".batch-*/*") if file.parent.name[1:] not in known}
+        files = {file for file in self.path.glob("*/*") if (file.parent.name.lstrip("."), file.name) in named}
+        return sorted(files | unfinished)
+
+    def interrupted(self) -> Batch | None:
+        """Return the batch that the journal has, but whose folder is still hidden."""
+        return next((batch for batch in self.batches if (self.path / f".{batch.name}").exists()), None)
 
     def add(self, batch: Batch, files: Iterable[tuple[str, bytes]]) -> None:
         hidden = self.path / f".{batch.name}"
         self.path.mkdir(0o700, exist_ok=True)
+        shutil.rmtree(hidden, ignore_errors=True)
         hidden.mkdir()
         for name, content in files:
             replace_file(hidden / name, content)

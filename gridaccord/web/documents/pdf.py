@@ -33,7 +33,7 @@ from gridaccord.web.documents.links import code_of
 
 _MARGIN = 22 * mm
 _WIDTH = A4[0] - 2 * _MARGIN
-_GAP = 4 * mm
+_GAP = 3.5 * mm
 _INK = "#18212c"
 _SOFT = "#566373"
 _RULE = "#d5dce3"
@@ -132,7 +132,7 @@ class Printer:
     def _grid(self, rows: Sequence[Sequence[Any]], shares: Sequence[float], *style: Any, **options: Any) -> Table:
         """Return a table whose columns have these shares of the page's width."""
         paddings = {"LEFTPADDING": 0, "RIGHTPADDING": 0, "TOPPADDING": 1.5, "BOTTOMPADDING": 1.5}
-        usual = {"VALIGN": "TOP", "FONTNAME": self._regular[0].fontName, **paddings}
+        usual = {"VALIGN": "TOP", "LEADING": 8, "FONTNAME": self._regular[0].fontName, **paddings}
         commands = [*((name, *_ALL, value) for name, value in usual.items()), *style]
         return Table(rows, [share * _WIDTH for share in shares], style=commands, spaceBefore=_GAP, **options)
 

@@ -1,7 +1,7 @@
 # German. A language model made this translation, and no translator or lawyer has checked it.
 # Translate only what follows a colon. Keep each {...} in its order, and write no digits.
 
-# Numbers and dates. A date may have any order, and {mm} for the number of its month.
+# Numbers and dates. A date may have any order, and {dd} and {mm} for two digits.
 decimal mark: ","
 thousands mark: "."
 "{day} {month} {year}": "{day}. {month} {year}"
@@ -156,4 +156,5 @@ We will collect {amount} on {date} from your account that ends in {digits}.:
 Please do not transfer it.: Bitte überweisen Sie den Betrag nicht.
 We will transfer {amount} to your account that ends in {digits}.:
   Wir überweisen {amount} auf Ihr Konto mit den Endziffern {digits}.
+This replaces our earlier notice.: Dies ersetzt unsere frühere Ankündigung.
 Kind regards: Mit freundlichen Grüßen

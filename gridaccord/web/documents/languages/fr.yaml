@@ -1,10 +1,10 @@
 # French. A language model made this translation, and no translator or lawyer has checked it.
 # Translate only what follows a colon. Keep each {...} in its order, and write no digits.
 
-# Numbers and dates. A date may have any order, and {mm} for the number of its month.
+# Numbers and dates. A date may have any order, and {dd} and {mm} for two digits.
 decimal mark: ","
 thousands mark: "\u202f"
-"{day} {month} {year}": "{day} {month} {year}"
+"{day} {month} {year}": "{dd}/{mm}/{year}"
 "{month} {year}": "{month} {year}"
 Q{quarter} {year}: T{quarter} {year}
 "{first} to {last}": du {first} au {last}
@@ -155,4 +155,5 @@ We will collect {amount} on {date} from your account that ends in {digits}.:
 Please do not transfer it.: Merci de ne pas effectuer de virement.
 We will transfer {amount} to your account that ends in {digits}.:
   Nous virerons {amount} sur votre compte se terminant par {digits}.
+This replaces our earlier notice.: Cet avis remplace le précédent.
 Kind regards: Cordialement

@@ -1,0 +1,73 @@
+"""Writes the e-mails and the files for the bank that a folder's new invoices need."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from importlib.util import find_spec
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+from gridaccord.api.invoicing import run_to_end
+from gridaccord.invoices.ledger import InvoiceError, ledger_path, open_ledger
+from gridaccord.invoices.payments import record_payments
+from gridaccord.invoices.tariffs import MICRO, read_tariffs
+from gridaccord.web.documents.outbox import Order
+from gridaccord.web.documents.writing import INSTALL_EXTRA
+
+
+def send(
+    folder: str | PathLike[str],
+    *,
+    since: int | None = None,
+    whole_balance: bool = False,
+    cancel: Collection[str] = (),
+    progress: Callable[[str], None] = lambda text: None,
+) -> dict[str, Any]:
+    """Do what `gridaccord send` does, and return what it prints with `--json`. It only writes files."""
+    if not (find_spec("sepaxml") and find_spec("reportlab")):
+        raise InvoiceError(f"e-mails and files for the bank need more packages; {INSTALL_EXTRA}")
+    names = [cancel] if isinstance(cancel, str) else cancel
+    return run_to_end(_send(Path(folder), since, whole_balance, names, progress))
+
+
+async def _send(
+    folder: Path, since: int | None, whole_balance: bool, cancel: Collection[str], progress: Callable[[str], None]
+) -> dict[str, Any]:
+    from gridaccord.sending.batch import Sender
+
+    settings = read_tariffs(folder)
+    if not ledger_path(folder).exists():
+        raise InvoiceError(f"{folder}: there are no invoices; run `gridaccord invoice` first")
+    async with open_ledger(folder) as ledger:
+        await ledger.until_idle()
+        warnings = await record_payments(folder, ledger, settings)
+        sender = Sender(folder, ledger, settings, warnings)
+        cancelled = sender.cancel(cancel)
+        batch = await sender.write(since, whole_balance, progress)
+        waiting = [order for orders in sender.pending_orders().values() for order in orders]
+    path = sender.outbox.path / batch.name if batch else None
+
+    def files(pattern: str) -> list[str]:
+        return sorted(map(str, path.glob(pattern))) if path else []
+
+    return {
+        "batch": str(path) if path else None,
+        "emails": files("*.eml"),
+        "to_print": files("print-*"),
+        "bank_files": files("*.xml"),
+        "orders": list(map(_fields, batch.orders)) if batch else [],
+        "pending": list(map(_fields, waiting)),
+        "cancelled": list(map(_fields, cancelled)),
+        "warnings": warnings,
+    }
+
+
+def _fields(order: Order) -> dict[str, Any]:
+    return {
+        "customer": order.customer,
+        "date": order.day.isoformat(),
+        "amount": order.amount / MICRO,
+        "reference": order.reference,
+        "file": order.file,
+    }

@@ -1,0 +1,7 @@
+"""`gridaccord send`: writes the e-mails for new invoices, and the files for the bank. Nothing here uses a network.
+
+orders  decides how much to collect or to pay out
+bank    the SEPA files
+mail    a customer's e-mail
+batch   all steps from the new invoices to a batch in the outbox
+"""
