@@ -24,6 +24,7 @@ from gridaccord.invoices.terms import Request, changed_connections, send_connect
 
 ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[str], list[str]]]]
 """Imports the files of some meters. Returns all warnings, and those about refused values of the month."""
+_WARNINGS_BEFORE_ERROR = 20
 _ONE_VALIDATOR = (
     "note: this ledger has one validator. A proof shows any later change to an invoice that somebody has kept."
     " It does not protect against whoever holds the folder, who can sign wrong readings or write the ledger anew."
@@ -81,11 +82,15 @@ async def invoice_month(
     due, usage = due_documents(ledger, month)
     gap_warnings, gap_errors = judge_gaps(usage.gaps, ledger, customers, tariffs.time_zone)
     errors += gap_errors if due else ()
-    warnings += [*notes, *usage.warnings, *gap_warnings]
+    warnings += [*notes, *usage.warnings]
     if errors and not wishes.estimate:
         if not wishes.preview:
+            # The next run would not repeat the warnings about changes that are now recorded.
+            for warning in warnings[:_WARNINGS_BEFORE_ERROR]:
+                progress(f"warning: {warning}")
             raise InvoiceError(errors[0] + (f" (--preview lists {len(errors) - 1:,} more)" if errors[1:] else ""))
         warnings.insert(0, f"without --preview, this stops the command: {errors[0]}")
+    warnings += gap_warnings
     if any(not document.sender for document in due if not document.cancels):
         remedy = f"add `supplier: {{name: ..., address: ...}}` to {TARIFFS}. --reprice then replaces issued ones"
         warnings.append(f"the invoices name no sender; {remedy}")

@@ -232,7 +232,7 @@ class Combination:
         _forget_energy(course, left[(left >= 0) & ~has_interval[left]])
         is_summed = has_interval[left] & has_interval[right]
         self.course = with_marks(course, marks[~is_summed])
-        return marks["at_s"][is_summed]
+        return np.extract(is_summed, marks["at_s"])
 
     def _rolled_wh(self) -> IntArray:
         """Return for each mark what its register has lost by rollovers."""
@@ -243,7 +243,8 @@ class Combination:
 
     def _increases_wh(self) -> IntArray:
         rolled_wh = self._rolled_wh()
-        return np.roll(self.course["before_wh"] + rolled_wh, -1) - self.course["after_wh"] - rolled_wh
+        increases_wh: IntArray = np.roll(self.course["before_wh"] + rolled_wh, -1) - self.course["after_wh"] - rolled_wh
+        return increases_wh
 
     def _drop_falls(self) -> None:
         """Remove the files' registers that lie below an earlier one. A substitute gives way to a measured register."""
@@ -337,7 +338,8 @@ def _forget_energy(course: Course, chosen: BoolArray | IntArray) -> None:
 
 
 def _is_measured(course: Course) -> BoolArray:
-    return np.logical_and(course["energy_wh"] >= 0, course["flags"] & SUBSTITUTE_ENERGY == 0)
+    is_genuine: BoolArray = course["flags"] & SUBSTITUTE_ENERGY == 0
+    return is_genuine & (course["energy_wh"] >= 0)
 
 
 def _joins_registers(course: Course) -> BoolArray:
@@ -362,14 +364,15 @@ def _contradictions_s(first: MeterSeries, second: MeterSeries) -> IntArray | Seq
     if first.kind != second.kind or is_apart or _leads_to(first, second) or _leads_to(second, first):
         return ()
     pair = [only(series, ~series.estimated) for series in (first, second)]
-    common_s = np.intersect1d(*(np.append(series.start_s, series.end_s) for series in pair))
+    first_s, second_s = (np.append(series.start_s, series.end_s) for series in pair)
+    common_s = np.intersect1d(first_s, second_s)
     if first.kind == "register":
         first_wh, second_wh = (series.energy_wh[np.isin(series.end_s, common_s)] for series in pair)
-        return common_s[first_wh != second_wh]
+        return np.extract(first_wh != second_wh, common_s)
 
     def between(series: MeterSeries, amounts: IntArray) -> IntArray:
         return np.diff(np.append(0, amounts.cumsum())[np.searchsorted(series.end_s, common_s, "right")])
 
     is_whole = np.all([between(series, series.end_s - series.start_s) == np.diff(common_s) for series in pair], axis=0)
     first_wh, second_wh = (between(series, series.energy_wh) for series in pair)
-    return common_s[1:][is_whole & (first_wh != second_wh)]
+    return np.extract(is_whole & (first_wh != second_wh), common_s[1:])

@@ -50,6 +50,7 @@ from gridaccord.meter_files.series import MeterSeries
 from gridaccord.readings.combining import Combination, Source, only, span_of, values_in
 from gridaccord.readings.folder_files import FolderFiles
 from gridaccord.readings.importing import (
+    NO_SUBSTITUTES,
     NOT_AMENDED,
     Entry,
     Imported,
@@ -157,6 +158,8 @@ class _Register:
 
     @property
     def warnings(self) -> list[str]:
+        if len(self._current) and not len(self._wanted.course):
+            return [f"{self.device}: no file has its values any more, so they are taken back"]
         return [exchange_warning(self.device, at_s) for at_s in self._wanted.exchanges]
 
     def entries(self) -> Iterator[Entry]:
@@ -184,9 +187,13 @@ class _Register:
 
     def note_missing_amendments(self) -> None:
         """Report what a chain without amendments bills otherwise than the files say."""
-        if len(marks := self._differences()):
-            self.is_behind = True
-            self._refuse(NOT_AMENDED, marks["at_s"].tolist())
+        marks = self._differences()
+        self.is_behind = bool(len(marks))
+        is_substitute = (marks["flags"] > 0) & (marks["flags"] != WITHDRAWN)
+        is_wrong = (marks["flags"] == WITHDRAWN) | ((marks["energy_wh"] >= 0) & ~is_substitute)
+        for code, is_chosen in ((NO_SUBSTITUTES, is_substitute), (NOT_AMENDED, is_wrong)):
+            if is_chosen.any():
+                self._refuse(code, marks["at_s"][is_chosen].tolist())
 
     def amendments(self) -> Iterator[Amendment]:
         """Yield the amendments that must change."""

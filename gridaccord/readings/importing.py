@@ -29,13 +29,15 @@ _QUARTER_HOUR_S = 900
 """Takes the place of the market's interval on a chain without a market."""
 RIVALS = "rivals"
 OVERRULED = "overruled"
+NO_SUBSTITUTES = "no_substitutes"
 NOT_AMENDED = "not_amended"
 _AGAIN = "with `gridaccord readings`, and import again"
 _ADVICE: Mapping[str, str] = {
     DIFFERS: "the ledger has other values; give --replace to correct them",
     RIVALS: "the two files have different values for that time; remove the wrong ones",
     OVERRULED: "the second file came later, and corrects the first; remove the wrong values",
-    NOT_AMENDED: "substitute values and this correction need protocol version 4; ask the validators to signal it",
+    NO_SUBSTITUTES: "substitute values need protocol version 4; ask the validators to signal it",
+    NOT_AMENDED: "this correction needs protocol version 4; ask the validators to signal it",
     UNPLACED: "interval values do not fit between the meter's readings and events; import the values in between too",
     ESTIMATED: "the file marks them as estimates; give --with-estimates to bill them as measured",
     SUMMED: "the meter has interval values for that time, which count instead of these registers",
@@ -62,7 +64,7 @@ class LeftOut:
 
     @property
     def is_error(self) -> bool:
-        return self.code not in (ESTIMATED, SUMMED, OVERRULED, NOT_AMENDED)
+        return self.code not in (ESTIMATED, SUMMED, OVERRULED, NO_SUBSTITUTES)
 
     def __str__(self) -> str:
         which = (

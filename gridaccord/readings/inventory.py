@@ -73,7 +73,7 @@ class Inventory:
         self._adjust = adjust
         self._places: dict[tuple[str, str], int] = {}
         saved = _FORMAT.read_json(self._path) if self._path.exists() else {}
-        self._saved: dict[str, Any] = {"run": 0, "height": 0, "known": {}, "unfinished": {}, "logs": {}} | saved
+        self._saved: dict[str, Any] = {"run": 0, "height": 0, "known": {}, "unfinished": {}, "logs": {}, **saved}
         self._before = {
             name: KnownFile(digest, status, targets, {device: Part(*part) for device, part in parts.items()})
             for name, (digest, status, targets, parts) in self._saved["known"].items()
@@ -198,8 +198,10 @@ class Inventory:
             self.warnings.append(counted("removed meter files, whose invoiced values still count", sorted(archived)))
 
     def _left_by_format_1(self, today: Mapping[str, Mapping[str, Part]]) -> Iterator[tuple[str, Sequence[Span]]]:
-        """Release 0.4.0 has not noted what a file gave. A direction that no file has any more came from a wrong one."""
-        for device, parts in today.items() if "files" in self._saved else ():
+        """Release 0.4.0 has not noted what a file gave. If no file is gone, a direction that none has was a mistake."""
+        if "files" not in self._saved or self._saved["files"].keys() - self._today.keys():
+            return
+        for device, parts in today.items():
             for register in (meter_of(device) + WITHDRAWN, meter_of(device) + INJECTED):
                 if register not in today:
                     yield register, [part.span for part in parts.values()]
