@@ -14,7 +14,7 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.module import SKIPPED_MAX
-from coordinator.economy.supply.records import ENERGIES, PERIOD, Invoice, Item, Line, Month
+from coordinator.economy.supply.records import ENERGIES, PERIOD, Invoice, Item, Line, Month, meter_of_part
 from coordinator.economy.terms import PPM
 from coordinator.market.offers import MICRO
 from gridaccord.invoices.ledger import (
@@ -121,6 +121,8 @@ async def _import(
 ) -> tuple[list[str], list[str]]:
     """Import the files of some meters. Return all warnings, and those about refused values of the month."""
     found = await import_meters(folder, ledger, tariffs, meters, progress)
+    if not tariffs.needs_parts:
+        found.left_out = [values for values in found.left_out if not meter_of_part(values.device)]
     begins, ends = time_text(month.from_s), time_text(month.until_s)
     refused = [str(one) for one in found.left_out if one.is_error and one.last > begins and one.first <= ends]
     return [*found.warnings, *map(str, found.left_out)], refused

@@ -191,9 +191,8 @@ def _succeeded(records: Sequence[_Dated], kinds: Sequence[object]) -> tuple[_Dat
     def end_s(place: int) -> int:
         starts_s = (
             other.from_s
-            for other_place, other in enumerate(records)
-            if kinds[other_place] == kinds[place] and other.from_s > records[place].from_s
-            if other.until_s == FOREVER_S
+            for kind, other in zip(kinds, records, strict=True)
+            if kind == kinds[place] and other.from_s > records[place].from_s and other.until_s == FOREVER_S
         )
         return min(starts_s, default=FOREVER_S)
 
@@ -282,7 +281,7 @@ def _check_rates(item: Item, settings: Sequence[RateSettings]) -> None:
             for earlier_place, earlier in enumerate(rates[:place])
             if earlier.season in (None, rate.season) and earlier.from_s <= rate.from_s < rate.until_s <= earlier.until_s
         ]
-        if not rate.registers and times[hiding].any(axis=0)[times[place]].all():
+        if not rate.registers and times[hiding][:, times[place]].any(axis=0).all():
             raise ValueError(f"{key}[{place}]: never applies, because earlier rates cover its times; move it up")
 
 

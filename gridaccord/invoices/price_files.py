@@ -78,7 +78,7 @@ def _parsed_prices(content: bytes, source: str, rate: RateSettings, zone: str) -
     rows = np.argsort(from_s, kind="stable")
     rows = rows[~np.isnan(prices[rows])]
     spans = np.column_stack((from_s[rows], until_s[rows], prices[rows].astype(np.int64)))
-    is_new = np.diff(spans, axis=0, prepend=-1).any(axis=1)
+    is_new = np.asarray(np.diff(spans, axis=0, prepend=-1).any(axis=1))
     for row in rows[1:][is_new[1:] & (spans[1:, 0] < spans[:-1, 1])].tolist():
         raise table.error(row, "another row has a price for this time", "keep one of the two")
     return PriceFile(spans[is_new], name, table.warnings)

@@ -174,6 +174,12 @@ class TariffFile(Strict):
         terms: list[Terms] = [*self.tariffs.values(), *self.communities.values()]
         return (rate for settings in terms for rate in settings.rates())
 
+    @property
+    def needs_parts(self) -> bool:
+        """Whether any price can depend on the registers that divide a meter's total."""
+        has_rates = any(rate.days or rate.registers or rate.begins is not None for rate in self.rates())
+        return has_rates or any(community.key == "by_operator" for community in self.communities.values())
+
     def month(self, name: str) -> Month:
         """Return a local period, given as 2030-01, 2030-Q1 or 2030."""
         firsts = [date.fromisoformat(f"{month}-01") for month in months_of(name)]

@@ -154,6 +154,9 @@ class Measuring:
                     self.warn(metered.meter, f"register 1 is taken for the day, and 2 for the night; {remedy}")
                 for name, profile in metered.rates.items():
                     yield timetables[name], replace(metered, energy_wh=shares_wh[name], total=profile), by_register
+        elif not metered.rates and _has_times(component) and metered.total.is_guessed.mean() > 0.5:
+            remedy = "give hourly values, or a register for each rate (protocol version 4)"
+            self.warn(metered.meter, f"the energy between readings is spread evenly over the rates; {remedy}")
         timetable = self._timetable(basis, number)
         is_idle = (metered.energy_wh == 0) & any(not rate.weekdays for rate in component.rates)
         yield timetable, metered, ~by_register & ~(is_idle & timetable.lacks_price[metered.steps])
@@ -205,11 +208,15 @@ class Measuring:
         return Rejected("unpriced", f"{problem}; {remedy}")
 
 
+def _has_times(component: Component) -> bool:
+    """Return whether the price of energy depends on the weekday, the time of day or the register."""
+    return component.item.is_energy and any(replace(rate, season=None).when for rate in component.rates)
+
+
 def _steps_by_register(component: Component, metered: Metered) -> BoolArray:
     """Return the steps in which registers choose the rate. Unless the tariff names them, frequent readings do so."""
     total = metered.total
-    has_times = any(replace(rate, season=None).when for rate in component.rates)
-    if not (metered.rates and has_times and component.item.is_energy):
+    if not (metered.rates and _has_times(component)):
         return np.zeros_like(total.is_unknown)
     if names_any(component, metered.rates):
         return np.ones_like(total.is_unknown)

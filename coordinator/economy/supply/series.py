@@ -42,7 +42,8 @@ def step_means(spans: IntArray, edges_s: IntArray) -> IntArray:
     left_s = until_s[rows] - edges_s.clip(from_s[rows], until_s[rows])
 
     def sums(values: IntArray) -> IntArray:
-        return np.diff(np.cumsum(values * (until_s - from_s))[rows] - values[rows] * left_s)
+        up_to_edges: IntArray = np.cumsum(values * (until_s - from_s))[rows] - values[rows] * left_s
+        return np.diff(up_to_edges)
 
     means = (sums(prices.astype(object)) // STEP_S).astype(np.int64)
     return np.where(sums(np.ones_like(prices)) == STEP_S, means, NO_PRICE)

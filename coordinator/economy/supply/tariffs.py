@@ -39,6 +39,8 @@ KWH_PER_MWH = 1000
 TARIFFS_MAX = 64
 COMPONENTS_MAX = 64
 RATES_MAX = 96
+ALL_RATES_MAX = 4 * RATES_MAX
+"""The most rates of a tariff or community. This bounds the work of pricing within a block."""
 VAT_RATES_MAX = 16
 NAME_BYTES = 80
 
@@ -156,6 +158,13 @@ class Component(Record):
 Components = Annotated[tuple[Component, ...], Size(0, COMPONENTS_MAX)]
 
 
+def _check_components(components: Components, *, are_shared: bool) -> None:
+    if any((component.item in COMMUNITY_ITEMS) != are_shared for component in components):
+        raise DecodeError("shared energy must be priced by a community, and all else by a tariff")
+    if sum(len(component.rates) for component in components) > ALL_RATES_MAX:
+        raise DecodeError(f"all components together may have {ALL_RATES_MAX} rates; use a series of prices")
+
+
 def constant(item: Item, price: int) -> Component:
     return Component(item, (Rate(price),))
 
@@ -207,8 +216,7 @@ class Tariff(Record):
         _check_vat(self.credit_vat)
         if bool(self.rates) == (self.long_form is not None) or not all(rate.fits_short_form for rate in self.rates):
             raise DecodeError("a tariff needs either rates by weekday and time, or components")
-        if any(component.item in COMMUNITY_ITEMS for component in self.components):
-            raise DecodeError("only a community can price shared energy")
+        _check_components(self.components, are_shared=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -301,5 +309,4 @@ class Community(Record):
         _check_prices(self.buy_price, self.sell_price)
         if self.key is SharingKey.BY_OPERATOR and self.long_form is None:
             raise DecodeError("the key BY_OPERATOR needs components")
-        if any(component.item not in COMMUNITY_ITEMS for component in self.components):
-            raise DecodeError("a community can price only shared energy")
+        _check_components(self.components, are_shared=True)

@@ -45,6 +45,14 @@ def test_two_registers_get_the_two_prices(tmp_path):
 
 
 @slow
+def test_one_register_for_two_prices_is_named(tmp_path):
+    write_folder(tmp_path, BY_CLOCK, M1="time,1.8.0 kWh\n2025-01-01 00:00,6000\n2025-02-01 00:00,6900\n")
+    assert "a register for each rate" in warnings_of(invoice(tmp_path, JANUARY))
+    (tmp_path / "meters/M1.csv").write_text(TWO_REGISTERS)
+    assert only_invoice(tmp_path)["total"] == 180
+
+
+@slow
 def test_daily_values_for_day_and_night(tmp_path):
     days = [f"{at:%d-%m-%Y};00:00:00" for at in hours("2025-06-01", "2025-07-02")[::24]]
     rows = ["Van (datum);Van (tijdstip);Tot (datum);Tot (tijdstip);Register;Volume;Eenheid"]

@@ -11,6 +11,7 @@ import pytest
 
 from coordinator.economy.templates import TEMPLATES
 from gridaccord.web import customers, verify
+from tests.gridaccord.invoices.priced import hours, only_invoice, table, write_folder
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.street import MARKUP, MONTH, link_on, page_of
@@ -61,6 +62,29 @@ def test_an_invoice_checks_itself_and_prints_on_one_sheet(browser: Browser, invo
         assert len(re.findall(rb"/Type /Page\b", browser.printed())) == 1
     assert browser.errors == []
     assert all(url.startswith(("file:", "data:")) for url in browser.urls)
+
+
+def test_the_browser_verifies_every_kind_of_line(browser: Browser, tmp_path: Path) -> None:
+    home = """
+    - {name: Energy, per_kwh: prices.csv}
+    - {name: Grid, per_used_kwh: [{season: nov-jan, price: 0.08}, {price: 0.05}], vat_percent: 0}
+    - {name: Meter, per_month: 6.20, from: 2025-01-22}
+    - {name: Power, per_kw: 3}"""
+    meter = "time,1.8.1 kWh,1.8.2 kWh\n2025-01-01 00:00,1000,5000\n2025-04-01 00:00,1100,5800\n"
+    more = "round_total_to: 1\nweb_address: https://energy.example.org"
+    write_folder(tmp_path, home, more, "[{percent: 20}, {from: 2025-02-15, percent: 10}]", M1=meter)
+    (tmp_path / "prices.csv").write_text(table("price", lambda at: at.hour / 100, hours(until="2025-04-01")))
+    (tmp_path / "payments.csv").write_text("customer,date,amount,reference,instalment\nA,2025-01-05,50,first,yes\n")
+    page = Path(only_invoice(tmp_path, "2025-Q1")["file"])
+    browser.open(page.as_uri())
+    browser.wait_for(GREEN, "The figures match the ledger")
+    parts = "Q1 2025", "mean price", "0.5 months", "Rounding", "5,800.000 kWh", "Already paid 50.00 EUR"
+    assert [part for part in parts if part not in words(browser, "main")] == []
+    with serving(tmp_path) as served:
+        browser.open(served.url + re.findall(r'href="https://energy.example.org(/[^"]+)', page.read_text("utf-8"))[0])
+        assert "Q1 2025" in words(browser, "#invoices", "Q1 2025")
+        browser.wait_for("main", "Energy: You pay the listed price of the time per kWh")
+    assert browser.errors == []
 
 
 def test_a_changed_invoice_turns_red(browser: Browser, invoiced: Path, tmp_path: Path) -> None:
