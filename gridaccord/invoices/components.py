@@ -97,6 +97,7 @@ def _season(text: str) -> Season:
 
 
 def _name(text: str) -> str:
+    text = " ".join(text.split())
     if not (text.isprintable() and 0 < len(text.encode(errors="replace")) <= NAME_BYTES):
         raise ValueError(f"{text[:60]!r} cannot be a name; use one line of 1 to {NAME_BYTES} bytes")
     return text

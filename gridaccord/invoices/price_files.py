@@ -25,7 +25,7 @@ from topology.tables.numbers import CellError, meanings
 from topology.tables.table import Cells, Header, Table, header_with, is_notes, parse_table, read_table
 from topology.tables.text import Notation, read_bytes
 
-_DATE = re.compile(r"\d{1,4}([-./])(\d\d?|[A-Za-z]{3})\1\d{1,4}|[A-Za-z]{3}.* \d{4}\b.*\d:\d\d")
+_DATE = re.compile(r"\d{1,4}([-./])(\d\d?|[A-Za-z]{3})\1\d{1,4}|(\d\d?\.? [A-Za-z]{3,9}|[A-Za-z]{3,9} \d\d?,?) \d{4}")
 _RANGE = re.compile(r" [-\u2013] ")
 _END = re.compile(r"(^|_)(end|ende|ending|until|to|bis|tot|fin)(_|$)")
 _PRICE = re.compile("price|preis|prix|prijs|pris|[km]wh")
@@ -53,7 +53,7 @@ def _parsed_prices(content: bytes, source: str, rate: RateSettings, zone: str) -
     how_to_set = "write in tariffs.yaml, beside `price`: {key}: {value}"
     notation = Notation(rate.decimal, rate.date_order, rate.time_zone or zone, rate.encoding, how_to_set)
     table = parse_table(content, source, _above_first_date, notation)
-    if len(table) and not any(map(_DATE.match, units := table.row(0))) and "wh" in "".join(units).lower():
+    if len(table) and not re.search(r"\d", "".join(units := table.row(0))):
         names = tuple(f"{name} {unit}".strip() for name, unit in zip(table.names, units, strict=True))
         table = replace(table.only(slice(1, None)), names=names)
     if not len(table):
@@ -114,12 +114,9 @@ def _time_cells(table: Table) -> tuple[Cells, Cells | None]:
 def _price_column(table: Table, rate: RateSettings) -> int:
     if rate.column:
         return table.position(rate.column)
-    numeric = [
-        place
-        for place, name in enumerate(table.names)
-        if not is_notes(name) and any(map(meanings, table.cells(place).texts[:100]))
-    ]
-    named = [place for place in numeric if _PRICE.search(table.keys[place])] or numeric
+    columns = [place for place, name in enumerate(table.names) if not is_notes(name)]
+    numeric = [place for place in columns if any(map(meanings, table.cells(place).texts[:100]))]
+    named = [place for place in numeric or columns if _PRICE.search(table.keys[place])] or numeric
     if len(named) != 1:
         names = ", ".join(repr(table.names[place][:40]) for place in named[:8]) or "none"
         remedy = f"write {{price: {rate.file}, column: NAME}} in tariffs.yaml"

@@ -34,7 +34,6 @@ from coordinator.interval.metering.energy import meters_by_owner
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.view import View
 from topology.arrays import IntArray
-from topology.validation import counted
 
 
 class Lack(Enum):
@@ -49,6 +48,9 @@ class Lack(Enum):
     """The import counts as 0, because only the export has ever had values."""
     MEASUREMENT = auto()
     """The operator has given substitute values."""
+
+
+_NAMED_METERS = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,8 +112,13 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
     for name in sorted(members.keys() - {""}):
         _share(books, name, members[name], calendar, measuring)
     usages = [_usage(customer, own, measuring, calendar) for customer, own in sorted(by_customer.items())]
-    warnings = [f"{counted('meters', sorted(meters))}: {text}" for text, meters in measuring.warnings.items()]
+    warnings = [f"{_some_of(sorted(meters))}: {text}" for text, meters in measuring.warnings.items()]
     return MonthUsage(usages, [gap for one in flows for gap in _gaps(one, calendar)], warnings)
+
+
+def _some_of(meters: Sequence[str]) -> str:
+    others = len(meters) - _NAMED_METERS
+    return ", ".join(meters[:_NAMED_METERS]) + (f" and {others:,} more" if others > 0 else "")
 
 
 def _flows(

@@ -29,6 +29,7 @@ def first_quarters_per_mwh(folder, text, **keys):
         "Spot\n\nDatum;Uhrzeit;Preis ct/kWh\n01.01.2025;00:00;11,05\n01.01.2025;01:00;-0,5",
         "Datum von;Datum bis;AT [€/MWh]\n01.01.2025 00:00;01.01.2025 01:00;110,5\n01.01.2025 01:00;01.01.2025 02:00;-5",
         "MTU (UTC),Price [EUR/MWh]\n31.12.2024 23:00 - 01.01.2025 00:00,110.5\n01.01.2025 00:00 - 01.01.2025 01:00,-5",
+        "start,price\n1 Jan 2025 00:00,0.1105\n1 Jan 2025 01:00,-0.005",
         "Date (UTC),Auction\n,EUR/MWh\n2024-12-31 23:00,110.5\n2025-01-01 00:00,-5",
     ],
 )
