@@ -1,7 +1,7 @@
 """`gridaccord invoice`: brings a folder of customers, tariffs and meter files to a chain, which issues the invoices.
 
 pages      the settings for printed pages, e-mails and the bank
-components the prices in tariffs.yaml
+components  the prices in tariffs.yaml
 tariffs    reads tariffs.yaml
 price_files  reads files of prices and of hourly shares
 customers  reads customers.csv and payments.csv
