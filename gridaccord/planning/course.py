@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from coordinator.day_ahead.books import DayAhead, DayPlan
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.chain.region.books import PREFIX, SCHEDULE_KEY
+from coordinator.interval.chain.region.books import PREFIX, SCHEDULE_KEY, SUSPENDED_KEY
 from coordinator.interval.chain.region_records import Parameters, Position
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.network.node_calls import NodeCalls
@@ -26,6 +26,8 @@ class Course:
     books: DayAhead
     plans: Sequence[DayPlan]
     schedules: Mapping[int, Mapping[str, Position]]
+    suspended_s: frozenset[int]
+    """The starts of the schedules that were made without the other regions."""
 
     @staticmethod
     async def read(calls: NodeCalls, region: RegionIntervals, books: DayAhead, day: Interval) -> Course:
@@ -35,10 +37,12 @@ class Course:
         count = min(-(-_RECALLED_S // length_s), _RECALLED_INTERVALS)
         starts_s = range(parameters.opens_s, region.first_open_s, length_s)[-count:]
         intervals = [Interval(start_s, length_s) for start_s in starts_s]
-        recent = RegionIntervals.of(await calls.view(*(PREFIX + SCHEDULE_KEY + timed.encode() for timed in intervals)))
+        prefixes = (PREFIX + SCHEDULE_KEY + interval.encode() for interval in intervals)
+        recent = RegionIntervals.of(await calls.view(PREFIX + SUSPENDED_KEY, *prefixes))
+        suspended_s = frozenset(interval.start_s for interval in intervals if recent.is_suspended(interval))
         schedules = {interval.start_s: rows for interval in intervals if (rows := recent.positions(interval))}
         plans = (books.plan(earlier) for earlier in books.days() if earlier.start_s < day.start_s)
-        return Course(parameters, books, list(filter(None, plans)), schedules)
+        return Course(parameters, books, list(filter(None, plans)), schedules, suspended_s)
 
     def steps(self, from_s: int, until_s: int) -> Iterator[Interval]:
         """Yield the market's intervals between two times. The first may be a part of one."""

@@ -46,12 +46,12 @@ def _studied(forecast: RegionForecast, known: RegionKnowledge, assets: Assets) -
 
 
 def _recalled(course: Course, starts_s: range, rules: MarketRules) -> Iterator[Trade]:
-    """Yield the trade of the latest schedule at the same time of day, or else at the nearest."""
+    """Yield the trade of the latest coupled schedule at the same time of day, or else at the nearest."""
     trades = {}
     for start_s, rows in course.schedules.items():
         price = median_low(row.price for row in rows.values()) >> PRICE_BITS
         trade = Trade(sum(row.power_w for row in rows.values()), price)
-        if _is_usual(trade, rules):
+        if start_s not in course.suspended_s and _is_usual(trade, rules):
             trades[start_s % SECONDS_PER_DAY] = trade
     for start_s in starts_s if trades else ():
         apart_s = {at_s: min((start_s - at_s) % SECONDS_PER_DAY, (at_s - start_s) % SECONDS_PER_DAY) for at_s in trades}

@@ -105,6 +105,22 @@ def bill(chain: IntervalChain, interval: Interval, energy_wh: int, version: int 
     }
 
 
+@pytest.mark.parametrize(("version", "code"), [(3, "other_model"), (4, "")])
+def test_a_store_may_begin_at_its_registered_level_from_version_4_on(version: int, code: str) -> None:
+    chain = planning_region(version)
+
+    def battery(level_wh: int) -> Assets:
+        return Assets(2, 3600, (), (Store("battery", 0, M, level_wh, 0, (M, M), (M, M), (0, 0)),))
+
+    def idle(day: Interval, level_wh: int) -> str:
+        planned = DayPlan(day, battery(level_wh), Plan((), ((0, 0),)), (0, 0))
+        return chain.block((PLAN, planned.encode()), signer="carol")[0]
+
+    assert (register(chain, battery(0)), idle(DAY, 0), register(chain, battery(M), NEXT_DAY)) == ("", "", "")
+    assert idle(NEXT_DAY, M // 2) == "other_model"
+    assert idle(NEXT_DAY, M) == code
+
+
 def test_only_owners_register_models_and_only_the_operator_plans() -> None:
     chain = planning_region()
     assert register(chain, signer="bob") == "not_owner"

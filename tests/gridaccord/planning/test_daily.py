@@ -5,6 +5,9 @@ import pytest
 import gridaccord as ga
 from benchmarks.week.consortium import Program
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.node.setup.home import read_settings
+from gridaccord.gateway.plan import plan as described
+from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
 from tests.gridaccord.planning.support import REGIONS, RESERVE, hours, pilot, prices, series, sold_mw, weather, write
@@ -102,6 +105,9 @@ def test_an_ended_forecast_raises_an_alert_until_a_new_one_is_planned(tmp_path):
             live.start_gateway(region)
         assert "do not cover 4 hours" in live.until(live.alerts)
         assert ": give series in equal steps" in live.alerts()
+        first, warning = described(read_settings(tmp_path / "town.yaml", GatewaySettings), tmp_path)
+        assert first.startswith("plan: plans the day from 2030-03-30T03:00:00+00:00 at")
+        assert "do not cover 4 hours" in warning
         write(tmp_path / "case", series([1.25] * 8, first=4))
         live.skip_to(3.1)
         assert sold_mw(live.planned("town", 4), "load-square") == [-1.25] * 4

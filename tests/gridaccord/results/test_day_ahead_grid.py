@@ -85,6 +85,12 @@ def test_honest_results_fit_the_grid(tmp_path, files, keys, row):
     assert compared(network, results(day)) == ({}, "")
 
 
+@pytest.mark.parametrize(("files", "keys"), [(meshed(ac=110), {"security": "n-1"}), (meshed(ce=50) | HEAT, {})])
+def test_honest_prices_with_losses_fit_the_grid(tmp_path, files, keys):
+    network, day = planned(tmp_path, files, losses=True, **keys)
+    assert compared(network, results(day)) == ({}, ANY_FLOWS + "with losses or with a missed balance")
+
+
 def forged(monkeypatch, change):
     """Let the regions disclose changed rows. The stage then makes a result with a valid certificate from them."""
     honest = KnownGrid.networks.fget
