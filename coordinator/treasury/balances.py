@@ -19,6 +19,8 @@ from coordinator.escrow.ledger.books import HubLedger
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.protocol.renetting import collateral_owner
 from coordinator.escrow.protocol.types import HUB, NEUTRAL
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.suspension.debts import debts_micro
 from coordinator.ledger.formats.codec import Int128, Record
 from coordinator.ledger.formats.records import ACCOUNT, ESCROW, Account, Escrow, account_owner
 from coordinator.ledger.machine import accounts
@@ -39,9 +41,10 @@ _DAY = b"day"
 
 @dataclass(frozen=True, slots=True)
 class Closing(Record):
-    """The event `closing`. Each row has a party, an asset, and a balance in micro-units."""
+    """The event `closing`. It has a part of `balances_micro`, and a part of `direct_debts_micro`."""
 
     rows: tuple[tuple[str, str, Int128], ...]
+    direct_debts: tuple[tuple[str, str, str, Int128], ...]
 
 
 def is_hub(view: View) -> bool:
@@ -55,6 +58,19 @@ def is_region(view: View) -> bool:
 def balances_micro(view: View) -> Counter[tuple[str, str]]:
     """Return the balances by party and asset. That of an owner includes its escrows and unpaid bills."""
     return _on_hub(view) if is_hub(view) else _in_region(view)
+
+
+def direct_debts_micro(view: View) -> Counter[tuple[str, str, str]]:
+    """Return the debts for suspended intervals that no collateral covers yet, by debtor, creditor and asset.
+
+    They are not part of the balances. Netting them would pass the risk of such a debt on to other regions.
+    """
+    books = HubIntervals.of(view)
+    debts = Counter[tuple[str, str, str]]()
+    for (debtor, creditor), amount in debts_micro(books).items():
+        parameters = books.parameters
+        debts[parameters.regions[debtor], parameters.regions[creditor], parameters.asset] = amount
+    return debts
 
 
 def _on_hub(view: View) -> Counter[tuple[str, str]]:
@@ -86,6 +102,8 @@ def close_day(context: Context) -> None:
     if last_day is None:
         return
     rows = sorted((party, asset, amount) for (party, asset), amount in balances_micro(context.view).items())
-    if len(rows) <= BALANCES_MAX:
-        for first in range(0, max(1, len(rows)), _BALANCES_PER_EVENT):
-            context.emit(CLOSING_EVENT, Closing(tuple(rows[first : first + _BALANCES_PER_EVENT])).encode())
+    debts = sorted((*key, amount) for key, amount in direct_debts_micro(context.view).items())
+    if len(rows) + len(debts) <= BALANCES_MAX:
+        for first in range(0, max(1, len(rows), len(debts)), _BALANCES_PER_EVENT):
+            part = slice(first, first + _BALANCES_PER_EVENT)
+            context.emit(CLOSING_EVENT, Closing(tuple(rows[part]), tuple(debts[part])).encode())

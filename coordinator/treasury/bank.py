@@ -8,6 +8,8 @@ one of a hub's accounts     a quorum of the hub             the account falls, a
 a region's issuer           the issuer, maybe a quorum      the paying owner gets new money
 an owner in a region        the owner                       its money is burned
 
+Between regions, a payment first clears what the payer owes the payee directly. That part leaves positions as they are.
+
 Transaction: `bank_payment`
 
 Key                             entry
@@ -26,16 +28,27 @@ from coordinator.consensus.validators import ValidatorSet
 from coordinator.escrow.ledger.books import HubLedger
 from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB
 from coordinator.escrow.protocol.admission import exposure
+from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.hub_record import takes_part
 from coordinator.escrow.protocol.records import Change, HubTransition
 from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, AssetName
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.suspension.debts import collect_debt
 from coordinator.interval.statements.groups import LARGER_GROUP
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Height, Int64, Record, Size
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import CURRENT, participant_of, present_name, validator_set
 from coordinator.ledger.machine.view import Context, View
-from coordinator.treasury.balances import HUB_ACCOUNT, NOT_OWNERS, PREFIX, balances_micro, is_hub, is_region
+from coordinator.treasury.balances import (
+    HUB_ACCOUNT,
+    NOT_OWNERS,
+    PREFIX,
+    balances_micro,
+    direct_debts_micro,
+    is_hub,
+    is_region,
+)
 
 BANK_PAYMENT = "bank_payment"
 ALREADY_RECORDED = "already_recorded"
@@ -47,7 +60,7 @@ REFERENCE_BYTES_MAX = 140
 _PAYMENT = b"payment/"
 _CONFIRMED = b"confirmed/"
 _BALANCE_MAX = AMOUNT_MAX // 2
-"""A payment leaves room in the payer's balance, because undecided settlements may still credit it."""
+"""A payment leaves room in both balances, because undecided settlements may still change them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,15 +126,16 @@ def _record_on_hub(context: Context, payment: BankPayment) -> bool:
     for party in (payment.payer, payment.payee):
         if (party, asset) not in balances and (party.startswith(HUB_ACCOUNT) or books.region(party) is None):
             raise Rejected("unknown_region", f"the hub has no party {party[:60]!r}; see `gridaccord bank statement`")
-    if balances[payment.payer, asset] + payment.amount > _BALANCE_MAX:
-        raise Rejected("overflow", f"the balance of {payment.payer} would be too large")
+        if max(abs(balances[party, asset]), abs(books.claim(party, asset))) + payment.amount > _BALANCE_MAX:
+            raise Rejected("overflow", f"the balance of {party} would be too large")
+    direct = min(payment.amount, direct_debts_micro(context.view)[payment.payer, payment.payee, asset])
     region = None if payment.payee.startswith(HUB_ACCOUNT) else books.region(payment.payee)
     if region is None:
         validators = _own_validators(context)
         free = balances[payment.payee, asset]
     elif takes_part(region):
         validators = books.chains.validators(region.chain_id, region.epoch)
-        free = books.limit(region.name, asset) - exposure(books, region.name, asset)
+        free = books.limit(region.name, asset) - exposure(books, region.name, asset) + direct
     else:
         raise Rejected("frozen_region", f"{region.name} is frozen or not active, so it cannot confirm a payment")
     if payment.amount > free:
@@ -129,6 +143,11 @@ def _record_on_hub(context: Context, payment: BankPayment) -> bool:
     if not _has_quorum(context, payment, validators):
         return False
     _book_on_hub(books, (Change(payment.payer, asset, payment.amount), Change(payment.payee, asset, -payment.amount)))
+    if direct:
+        try:
+            collect_debt(HubIntervals(context), payment.id, payment.payer, payment.payee, direct)
+        except InvalidSettlement as error:
+            raise Rejected("escrow_h1", str(error)) from None
     return True
 
 

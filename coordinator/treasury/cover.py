@@ -16,6 +16,7 @@ from coordinator.ledger.formats.records import ACCOUNT, account_owner
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.view import View
+from coordinator.treasury.balances import direct_debts_micro
 from coordinator.treasury.surplus import recent_bills
 
 NOTICE_DAYS = 3
@@ -28,6 +29,7 @@ _BILLS_MAX = 2_000
 class RegionCover:
     """A member of a hub, in micro-units. `debt` is negative for a creditor. Each coupling reserves `needed`.
 
+    With suspended intervals, the debt can exceed the limit. A creditor's claim counts only once it is covered.
     The two warnings ignore `reserved`, so that they do not come and go with each interval.
     """
 
@@ -83,11 +85,15 @@ def region_covers(view: View) -> list[RegionCover]:
         for number, region in enumerate(market.parameters.regions):
             if books.region(region) is not None:
                 needed[region, market.parameters.asset] = market.collateral_of(number) + hub_exchange.collateral(market)
+    direct = Counter[tuple[str, str]]()
+    for (debtor, _, asset), amount in direct_debts_micro(view).items():
+        direct[debtor, asset] += amount
     covers = []
     for region, asset in sorted({*books.limits(), *books.positions(), *needed}):
         if region != HUB:
-            debt = -books.position(region, asset)
-            reserved = exposure(books, region, asset) - debt
+            position = books.position(region, asset)
+            debt = direct[region, asset] - position
+            reserved = exposure(books, region, asset) + position
             limit = books.limit(region, asset)
             covers.append(RegionCover(region, asset, limit, debt, reserved, needed.get((region, asset), 0)))
     return covers

@@ -16,6 +16,7 @@ from coordinator.commitment.costs import shares_micro
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region import RegionIntervals, recovery
 from coordinator.interval.chain.region.charges import Charge, Reason, note, pay
+from coordinator.interval.chain.region.suspension import open_micro
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
@@ -55,7 +56,8 @@ def surplus_micro(view: View) -> int:
     held = accounts.balance(view, NEUTRAL.decode(), RegionIntervals.of(view).parameters.asset)
     by_owners = -sum(amount for amount in owed if amount < 0)
     to_owners = sum(amount for amount in owed if amount > 0)
-    return max(0, min(earned - by_owners, held - to_owners))
+    expected = open_micro(RegionIntervals.of(view))
+    return max(0, min(earned - by_owners - max(0, expected), held - to_owners + min(0, expected)))
 
 
 def recent_bills(books: RegionIntervals, span_s: int, bills_max: int) -> dict[Interval, list[Position]]:

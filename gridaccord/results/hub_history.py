@@ -50,6 +50,7 @@ from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.interval_files import hub_knowledge
+from coordinator.treasury.bank import BANK_PAYMENT
 from gridaccord.results.errors import RunError
 from gridaccord.results.ledger_blocks import LedgerBlock, read_blocks, replay
 from gridaccord.results.run_grid import RunLedgers
@@ -395,6 +396,9 @@ class _HubReader:
             else:
                 self._add_region_statement(entry, statement, receipt)
         self.record.results += (Result.decode(one.content) for one, _ in entry.done() if one.kind == RESULT)
+        for transaction, receipt in entry.done():
+            for opened in _opened_by(receipt) if transaction.kind == BANK_PAYMENT else ():
+                self._purposes[opened.opening.open.nonce] = (max(self.record.suspensions.stakes), Purpose.SUSPENSION)
         self.record.unbilled += unbilled_in(entry.receipts)
         for receipt in entry.receipts:
             for event in receipt.events:

@@ -41,6 +41,7 @@ function showMoney(nodes) {
     `${row.chain}:${row.owner} (${row.asset})`, state(row), ...[row.balance_micro, row.debt_micro, row.free_micro].map(units)]), "tsnnn")),
   newest(chains.map((chain) => [chain.name, chain])).flatMap((chain) => [
     chain.more_short_accounts ? note(`${number(chain.more_short_accounts)} more accounts in ${chain.name} are low.`) : [],
+    chain.unsettled_micro ? note(`For suspended intervals, ${chain.name} still ${chain.unsettled_micro > 0 ? "expects" : "holds back"} ${units(Math.abs(chain.unsettled_micro))}.`) : [],
     chain.surplus_micro ? note(`A surplus of ${units(chain.surplus_micro)} can be paid out in ${chain.name}.`) : []].flat()));
 }
 

@@ -47,6 +47,7 @@ async def _node(home: Path) -> Json:
             "collateral": [_fields(region) for region in chain.collateral],
             "accounts": [_fields(account) for account in chain.accounts],
             "more_short_accounts": chain.more_short_accounts,
+            "unsettled_micro": chain.unsettled_micro,
             "surplus_micro": chain.surplus_micro,
         }
         for chain in status.chains

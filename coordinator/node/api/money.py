@@ -10,10 +10,15 @@ from weakref import WeakKeyDictionary
 
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.hub import INTERVAL_HUB
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.recovery import RECOVERY
+from coordinator.interval.chain.region.suspension import open_micro
+from coordinator.interval.chain.suspension.debts import DEBT_KEY
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.records import ACCOUNT
 from coordinator.ledger.machine.accounts import OWED
+from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
@@ -22,9 +27,10 @@ from coordinator.treasury.cover import NOTICE_DAYS, AccountCover, account_covers
 from coordinator.treasury.surplus import surplus_micro
 from protos.gridaccord.v1 import service_pb2 as pb
 
-_SOURCES = (ESCROW_HUB.prefix, RECOVERY.prefix, ACCOUNT, OWED)
+_SOURCES = (ESCROW_HUB.prefix, INTERVAL_HUB.prefix + DEBT_KEY, RECOVERY.prefix, ACCOUNT, OWED)
 _SHORT_ACCOUNTS_MAX = 20
 _RECORD = "let the payee run `gridaccord bank record`"
+_REFILL_NEUTRAL = "collect the debts that `gridaccord status` shows, or let the issuer raise its `credit_limit`"
 
 
 class Money:
@@ -33,15 +39,21 @@ class Money:
     def __init__(self, chain: ChainHost | FollowedChain) -> None:
         view = chain.durable_state.view
         self.chain = chain.genesis.name
-        self.sources = [view.tree.part(prefix) for prefix in _SOURCES]
-        self.regions = region_covers(view) if chain.genesis.has_module(ESCROW_HUB.name) else []
+        self._sources = [view.tree.part(prefix) for prefix in _SOURCES]
         self.surplus_micro = surplus_micro(view)
+        self.unsettled_micro = open_micro(RegionIntervals.of(view))
+        self.regions = region_covers(view) if chain.genesis.has_module(ESCROW_HUB.name) else []
         covers = account_covers(view) if chain.genesis.has_module(ESCROW_REGION.name) else []
         self.debtors = sorted((cover for cover in covers if cover.debt), key=lambda cover: -cover.debt)
         self.low = [cover for cover in covers if cover.is_low and not cover.debt]
         self._by_owner: dict[str, list[AccountCover]] = {}
         for cover in covers:
             self._by_owner.setdefault(cover.owner, []).append(cover)
+
+    def is_current(self, view: View) -> bool:
+        """Return whether a later state has the same money."""
+        is_same = all(view.tree.part(key) is part for key, part in zip(_SOURCES, self._sources, strict=True))
+        return is_same and open_micro(RegionIntervals.of(view)) == self.unsettled_micro
 
     def warnings(self) -> Iterator[tuple[str, str, str]]:
         """Yield the kind, text and subject of each alert."""
@@ -60,8 +72,12 @@ class Money:
             ("unpaid_bills", self.debtors, "unpaid bills"),
             ("funds_low", self.low, f"money for less than {NOTICE_DAYS} days"),
         ):
-            if covers:
-                count = f"{len(covers):,} accounts" if covers[1:] else "an account"
+            owners = sum(cover.owner != NEUTRAL.decode() for cover in covers)
+            if owners < len(covers):
+                subject = f"the neutral account of {self.chain}"
+                yield kind, f"{subject} is short of money: {_REFILL_NEUTRAL}", subject
+            if owners:
+                count = f"{owners:,} accounts" if owners > 1 else "an account"
                 yield kind, f"chain {self.chain} has {count} with {problem}: {remedy}", self.chain
 
     def fill_regions(self, status: pb.ChainStatus) -> None:
@@ -82,6 +98,7 @@ class Money:
         short = [*self.debtors, *self.low]
         listed = dict.fromkeys((*self._usual_accounts(organization), *short[:_SHORT_ACCOUNTS_MAX]))
         status.surplus_micro = self.surplus_micro
+        status.unsettled_micro = max(-INT64_MAX, min(self.unsettled_micro, INT64_MAX))
         status.more_short_accounts = sum(cover not in listed for cover in short)
         for cover in listed:
             status.accounts.add(
@@ -120,7 +137,6 @@ _latest: WeakKeyDictionary[ChainHost | FollowedChain, Money] = WeakKeyDictionary
 def money_of(chain: ChainHost | FollowedChain) -> Money:
     """Return the money in a chain's durable state. It is computed again only after money has moved."""
     money = _latest.get(chain)
-    tree = chain.durable_state.tree
-    if money is None or any(tree.part(key) is not part for key, part in zip(_SOURCES, money.sources, strict=True)):
-        money = _latest[chain] = Money(chain)
-    return money
+    if money is None or not money.is_current(chain.durable_state.view):
+        _latest[chain] = Money(chain)
+    return _latest[chain]

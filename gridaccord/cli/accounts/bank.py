@@ -173,6 +173,9 @@ def _party(chain: ChainFile, name: str) -> str | None:
 
 def _check_owed(now: Statement, named: BankPayment, between_regions: bool) -> None:
     """Catch a slip of the pen, swapped parties, and a payment that was recorded under another reference."""
+    listed = {(line.payer, line.payee, line.asset): line.amount_micro for line in now.to_pay}
+    if named.amount <= listed.get((named.payer, named.payee, named.asset), 0):
+        return
     balances = {line.party: line.closing_micro for line in now.lines if line.asset == named.asset}
     for party, sign, verb in ((named.payer, -1, "owes"), (named.payee, 1, "is owed")):
         due = max(0, sign * balances.get(party, 0))

@@ -5,20 +5,29 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time
 from sqlite3 import Connection
-from typing import Any
+from typing import Any, TypeVar
 
 from coordinator.consensus.header import decode_header
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.registry import present_name
-from coordinator.treasury.balances import CLOSING_EVENT, HUB_ACCOUNT, NOT_OWNERS, Closing, balances_micro, is_hub
+from coordinator.treasury.balances import (
+    CLOSING_EVENT,
+    HUB_ACCOUNT,
+    NOT_OWNERS,
+    Closing,
+    balances_micro,
+    direct_debts_micro,
+    is_hub,
+)
 from coordinator.treasury.bank import GROUP_ACCOUNT, ISSUER, BankPayment, Recorded, recorded_payments
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import ChainFile, stored_view
 
 CENT_MICRO = 10_000
+_Key = TypeVar("_Key", str, tuple[str, str])
 Balances = Counter[tuple[str, str]]
 """Micro-units by party and asset."""
 
@@ -71,6 +80,22 @@ def read_statement(chain: ChainFile, first_day: date | None = None, end_day: dat
         return _Ledger(chain, connection).statement(first_day, end_day)
 
 
+@dataclass(frozen=True, slots=True)
+class _Standing:
+    """The balances after a block. `direct` has further debts, by debtor, creditor and asset, which are not netted."""
+
+    height: int = 0
+    balances: Balances = field(default_factory=Counter)
+    direct: Counter[tuple[str, str, str]] = field(default_factory=Counter)
+
+    def totals(self) -> Balances:
+        totals = self.balances.copy()
+        for (debtor, creditor, asset), amount in self.direct.items():
+            totals[debtor, asset] -= amount
+            totals[creditor, asset] += amount
+        return totals
+
+
 class _Ledger:
     def __init__(self, chain: ChainFile, connection: Connection) -> None:
         self._chain = chain
@@ -82,37 +107,40 @@ class _Ledger:
         self._first: int = connection.execute("SELECT min(height) FROM blocks WHERE height > 0").fetchone()[0] or 1
 
     def statement(self, first_day: date | None, end_day: date | None) -> Statement:
-        start, opening = (0, Balances()) if first_day is None else self._closing(first_day)
-        end, closing = self._now() if end_day is None else self._closing(end_day)
+        start = _Standing() if first_day is None else self._closing(first_day)
+        end = self._now() if end_day is None else self._closing(end_day)
+        opening = start.totals()
+        closing = end.totals()
         settling = [entry for entry in self._payments if not entry.payment.is_deposit]
-        paid = self._paid(entry for entry in settling if start < entry.height <= end)
+        paid = self._paid(entry for entry in settling if start.height < entry.height <= end.height)
         lines = [
             Line(*key, opening[key], closing[key] - opening[key] - paid[key], paid[key], closing[key])
             for key in sorted({*opening, *closing, *paid})
             if opening[key] or closing[key] or paid[key]
         ]
-        later = [self._transfer(entry.payment) for entry in settling if entry.height > end]
+        later = [self._transfer(entry.payment) for entry in settling if entry.height > end.height]
         return Statement(
             self._chain.name,
-            end,
-            datetime.fromtimestamp(self._time_ms(end) // 1000, UTC).isoformat(),
+            end.height,
+            datetime.fromtimestamp(self._time_ms(end.height) // 1000, UTC).isoformat(),
             lines,
-            [self._transfer(entry.payment) for entry in self._payments if entry.height > start],
-            list(self._to_pay(closing, later, f"{self._chain.name}-{end}")),
+            [self._transfer(entry.payment) for entry in self._payments if entry.height > start.height],
+            list(self._to_pay(end, later)),
         )
 
-    def _now(self) -> tuple[int, Balances]:
-        return self._last, self._without_deposits(balances_micro(self._view), self._last)
+    def _now(self) -> _Standing:
+        balances = self._without_deposits(balances_micro(self._view), self._last)
+        return _Standing(self._last, balances, direct_debts_micro(self._view))
 
-    def _closing(self, day: date) -> tuple[int, Balances]:
-        """Return the first block of a day, and the balances after it. Raises RunError."""
+    def _closing(self, day: date) -> _Standing:
+        """Return the balances after the first block of a day. Raises RunError."""
         midnight_ms = int(datetime.combine(day, time(), UTC).timestamp()) * 1000
         height = self._first + bisect_left(range(self._first, self._last + 1), midnight_ms, key=self._time_ms)
         if height > self._last:
             remedy = "choose an earlier day, or let the node catch up"
             raise RunError(f"chain {self._chain.name} has no block of {day} (UTC) or later yet; {remedy}")
         if height == 1:
-            return 0, Balances()
+            return _Standing()
         query = "SELECT receipt FROM receipts WHERE height = ? ORDER BY place DESC LIMIT 1"
         events = [
             event for (row,) in self._connection.execute(query, (height,)) for event in Receipt.decode(row).events
@@ -122,7 +150,8 @@ class _Ledger:
             reason = "they begin with protocol version 4, and with the node's first block"
             raise RunError(f"chain {self._chain.name} has no balances for {day}: {reason}; give a later day, or none")
         balances = {(party, asset): amount for part in parts for party, asset, amount in part.rows}
-        return height, self._without_deposits(balances, height)
+        direct = Counter({row[:3]: row[3] for part in parts for row in part.direct_debts})
+        return _Standing(height, self._without_deposits(balances, height), direct)
 
     def _time_ms(self, height: int) -> int:
         (header,) = self._connection.execute("SELECT header FROM blocks WHERE height = ?", (height,)).fetchone()
@@ -161,32 +190,36 @@ class _Ledger:
         parties = self._name(payment.payer), self._name(payment.payee)
         return Transfer(*parties, payment.asset, payment.amount, payment.reference, payment.is_deposit)
 
-    def _to_pay(self, closing: Balances, later: Sequence[Transfer], reference: str) -> Iterator[Transfer]:
+    def _to_pay(self, end: _Standing, later: Sequence[Transfer]) -> Iterator[Transfer]:
         region = self._chain.name
-        for asset in sorted({asset for _, asset in closing}):
-            balances = Counter({party: amount for (party, held), amount in closing.items() if held == asset})
+        for asset in sorted({asset for _, asset in end.totals()}):
+            balances = Counter({party: amount for (party, held), amount in end.balances.items() if held == asset})
+            due = Counter({key[:2]: amount for key, amount in end.direct.items() if key[2] == asset})
             debts = -balances
             claims = +balances
             for transfer in (transfer for transfer in later if transfer.asset == asset):
-                debts[transfer.payer] -= transfer.amount_micro
-                claims[transfer.payee] -= transfer.amount_micro
+                direct = min(transfer.amount_micro, due[transfer.payer, transfer.payee])
+                due[transfer.payer, transfer.payee] -= direct
+                debts[transfer.payer] -= transfer.amount_micro - direct
+                claims[transfer.payee] -= transfer.amount_micro - direct
             if self._is_hub:
-                payments = list(_matched(_whole_cents(debts), _whole_cents(claims)))
+                due.update(dict(_matched(_whole_cents(debts), _whole_cents(claims))))
             else:
-                payments = [(owner, region, amount) for owner, amount in _whole_cents(debts).items()]
-                payments += [(region, owner, amount) for owner, amount in _whole_cents(claims).items()]
-            yield from (Transfer(payer, payee, asset, amount, reference) for payer, payee, amount in payments)
+                due.update({(owner, region): amount for owner, amount in (+debts).items()})
+                due.update({(region, owner): amount for owner, amount in (+claims).items()})
+            for (payer, payee), amount in _whole_cents(due).items():
+                yield Transfer(payer, payee, asset, amount, f"{region}-{end.height}")
 
 
-def _whole_cents(amounts: Mapping[str, int]) -> dict[str, int]:
+def _whole_cents(amounts: Mapping[_Key, int]) -> dict[_Key, int]:
     return {party: amount - amount % CENT_MICRO for party, amount in sorted(amounts.items()) if amount >= CENT_MICRO}
 
 
-def _matched(debts: dict[str, int], claims: dict[str, int]) -> Iterator[tuple[str, str, int]]:
+def _matched(debts: dict[str, int], claims: dict[str, int]) -> Iterator[tuple[tuple[str, str], int]]:
     """Pair debtors with creditors in the order of their names. A pair that has paid does not change the others."""
     for payer in debts:
         for payee in claims:
             if amount := min(debts[payer], claims[payee]):
                 debts[payer] -= amount
                 claims[payee] -= amount
-                yield payer, payee, amount
+                yield (payer, payee), amount

@@ -488,16 +488,18 @@ def _money_lines(chain: pb.ChainStatus) -> list[str]:
     lines = []
     for region in chain.collateral:
         debt = f"{'is owed' if region.debt_micro < 0 else 'owes'} {units(abs(region.debt_micro))} {region.asset}"
-        free = (
-            f"{units(region.reserved_micro)} reserved, {units(region.free_micro)} of {units(region.limit_micro)} free"
-        )
-        lines.append(f"    collateral   {region.region} {debt}, {free}{'  LOW' * region.low}")
+        limit = f"limit {units(region.limit_micro)}, {units(region.reserved_micro)} reserved"
+        free = f"{units(region.free_micro)} free{'  LOW' * region.low}"
+        lines.append(f"    collateral   {region.region} {debt}, {limit}, {free}")
     for account in chain.accounts:
         balance = f"{printable(account.owner)} has {units(account.balance_micro)} {printable(account.asset)}"
         debt = f", owes {units(account.debt_micro)} in unpaid bills" if account.debt_micro else ""
         lines.append(f"    account      {balance}{debt}, {units(account.free_micro)} free{'  LOW' * account.low}")
     if chain.more_short_accounts:
         lines.append(f"    account      {chain.more_short_accounts:,} more are LOW; see `gridaccord bank statement`")
+    if chain.unsettled_micro:
+        direction = "expected from" if chain.unsettled_micro > 0 else "held for"
+        lines.append(f"    suspension   {units(abs(chain.unsettled_micro))} {direction} other regions")
     if chain.surplus_micro:
         lines.append(
             f"    surplus      {units(chain.surplus_micro)} can be paid out ({chain.surplus_micro} micro-units)"

@@ -253,7 +253,7 @@ class MoneyChecks:
                 continue  # The owners of that time are no longer known.
             shares = [_surplus_shares(region, region.bills[:count], payout) for count, payout in payouts]
             for owner in sorted(set(paid).union(*shares)):
-                due = sum(share.get(owner, Fraction()) for share in shares)
+                due = sum((share[owner] for share in shares if owner in share), Fraction())
                 miss = abs(due - paid[owner]) // len(payouts)
                 self.paid.add_deviation(miss, last, region.name, f"surplus of {owner}")
 

@@ -10,9 +10,13 @@ from random import Random
 import pytest
 
 from coordinator.escrow.ledger.handlers import NewRegion, RegionChange
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.suspension.debts import replace_debts
 from coordinator.interval.statements.decisions import Agreed, Computed, Transfer
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.state import Machine, Module
+from coordinator.ledger.machine.view import Context
 from coordinator.market.tree.layout import TOP
 from coordinator.treasury.balances import DAY_MS, balances_micro
 from coordinator.treasury.bank import ISSUER, BankPayment
@@ -121,6 +125,24 @@ def test_a_region_without_free_collateral_repays() -> None:
     assert (net.books.escrow.claim("A", "EUR"), neutral(net, "A"), positions(net)) == (0, -7, [-7, 3, 4])
 
 
+def test_a_debt_beyond_the_limit_is_shown_and_paid_to_its_own_creditor(net: Net, tmp_path: Path) -> None:
+    def suspend(context: Context, _: bytes) -> None:
+        replace_debts(HubIntervals(context), (0, 0, 0), (-5 * LIMIT, 0, 5 * LIMIT))
+
+    trade(net, -EUR, 2 * EUR, -EUR)
+    net.hub.machine = Machine((*net.hub.machine.modules, Module("test", {"suspend": suspend})), net.hub.scheme)
+    assert net.hub.block(("suspend", b"")) == [""]
+    assert [cover.debt for cover in region_covers(net.hub.state.view)] == [5 * LIMIT + EUR, -2 * EUR, EUR]
+    day = next_day(net.hub)
+    due = to_pay(read_statement(stored(net.hub, tmp_path), None, day))
+    assert due == [("A", "B", EUR), ("A", "C", 5 * LIMIT), ("C", "B", EUR)]
+    for payer, payee, amount in due:
+        assert confirm(net.hub, BankPayment(payer, payee, "x", "EUR", amount)) == ""
+    assert [cover.debt for cover in region_covers(net.hub.state.view)] == [0, 0, 0]
+    assert net.books.escrow.claim("A", "EUR") == 5 * LIMIT + EUR, "its neutral account must still hand the money over"
+    assert not read_statement(stored(net.hub, tmp_path), None, day).to_pay
+
+
 def test_statements_join_up_and_list_only_what_is_left_to_pay(net: Net, tmp_path: Path) -> None:
     trade(net, -70 * EUR - 7, 30 * EUR, 40 * EUR + 7)
     second = next_day(net.hub)
@@ -146,7 +168,7 @@ def test_owners_settle_with_the_issuer(issuer: str, signers: tuple[str, ...], tm
     chain = with_treasury(replace(region(), issuers={"EUR": issuer}))
     chain.blocks.append(chain.make(chain.pay("bob", "alice", 20 * EUR)))
     day = next_day(chain)
-    due = [("A:bob", "A", 20 * EUR), ("A", "A:alice", 20 * EUR)]
+    due = [("A", "A:alice", 20 * EUR), ("A:bob", "A", 20 * EUR)]
     assert to_pay(read_statement(stored(chain, tmp_path), None, day)) == due
     paid_in = BankPayment("bob", ISSUER, "x", "EUR", 20 * EUR)
     paid_out = BankPayment(ISSUER, "alice", "x", "EUR", 20 * EUR)

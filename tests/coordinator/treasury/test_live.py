@@ -62,10 +62,12 @@ def folder(tmp_path: Path) -> Iterator[Path]:
         money = {"limits": {"EUR": 40 * EUR}, "assets": [{"name": "EUR", "issuer": owner}]}
         accounts = [{"owner": owner, "asset": "EUR", "balance": 15 * EUR}]
         chains.append({"name": region, "role": "region", "validators": [owner], "accounts": accounts, **money})
+        chains[-1]["parameters"] = {"early_limit_s": "1000000000", "late_limit_s": "1000000000"}
     members = [{"name": name, "address": next(addresses), "metrics": next(addresses)} for name in OWNERS.values()]
     market = {"grid": "grid", "opens": "2030-01-01T00:00:00+00:00", "owners": OWNERS, "stepper": OWNERS}
+    market |= {"collateral": 30 * EUR, "step_s": 15, "absent_s": 5}
     content = {"name": "pilot", "organizations": members, "chains": chains}
-    (tmp_path / "pilot.yaml").write_text(yaml.safe_dump(content | {"intervals": market | {"collateral": 30 * EUR}}))
+    (tmp_path / "pilot.yaml").write_text(yaml.safe_dump(content | {"intervals": market}))
     run("init", tmp_path / "pilot.yaml", "-o", tmp_path / "nodes")
     nodes = [Forked((*SERVE, str(tmp_path / "nodes" / name)), tmp_path / f"{name}.log") for name in OWNERS.values()]
     try:
@@ -101,7 +103,7 @@ def trade(folder: Path, hour: int) -> None:
 def check_debts_are_shown(town: Path, upland: Path) -> None:
     status = run("status", town)
     assert "region town has 20.00 EUR left under its limit of 40.00, and is not coupled without 30.00" in status
-    assert "town owes 20.00 EUR, 0.00 reserved, 20.00 of 40.00 free  LOW" in status
+    assert "town owes 20.00 EUR, limit 40.00, 0.00 reserved, 20.00 free  LOW" in status
     assert "alpha has 0.00 EUR, owes 5.00 in unpaid bills" in status
     assert "alpha owes town 5.00" in run("bills", town)
     assert "unpaid bills of 5.00 EUR" in run("prove", town, "account", "alpha", "EUR", "--chain", "town")
@@ -165,3 +167,25 @@ def test_an_owner_without_a_seat_gets_its_deposit_back(folder: Path) -> None:
         answer = run("bank", "record", folder / "beta", "--from", "town", "--to", "town:beta", *options, "--json")
         assert json.loads(answer)["result"] == result
     assert "no account" in run("prove", folder / "alpha", "account", "beta", "EUR", "--chain", "town", code=1)
+
+
+def test_a_town_beyond_its_limit_pays_once_and_is_coupled_again(folder: Path) -> None:
+    town = folder / "alpha"
+    upland = folder / "beta"
+    meter = folder.parent / "meter.csv"
+    meter.write_text("time,register kWh\n" + "".join(f"2030-01-01T0{hour}:00Z,{400 * hour}\n" for hour in range(6)))
+    for region, name in (("town", "load-square.withdrawn"), ("upland", "unit-hydro.injected")):
+        run("readings", "import", folder / OWNERS[region], meter, "--meter", name, "--register", "--chain", region)
+    run("bank", "record", town, "--from=town:alpha", "--to=town", "--amount=100", "--reference=ahead", "--deposit")
+    for hour in range(4):
+        trade(folder, hour)
+        until(lambda hours=hour + 1: to_pay(upland)["town", "upland"]["amount_micro"] == hours * 20 * EUR)
+    status = run("status", upland)
+    assert "town owes 80.00 EUR, limit 40.00" in status
+    assert "the neutral account of upland is short of money" in status
+    run("bank", "record", upland, "--from=town", "--to=upland", "--amount=80", "--reference=all")
+    until(lambda: ("town", "upland") not in to_pay(upland))
+    trade(folder, 4)
+    until(lambda: all("neutral has 0.00" in run("status", home) for home in (town, upland)))
+    assert [row["scheduled_mw"] for row in json.loads(run("bills", upland, "--json"))] == [0.4, 0, 0, 0, 0.4]
+    run("report", upland, "--quiet")

@@ -25,7 +25,7 @@ from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, LEGS_MAX, Leg
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Interval
 
-_DEBT = b"suspension_debt/"
+DEBT_KEY = b"suspension_debt/"
 _PAIR = struct.Struct(">II")
 _PAID_MAX = AMOUNT_MAX // (4 * LEGS_MAX)
 """The most that a region pays in one netting. It keeps the total of all regions within int64."""
@@ -38,7 +38,7 @@ def suspension_nonce(interval: Interval) -> bytes:
 
 def debts_micro(books: HubIntervals) -> dict[tuple[int, int], int]:
     """Return the unpaid debts by the numbers of debtor and creditor."""
-    return {_PAIR.unpack(key[len(_DEBT) :]): money(books.records, key) for key, _ in books.records.items(_DEBT)}
+    return {_PAIR.unpack(key[len(DEBT_KEY) :]): money(books.records, key) for key, _ in books.records.items(DEBT_KEY)}
 
 
 def unpaid_micro(books: HubIntervals, number: int) -> int:
@@ -76,6 +76,15 @@ def collect_debts(books: HubIntervals, interval: Interval) -> None:
         _add(books, debtor, creditor, -amount)
 
 
+def collect_debt(books: HubIntervals, nonce: bytes, debtor: str, creditor: str, amount: int) -> None:
+    """Pay a part of one debt, for which a bank payment has just made room. Raises InvalidSettlement."""
+    regions = books.parameters.regions
+    sums = ((debtor, -amount), (creditor, amount))
+    legs = sorted(Leg(HUB, collateral_account(name), books.parameters.asset, part) for name, part in sums)
+    books.escrow.apply(open_netting(books.escrow, nonce, tuple(legs), books.now.height))
+    _add(books, regions.index(debtor), regions.index(creditor), -amount)
+
+
 def _in_pairs(received: Sequence[int]) -> Counter[tuple[int, int]]:
     """Divide each payer's sum among the receivers, in proportion to what these still lack."""
     lacking = {number: amount for number, amount in enumerate(received) if amount > 0}
@@ -98,8 +107,8 @@ def _received(payments: dict[tuple[int, int], int]) -> Counter[int]:
 
 def _add(books: HubIntervals, debtor: int, creditor: int, amount: int) -> None:
     """Add to a debt, and set it off against the debt in the other direction."""
-    forward = _DEBT + _PAIR.pack(debtor, creditor)
-    backward = _DEBT + _PAIR.pack(creditor, debtor)
+    forward = DEBT_KEY + _PAIR.pack(debtor, creditor)
+    backward = DEBT_KEY + _PAIR.pack(creditor, debtor)
     balance = money(books.records, forward) - money(books.records, backward) + amount
     set_sum(books.records, forward, max(0, balance))
     set_sum(books.records, backward, max(0, -balance))
