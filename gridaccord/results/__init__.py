@@ -15,7 +15,6 @@ settlement_rows   the payments of each interval, and their reasons
 production        the production cost of each interval
 carrier_rows      prices and balances of several carriers, and the savings from coupling them
 suspects          meters that show too little, and readings that are inconsistent with the grid
-own_regions/      prices and flows for an organization that lacks the ledgers of some regions
-collect           builds all tables and writes them
+collect/          reads the history of a run, builds all tables and writes them
 checks/           is the run feasible, optimal, paid for and proven?
 """

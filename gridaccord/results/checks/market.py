@@ -33,10 +33,10 @@ from coordinator.market.voltages import Voltages
 from gridaccord.results.checks.lines import LineChecks, unkept_w
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.collect import RunRecord
+from gridaccord.results.collect.own_flows import RegionFlows, region_flows
 from gridaccord.results.events import silenced
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.interval_outcome import RULES, IntervalOutcome, stated_voltages
-from gridaccord.results.own_regions.flows import RegionFlows, region_flows
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import Row
 from topology.ac.feeder_rows import ROUNDING_W

@@ -11,9 +11,9 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import electric_shares
+from gridaccord.results.collect.own_flows import RegionFlows, region_flows
 from gridaccord.results.hub_history import EndedInterval, HubHistory
 from gridaccord.results.interval_outcome import flow_columns, suspended_outcome
-from gridaccord.results.own_regions.flows import RegionFlows, region_flows
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.run_grid import RunLedgers
 from gridaccord.results.tables import Row

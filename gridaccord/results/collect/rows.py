@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import json
-from bisect import bisect
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from actors.fleet.plan import LOAD, STORES
 from actors.fleet.production import per_mwh, profit
@@ -22,6 +18,8 @@ from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
 from gridaccord.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
+from gridaccord.results.collect.own_rows import TieFlow, agreed_ties, own_rows, region_row
+from gridaccord.results.collect.record import RunRecord, complete_manifest, read_run
 from gridaccord.results.economy_rows import (
     certificate_rows,
     commitment_rows,
@@ -31,12 +29,10 @@ from gridaccord.results.economy_rows import (
     response_rows,
     side_payment_rows,
 )
-from gridaccord.results.errors import RunError
-from gridaccord.results.events import PHASES, Event, case_times, fault_rows, phase_seconds, read_events
-from gridaccord.results.hub_history import EndedInterval, HubHistory, read_hub_history
-from gridaccord.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, flow_columns, stated_voltages
+from gridaccord.results.events import PHASES, case_times, fault_rows, phase_seconds
+from gridaccord.results.hub_history import EndedInterval, HubHistory
+from gridaccord.results.interval_outcome import IntervalOutcome, flow_columns, stated_voltages
 from gridaccord.results.ledger_blocks import read_blocks, validator_names
-from gridaccord.results.own_regions.rows import TieFlow, agreed_ties, own_rows, region_row
 from gridaccord.results.production import (
     Costs,
     RunCase,
@@ -46,82 +42,17 @@ from gridaccord.results.production import (
     store_rows,
     true_costs,
 )
-from gridaccord.results.region_history import Bill, RegionHistory, read_region_history
-from gridaccord.results.run_grid import RunLedgers, open_run
+from gridaccord.results.region_history import Bill, RegionHistory
 from gridaccord.results.run_ledgers import ChainFile
 from gridaccord.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.results.suspects import misfit_rows, read_registers, suspect_rows
 from gridaccord.results.tables import DAY_AHEAD_TABLES, FOLDER, OPTIONAL_TABLES, PRODUCTION, TABLES, Row, write_tables
-from gridaccord.results.whole_grid import join, side_by_side
-from gridaccord.runner.run_folder import FORMAT
-from gridaccord_base.stamps import FormatError
 from topology.ac.feeder_flow import ONE_PU
 from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import tie_name
 from topology.units import W_PER_MW
 
-MANIFEST = "manifest.json"
 _WH_PER_MWH = 10**6
-
-
-@dataclass(frozen=True)
-class RunRecord:
-    """The history of a run, read from its ledgers. `outcomes` has the intervals that every region has scheduled.
-
-    If the folder has `unseen` regions, there are no outcomes, and `study` has only the other regions' own grids.
-    """
-
-    folder: RunLedgers
-    study: GridStudy
-    hub: HubHistory
-    regions: tuple[RegionHistory, ...]
-    outcomes: dict[Interval, IntervalOutcome]
-    events: list[Event]
-
-    def at(self, ended: EndedInterval, *, as_coupled: bool = False) -> RunRecord:
-        """Return the record with the grid of an interval as its `study`, which is otherwise the grid of genesis.
-
-        With `as_coupled`, the grid and the outcome lack the changes that did not reach the hub.
-        """
-        if not self.folder.changes or self.folder.unseen:
-            return self
-        found = ChangedStudy.of(self.folder, self.study.grid, ended, self.regions)
-        if as_coupled and found.coupled is not found.real and (outcome := found.coupled.outcome(ended, found.regions)):
-            return replace(self, study=found.coupled, regions=found.regions, outcomes={ended.interval: outcome})
-        return replace(self, study=found.real, regions=found.regions)
-
-
-def read_run(run: Path) -> RunRecord:
-    """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
-    _manifest(run)  # Refuses the run of a later release.
-    folder = open_run(run)
-    # The regions are read first, so that the hub's ledger is never older than theirs.
-    regions = tuple(read_region_history(chain) for chain in folder.regions)
-    hub = read_hub_history(folder)
-    _add_suspended(hub, regions)
-    if folder.unseen:
-        study = GridStudy(side_by_side(folder.public.interconnection, folder.grids))
-        return RunRecord(folder, study, hub, regions, {}, [])
-    study = GridStudy(join(folder.public.interconnection, folder.grids))
-    found = ((ended.interval, study.outcome(ended, regions)) for ended in hub.ended)
-    if folder.changes:
-        found = ((one.interval, ChangedStudy.of(folder, study.grid, one, regions).outcome(one)) for one in hub.ended)
-    outcomes = {interval: outcome for interval, outcome in found if outcome is not None}
-    return RunRecord(folder, study, hub, regions, outcomes, read_events(run))
-
-
-def _add_suspended(hub: HubHistory, regions: Sequence[RegionHistory]) -> None:
-    """List the intervals that regions went through without the hub as not coupled, on the hub's last known grid."""
-    schedules = [item for region in regions for item in region.schedules.items()]
-    known = {ended.interval for ended in hub.ended} | {at for at, signed in schedules if not signed.is_alone}
-    times_ms = {at: signed.time_ms for at, signed in schedules if signed.suspension is not None and at not in known}
-    everyone = tuple(range(len(hub.parameters.regions)))
-    for interval, time_ms in sorted(times_ms.items()):
-        ended = EndedInterval(interval, False, everyone, None, time_ms, ())
-        if place := bisect(hub.ended, interval, key=lambda earlier: earlier.interval):
-            before = hub.ended[place - 1]
-            ended = replace(ended, ties_out=before.ties_out, summaries=before.summaries)
-        hub.ended.insert(place, ended)
 
 
 def collect(run: Path) -> dict[str, int]:
@@ -142,22 +73,6 @@ def write_record(record: RunRecord) -> dict[str, int]:
     )
     complete_manifest(run, counts)
     return counts
-
-
-def complete_manifest(run: Path, counts: dict[str, int]) -> None:
-    """Add row counts to manifest.json, under `tables`. Raises RunError if the file is not JSON."""
-    path, manifest = run / MANIFEST, FORMAT.stamped(_manifest(run))
-    manifest["tables"] = {**manifest.get("tables", {}), **counts}
-    partial = path.with_name(f"{MANIFEST}.partial")
-    partial.write_text(json.dumps(manifest, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
-    partial.replace(path)
-
-
-def _manifest(run: Path) -> dict[str, Any]:
-    try:
-        return FORMAT.read_json(run / MANIFEST) if (run / MANIFEST).is_file() else {}
-    except FormatError as error:
-        raise RunError(str(error)) from None
 
 
 def table_rows(record: RunRecord) -> dict[str, list[Row]]:
