@@ -1,18 +1,18 @@
 """`gridaccord invoice`: brings a folder of customers, tariffs and meter files to a chain, which issues the invoices.
 
-pages      the settings for printed pages, e-mails and the bank
-components  the prices in tariffs.yaml
-tariffs    reads tariffs.yaml
+pages        the settings for printed pages, e-mails and the bank
+components   the prices in tariffs.yaml
+tariffs      reads tariffs.yaml
 price_files  reads files of prices and of hourly shares
-customers  reads customers.csv and payments.csv
-validator  runs the only validator of a folder's ledger inside this process
-scratch    tries transactions without changing the ledger
-ledger     finds or creates the ledger of a folder, and sends transactions to it
-gaps       names the values that a month lacks
-payments   makes the chain's payments match payments.csv
-terms      the transactions that make the chain's terms match the files
-prices     the transactions that give a period its prices, and what an invoiced one keeps
-outdated   finds the periods whose invoices do not follow from the files
-auditing   checks that a ledger's invoices follow from its readings
-month      all steps from the files to the invoices of a month
+customers    reads customers.csv and payments.csv
+validator    runs the only validator of a folder's ledger inside this process
+scratch      tries transactions without changing the ledger
+ledger       finds or creates the ledger of a folder, and sends transactions to it
+gaps         names the values that a month lacks
+payments     makes the chain's payments match payments.csv
+terms        the transactions that make the chain's terms match the files
+prices       the transactions that give a period its prices, and what an invoiced one keeps
+outdated     finds the periods whose invoices do not follow from the files
+auditing     checks that a ledger's invoices follow from its readings
+month        all steps from the files to the invoices of a month
 """
