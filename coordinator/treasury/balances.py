@@ -4,9 +4,6 @@ The parties on a hub are its members and its own accounts, such as those of link
 owners of accounts. The first block of each UTC day states their balances in events, so that a statement for a past
 period needs no replay, and the state does not grow.
 
-Key  entry
-day  the number of the last block's day, in 8 bytes
-
 Event: `closing`, with a part of the balances
 """
 
@@ -36,7 +33,6 @@ NOT_OWNERS = (NEUTRAL.decode(), accounts.ROUNDING_OWNER, accounts.QUORUM)
 BALANCES_MAX = 100_000
 """A chain with more balances makes no closing, because they might not fit into a receipt."""
 _BALANCES_PER_EVENT = 200
-_DAY = b"day"
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,12 +90,9 @@ def _in_region(view: View) -> Counter[tuple[str, str]]:
 
 def close_day(context: Context) -> None:
     """State all balances, if this block is the first of a day."""
-    today = (context.block.time_ms // DAY_MS).to_bytes(8)
-    last_day = context.records.get(_DAY)
-    if last_day == today or not (is_hub(context.view) or is_region(context.view)):
-        return
-    context.records.put(_DAY, today)
-    if last_day is None:
+    block = context.block
+    is_new_day = block.height > 1 and block.time_ms // DAY_MS > block.parent_time_ms // DAY_MS
+    if not is_new_day or not (is_hub(context.view) or is_region(context.view)):
         return
     rows = sorted((party, asset, amount) for (party, asset), amount in balances_micro(context.view).items())
     debts = sorted((*key, amount) for key, amount in direct_debts_micro(context.view).items())

@@ -256,7 +256,7 @@ class Machine:
         height = state.header.height + 1
         epoch = epoch_of(height, state.epoch_length)
         version = protocol(state.view).version
-        return BlockContext(state.header.chain_id, height, epoch, time_ms, version, self.scheme)
+        return BlockContext(state.header.chain_id, height, epoch, time_ms, version, self.scheme, state.header.time_ms)
 
     def _check_place(self, state: LedgerState, header: Header) -> None:
         """Check all fields of a header that do not depend on the payload."""

@@ -106,6 +106,7 @@ class BlockContext:
     time_ms: int
     version: int
     scheme: Scheme
+    parent_time_ms: int = 0
 
 
 @dataclass(slots=True)

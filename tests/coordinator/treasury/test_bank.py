@@ -198,7 +198,7 @@ def test_version_3_has_no_bank_payments_and_no_closings(tmp_path: Path) -> None:
     chain = with_treasury(replace(region(), version=3))
     assert confirm(chain, BankPayment("bob", ISSUER, "x", "EUR", 1), "carol") == "unknown_kind"
     day = next_day(chain)
-    assert not any(chain.state.view.items(b"treasury/"))
+    assert not chain.blocks[-1].applied.receipts[-1].events
     with pytest.raises(RunError, match="protocol version 4"):
         read_statement(stored(chain, tmp_path), day)
 
