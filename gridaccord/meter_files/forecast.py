@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from gridaccord.meter_files.columns import find_header
 from gridaccord.meter_files.series import W_PER_UNIT
 from gridaccord.meter_files.units import unit_in
 from topology.tables.numbers import CellError
-from topology.tables.table import is_notes, read_table
+from topology.tables.table import Header, is_notes, read_table
 from topology.tables.times import TimeReader
 
 _LONGEST_STEP_S = 25 * 3600
@@ -56,9 +56,19 @@ class Forecast:
         return round(energy_ws / (end_s - start_s))
 
 
+def _find_header(rows: Sequence[Sequence[str]]) -> Header | None:
+    """Find the header as in a meter's file. A first line that begins with a Unix time is no header."""
+    for place, row in enumerate(rows):
+        if len(row) == 2 and row[0].isdecimal():
+            return Header(1, place, has_names=False)
+        if any(row):
+            break
+    return find_header(rows)
+
+
 def read_forecast_w(path: Path) -> dict[int, int]:
     """Return the power by Unix time. A later row replaces an earlier one. Raises GridError."""
-    table = read_table(path, find_header)
+    table = read_table(path, _find_header)
     columns = [place for place, name in enumerate(table.names) if len(table.names) == 2 or not is_notes(name)]
     if len(columns) != 2:
         raise table.error(None, f"has {len(columns)} columns", "give a time and a power, such as start_s,power_w")

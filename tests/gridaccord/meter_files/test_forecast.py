@@ -10,6 +10,7 @@ from topology.errors import GridError
     "text",
     [
         "start_s,power_w\n1927584000,7\n1927584000,-1500\n",
+        "1927584000,-1500\n",
         "Forecast\n\nPower (kW);Time;Notes\n-1,5;31.01.2031 01:00+01:00;cold\n",
     ],
 )
