@@ -10,6 +10,7 @@ from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges
+from coordinator.interval.chain.suspension.debts import unpaid_micro
 from coordinator.ledger.machine.accounts import balance
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
@@ -58,6 +59,7 @@ def read_books(folder: Path, region: str) -> Books:
     history = read_region_history(chain_file(chain_folder(folder, region) / LEDGER))
     intervals = RegionIntervals.of(history.view)
     neutral = balance(history.view, NEUTRAL.decode(), "EUR") - intervals.owed(region) - hub.escrow.claim(region, "EUR")
+    neutral += unpaid_micro(hub, hub.parameters.regions.index(region))
     lines = []
     charges_eur: dict[Reason, dict[int, float]] = {reason: defaultdict(float) for reason in Reason}
     for interval, scheduled in history.schedules.items():

@@ -120,7 +120,8 @@ class SimulatedConsortium:
         for node in self._nodes.values():
             for seat in node.seats.values():
                 books = RegionIntervals.of(seat.state.view)
-                if books.gate != (books.scheduled_topic and books.scheduled_topic.interval):
+                gate = books.due(round(time.time() * 1000)) or books.gate
+                if gate != (books.scheduled_topic and books.scheduled_topic.interval):
                     return True
         return False
 

@@ -47,9 +47,11 @@ class Clock(selectors.SelectSelector):
     def now_s(self) -> float:
         return self.now_ns() / _NS
 
-    def skip_to(self, time_s: int) -> None:
-        """Set the time of day forward, as after all computers have been suspended."""
-        self._offset_ns += max(0, time_s * _NS - self.now_ns())
+    async def skip_to(self, time_s: int) -> None:
+        """Go to a time. The time of day skips the whole seconds, as if all computers were suspended."""
+        seconds, rest_ns = divmod(max(0, time_s * _NS - self.now_ns()), _NS)
+        self._offset_ns += seconds * _NS
+        await asyncio.sleep(rest_ns / _NS)
 
 
 class Process:

@@ -72,7 +72,7 @@ def _found(week: Week, folder: Path, version: int) -> None:
                 chain["limits"]["EUR"] = week.town_limit_eur * MICRO + settings["intervals"]["collateral"]
     for region in REGIONS:
         with _edited(folder / f"{region}.yaml") as settings:
-            settings.get("plan", {}).update(day_s=DAY_S, lead_s=_PLAN_LEAD_S)
+            settings["plan"].update(day_s=DAY_S, lead_s=_PLAN_LEAD_S)
     founded = datetime.fromtimestamp(week.starts_s.start - DAY_S, UTC)
     with patch("coordinator.node.setup.consortium.NEWEST_VERSION", version):
         create_consortium(read_settings(folder / "consortium.yaml", Consortium), folder / "nodes", founded, folder)
@@ -130,7 +130,7 @@ async def _live(consortium: SimulatedConsortium, week: Week, clock: Clock) -> Ob
             await consortium.start(program, organization)
     await consortium.work(clock.now_s() + _LONGEST_WORK_S)
     for time_s, next_s in pairwise([*_busy_times_s(week), week.starts_s.stop + _LONGEST_WORK_S]):
-        clock.skip_to(time_s)
+        await clock.skip_to(time_s)
         grid.advance(time_s)
         if time_s % week.starts_s.step == 0:
             observed.net_wh[time_s] = {name: wh - grid.withdrawn_wh[name] for name, wh in grid.injected_wh.items()}
@@ -139,7 +139,7 @@ async def _live(consortium: SimulatedConsortium, week: Week, clock: Clock) -> Ob
                 await _wait_for_blocks(consortium, mishap.after_blocks)
             if time_s in (mishap.from_s, mishap.until_s):
                 await _switch(consortium, week, mishap, begins=time_s == mishap.from_s)
-        await consortium.work(min(next_s, time_s + _LONGEST_WORK_S))
+        await consortium.work(min(next_s - 1, time_s + _LONGEST_WORK_S))
         observed.alerts += [(time_s, *shown) for shown in consortium.alerts()]
     return observed
 

@@ -29,7 +29,7 @@ def copy_settings(folder: Path, opens_s: int) -> None:
 
 def write_forecast(folder: Path, resource: str, times_s: range) -> None:
     """Write the forecast from which a gateway offers a resource."""
-    rows = [f"{time_s},{weather_w(time_s)[resource]}\n" for time_s in times_s]
+    rows = ["time,power_w\n", *(f"{iso_time(time_s)},{weather_w(time_s)[resource]}\n" for time_s in times_s)]
     (folder / "forecasts").mkdir(exist_ok=True)
     (folder / "forecasts" / f"{resource}.csv").write_text("".join(rows), encoding="utf-8")
 

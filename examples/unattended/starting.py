@@ -11,7 +11,7 @@ import sys
 import time
 from asyncio.subprocess import PIPE, STDOUT, Process
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,8 @@ from .physics import DAY_S, HOUR_S, HYDRO, Grid
 from .sunspec import DEVICES, FIRST_REGISTER, Device
 
 _GRIDACCORD = (sys.executable, "-m", "gridaccord.cli")
+_READY = {"serve": b'"serving"', "gateway": b'"started"'}
+"""The event that each command logs when it works."""
 _START_S = 60
 """The time that the programs get to start and to plan, before the market opens."""
 _STOP_S = 30
@@ -84,15 +86,23 @@ async def _stop(process: Process) -> None:
             await asyncio.wait_for(process.wait(), _STOP_S)
 
 
-async def _program(name: Path, command: str, target: Path) -> None:
+async def _program(name: Path, command: str, target: Path, ready: asyncio.Future[None]) -> None:
     """Run a program until cancelled. It has the files NAME.log and NAME.pid."""
     with name.with_suffix(".log").open("ab") as log:
+        earlier_bytes = log.tell()
         # In its own session, the program gets no Ctrl-C. Gateways can thus stop while their nodes still run.
         process = await asyncio.create_subprocess_exec(
             *_GRIDACCORD, command, target, stdout=log, stderr=log, start_new_session=True
         )
     try:
         name.with_suffix(".pid").write_text(f"{process.pid}\n", encoding="utf-8")
+        while _READY[command] not in (output := Path(log.name).read_bytes()[earlier_bytes:]):
+            if process.returncode is not None:
+                last_line = output.decode().strip().rpartition("\n")[2]
+                ready.set_exception(StartFailed(f"{name.name} did not start: {last_line}"))
+                return
+            await asyncio.sleep(0.2)
+        ready.set_result(None)
         await process.wait()
         print(f"{name.name} has ended; see {log.name}. Start it again with: gridaccord {command} {target}", flush=True)
     finally:
@@ -102,8 +112,10 @@ async def _program(name: Path, command: str, target: Path) -> None:
 
 @asynccontextmanager
 async def _programs(command: str, targets: dict[Path, Path]) -> AsyncIterator[None]:
-    tasks = [asyncio.create_task(_program(name, command, target)) for name, target in targets.items()]
+    ready = {name: asyncio.Future[None]() for name in targets}
+    tasks = [asyncio.create_task(_program(name, command, target, ready[name])) for name, target in targets.items()]
     try:
+        await asyncio.gather(*ready.values())
         yield
     finally:
         for task in tasks:
@@ -129,12 +141,7 @@ async def _run(folder: Path) -> None:
     await _prepare(folder)
     homes = {folder / f"{name}-node": folder / "nodes" / name for name in ORGANIZATIONS}
     gateways = {folder / f"{name}-gateway": folder / f"{name}.yaml" for name in REGIONS}
-    async with AsyncExitStack() as stack:
-        await stack.enter_async_context(_devices(folder))
-        await stack.enter_async_context(_programs("serve", homes))
-        for region in REGIONS:
-            await _command("status", folder / "nodes" / region, "--wait")
-        await stack.enter_async_context(_programs("gateway", gateways))
+    async with _devices(folder), _programs("serve", homes), _programs("gateway", gateways):
         print(f"4 nodes and 3 gateways run until Ctrl-C. Try: gridaccord status {folder}/nodes/town", flush=True)
         await asyncio.Event().wait()
 

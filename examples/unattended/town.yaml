@@ -1,6 +1,7 @@
 # The gateway of town. Paths are relative to the copy of this file in the consortium's folder.
 home: nodes/town
 chain: town
+plan: {forecast: grid, day_ahead: true, day_s: 300, lead_s: 30}  # A day of five minutes.
 devices:
   load-square:
     meters:
@@ -10,7 +11,8 @@ devices:
     meters:
       injected: {sunspec: {address: "127.0.0.1:7345", device_id: 12}}
     control: {sunspec: {address: "127.0.0.1:7345", device_id: 12}, lowest_w: 0, highest_w: 1_000_000, safe_w: 0}
-    offer: {steps: [{power_w: 1000000, price_per_mwh: 90}]}
+    in_service: {sunspec: {address: "127.0.0.1:7345", device_id: 12}}
+    offer: {}  # The plan has its costs, its minimum and its ramps.
   tie-north:
     meters:
       injected: {sunspec: {address: "127.0.0.1:7345", device_id: 13}}

@@ -63,6 +63,7 @@ LONG_WALKS = [
         "guides/change-grid",
     ],
     ["guides/gateway"],
+    ["guides/unattended"],
     ["guides/connection-limits"],
     ["guides/web"],
     ["guides/invoices"],

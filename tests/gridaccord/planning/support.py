@@ -114,7 +114,7 @@ class Pilot:
         self.run(self.programs.kill(program, region))
 
     def skip_to(self, hour):
-        self.clock.skip_to(at(hour))
+        self.run(self.clock.skip_to(at(hour)))
 
     def until(self, condition):
         for _ in range(400):
