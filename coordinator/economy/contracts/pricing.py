@@ -49,6 +49,8 @@ def on_dispatch(context: Context, payload: bytes) -> None:
     transfer = books.escrow.expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset) or 0
     mark = (earlier or Mark()).following(interval.start_s, mean)
     rent = congestion_rent(interval, positions.values(), transfer - (due_micro(context, interval) or 0))
+    if books.is_suspended(interval):
+        rent = 0  # The money that is left over pays for imports.
     records.put(MARK, mark.encode())
     records.put(key, Prices(mean, mark.price, earlier, rent, wanted).encode())
 

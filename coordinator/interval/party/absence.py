@@ -7,8 +7,9 @@ from dataclasses import replace
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFER_KEY
-from coordinator.interval.chain.region.suspension import has_offered
+from coordinator.interval.chain.region.silence import silent_power
 from coordinator.interval.party.suspension_terms import can_suspend
+from coordinator.interval.statements.suspension import NOBODY_SILENT
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.readings import reading_rules
 
@@ -31,9 +32,9 @@ def next_missed(on_hub: HubIntervals, here: RegionIntervals, target: Interval | 
 
 
 def sits_out(on_hub: HubIntervals, here: RegionIntervals, gate: Interval) -> bool:
-    """Return whether the clock has closed a gate without any offer, in a region that has had offers before.
+    """Return whether all of a region's resources that used to make offers have fallen silent.
 
     Its gateways are then off, or not back yet. Coupled, it would look as if its units and loads were gone.
     """
-    has_offers = any(here.records.items(OFFER_KEY + gate.encode())) or here.has_prices(gate)
-    return not (has_offers or here.parameters.stepper) and has_offered(here) and can_price_without_offers(on_hub, here)
+    has_offers = any(here.records.items(OFFER_KEY + gate.encode()))
+    return not has_offers and can_price_without_offers(on_hub, here) and silent_power(here, gate) != NOBODY_SILENT

@@ -37,6 +37,7 @@ from coordinator.interval.statements.decisions import (
     decode_hub_message,
 )
 from coordinator.interval.statements.positions import Border, Sales, for_positions
+from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.congestion_rent import RegionalTransfer, settle
@@ -91,6 +92,7 @@ class HubParty:
         self._hub: Hub | None = None
         self._excluded: list[ExcludedRegion] = []
         self._can_suspend = False
+        self._silent = NOBODY_SILENT
         self._result = b""
         self._messages: list[bytes] = []
         self._stand_in_messages: dict[int, bytes] = {}
@@ -146,6 +148,7 @@ class HubParty:
         try:
             hub.resume(closure.openings)
             hub.start(interval, parts, closure.beacon, silent=closure.excluded)
+            self._silent = _silent_power(parts)
         except ProtocolError as error:
             self._blame = Blamed((error.region,), str(error))
         if unusable := sorted(self._known.unusable.keys() - {*closure.excluded}):
@@ -241,9 +244,8 @@ class HubParty:
         if decision.agreement is None:
             votes = [pb.Vote.FromString(data).intervals[0] for data in self._messages]
             return NextRound(tuple(k for k, vote in enumerate(votes) if not vote.accept), decision.opening)
-        prices = hub.public_outcome().boundary_price[self._suspended_buses] >> PRICE_BITS
-        if any(map(self._known.rules.is_scarcity, prices.tolist())):
-            return Blamed(self._coupled_numbers, f"they cannot do without an excluded region; {SUSPENDED}")
+        if self._has_false_scarcity(hub):
+            return Blamed(self._coupled_numbers, f"they are short because offers are missing; {SUSPENDED}")
         money = settle(self._public, hub.public_outcome(), interval.duration_s)
         regions = self._transfers(money.transfers, hub.public_outcome(), interval.duration_s)
         uncovered = [
@@ -261,6 +263,15 @@ class HubParty:
         numbers = (agreement.objective_micro_per_h, agreement.gap_micro_per_h)
         ties = self._tie_schedules(hub.public_outcome()) if self._known.meters_ties else ()
         return Agreed(*numbers, regions, owners, ties, decision.opening)
+
+    def _has_false_scarcity(self, hub: Hub) -> bool:
+        """Return whether the agreed result may be short only because a region or some resources are silent."""
+        if not (self._can_suspend and self._public.interconnection.tie_ids):
+            return False
+        prices = hub.public_outcome().boundary_price[self._suspended_buses] >> PRICE_BITS
+        unserved_w = hub.unserved_w()
+        is_explained = any(unserved_w) and self._silent.explains(*unserved_w)
+        return is_explained or any(map(self._known.rules.is_scarcity, prices.tolist()))
 
     def _transfers(
         self, real_time: Sequence[RegionalTransfer], outcome: PublicOutcome, duration_s: int
@@ -344,6 +355,11 @@ def _exports_and_prices(public: PublicNetwork, outcome: PublicOutcome) -> list[t
     for end, price in zip(public.link_ends, outcome.link_end_price.tolist(), strict=True):
         ends[end.region].append((-end.sign * int(outcome.link_w[end.link]), price))
     return [(sum(w for w, _ in own), divide_half_even(sum(price for _, price in own), len(own) or 1)) for own in ends]
+
+
+def _silent_power(commitments: Sequence[bytes]) -> SilentPower:
+    parsed = [pb.OfferCommitment.FromString(message) for message in commitments]
+    return SilentPower(sum(item.silent_supply_w for item in parsed), sum(item.silent_demand_w for item in parsed))
 
 
 def _in_order(messages: Mapping[int, bytes]) -> list[bytes]:

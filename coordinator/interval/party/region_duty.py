@@ -12,6 +12,7 @@ from coordinator.interval.chain.hub_claims import amount_to_repay, due_repayment
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals, are_offers_final
+from coordinator.interval.chain.region.silence import silent_power
 from coordinator.interval.party.absence import can_price_without_offers, next_missed, sits_out
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import follow_attempt, has_passed
@@ -25,7 +26,7 @@ from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.schedules import Metered, Schedule, TieMeters
 from coordinator.interval.statements.signed import digest_of
-from coordinator.interval.statements.suspension import Suspension
+from coordinator.interval.statements.suspension import NOBODY_SILENT, Suspension
 from coordinator.interval.statements.topics import ALONE, MISSED, REGION_STEPS, Amount, Interval, Step, Topic
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
@@ -141,8 +142,15 @@ class RegionDuty:
             return  # The region already has its schedule, so no further statements about this interval are due.
         before = here.positions(replace(interval, start_s=interval.start_s - interval.duration_s))
         last_prices = {name: position.price for name, position in before.items()}
+        silent = silent_power(here, interval) if can_suspend(on_hub, here) and on_hub.tree is None else NOBODY_SILENT
         self._party.begin(
-            attempt, here.offers(interval), here.resources(), last_prices, self._ties_out, here.unoffered(interval)
+            attempt,
+            here.offers(interval),
+            here.resources(),
+            last_prices,
+            self._ties_out,
+            here.unoffered(interval),
+            silent,
         )
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:
@@ -245,6 +253,7 @@ class RegionDuty:
         if can_suspend(on_hub, here):
             ties_out = open_ties(on_hub, here, self._number, interval)
             prices = suspension_prices(on_hub, here, self.grid_in(here.context.view, interval).network, self._rules)
+            prices = replace(prices, silent=silent_power(here, interval))
         key = interval, held, ties_out, prices
         if self._cleared_alone is None or self._cleared_alone[0] != key:
             message = self._party.schedule_alone(

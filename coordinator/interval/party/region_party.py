@@ -36,7 +36,7 @@ from coordinator.interval.statements.decisions import (
     Transfer,
 )
 from coordinator.interval.statements.schedules import Curve, Schedule
-from coordinator.interval.statements.suspension import Suspension
+from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow
@@ -101,6 +101,7 @@ class RegionParty:
         last_prices: Mapping[str, int],
         ties_out: tuple[str, ...] = (),
         unoffered: Sequence[str] = (),
+        silent: SilentPower = NOBODY_SILENT,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
@@ -120,6 +121,10 @@ class RegionParty:
         except UNUSABLE as error:
             self._abstain(topic, error)
             return
+        # Protobuf merges messages that follow each other, and zeros take no bytes.
+        commitment += pb.OfferCommitment(
+            silent_supply_w=silent.supply_w, silent_demand_w=silent.demand_w
+        ).SerializeToString()
         self._messages[topic] = Committed(self._public.topology_id, commitment).encode()
         self._awaits = topic
 

@@ -15,7 +15,7 @@ import numpy as np
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.party.dispatch import offered, priced, scheduled, scheduled_losses, scheduled_voltages
 from coordinator.interval.statements.schedules import Curve, Schedule, Scheduled
-from coordinator.interval.statements.suspension import BoundaryExport, Suspension
+from coordinator.interval.statements.suspension import BoundaryExport, SilentPower, Suspension
 from coordinator.market.direct.alone import ClearedAlone, clear_alone
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules, Step, StepKind, sheddable_w
@@ -64,13 +64,20 @@ def suspended_dispatch(
         for export, row in zip(terms.exports, rows[len(offers) :], strict=True)
     )
     tied = grid.boundary[[export.is_tied for export in exports]]
-    steps = book.table.steps
-    accepted_w = cleared.clearing.accepted_w
-    shed = (steps.kind == StepKind.SHED) & (accepted_w > rules.tolerance_w)
-    curtailed = (steps.kind == StepKind.CURTAILABLE) & (steps.width_w - accepted_w > rules.tolerance_w)
-    short = steps.bus[(shed | curtailed) & (steps.bus < network.bus_count)]
+    short = _short_buses(cleared, terms.silent)
     is_suspended = np.isin(network.components, np.setdiff1d(network.components[tied], network.components[short]))
     return SuspendedDispatch(cleared, rows[: len(offers)], exports, is_suspended)
+
+
+def _short_buses(cleared: ClearedAlone, silent: SilentPower) -> IntArray:
+    """Return the buses with shed demand or curtailed fixed injection, unless missing offers explain these."""
+    problem = cleared.problem
+    steps = problem.steps
+    shed_w = np.where(steps.kind == StepKind.SHED, cleared.clearing.accepted_w, 0)
+    curtailed_w = np.where(steps.kind == StepKind.CURTAILABLE, steps.width_w - cleared.clearing.accepted_w, 0)
+    if silent.explains(int(shed_w.sum()), int(curtailed_w.sum())):
+        return steps.bus[:0]
+    return steps.bus[(shed_w + curtailed_w > problem.rules.tolerance_w) & (steps.bus < problem.network.bus_count)]
 
 
 def _tie_offer(export: BoundaryExport, offers: Mapping[str, Curve], price: int, rules: MarketRules) -> Curve:

@@ -27,6 +27,21 @@ class BoundaryExport(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class SilentPower(Record):
+    """The last known supply and demand of resources that have stopped making offers."""
+
+    supply_w: Int64 = 0
+    demand_w: Int64 = 0
+
+    def explains(self, shed_w: int, curtailed_w: int) -> bool:
+        """Return whether these resources could replace all shedding and curtailment, so that no scarcity is proven."""
+        return shed_w <= self.supply_w and curtailed_w <= self.demand_w
+
+
+NOBODY_SILENT = SilentPower()
+
+
+@dataclass(frozen=True, slots=True)
 class Suspension(Record):
     """The terms of a suspended market. They are empty in a region that stayed coupled while another was excluded.
 
@@ -38,6 +53,7 @@ class Suspension(Record):
     usual_prices: tuple[tuple[str, Int64], ...] = ()
     fixed_price: Int64 = 0
     exports: tuple[BoundaryExport, ...] = ()
+    silent: SilentPower = NOBODY_SILENT
 
     @property
     def prices_micro_per_mwh(self) -> dict[str, int]:

@@ -403,6 +403,15 @@ class Hub:
             )
         return self._outcome
 
+    def unserved_w(self) -> tuple[int, int]:
+        """Return the shed demand and the curtailed fixed injection among the published steps of the last result."""
+        count = self._problem.step_count
+        price = self._problem.displaced.price_micro_per_mwh[:count]
+        accepted_w = self._announced.accepted_w
+        refused_w = self._problem.displaced.upper_w[:count] - accepted_w
+        lost = self._rules.value_of_lost_load_micro_per_mwh
+        return int(accepted_w[price == lost].sum()), int(refused_w[price == -lost].sum())
+
     def _ties_beyond(self, margin: float) -> list[int]:
         active = {gate.line for gate in self.gates if gate.owner == TIE}
         return self._public.loaded_ties(self._current_boundary.angle, active, self._rules.overload_w(), margin)

@@ -264,6 +264,8 @@ def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: I
     charged = sum(-row.power_w * interval.duration_s * row.price for row in plan.rows)
     received = plan.transfer - region.for_positions_micro(interval)
     rent = min(wanted, max(0, received + charged // (3600 * 10**6 * PRICES_PER_MICRO)))
+    if region.schedules[interval].suspension is not None:
+        rent = 0
     return {number: amount * rent // wanted if amount > 0 else amount for number, amount in rights.items()}
 
 

@@ -77,12 +77,16 @@ class LinkEnd(_message.Message):
     def __init__(self, link: _Optional[int] = ..., bus: _Optional[int] = ..., internal_component: _Optional[int] = ..., delivers: _Optional[bool] = ...) -> None: ...
 
 class OfferCommitment(_message.Message):
-    __slots__ = ("scope", "intervals")
+    __slots__ = ("scope", "intervals", "silent_supply_w", "silent_demand_w")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     INTERVALS_FIELD_NUMBER: _ClassVar[int]
+    SILENT_SUPPLY_W_FIELD_NUMBER: _ClassVar[int]
+    SILENT_DEMAND_W_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
     intervals: _containers.RepeatedCompositeFieldContainer[IntervalCommitment]
-    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalCommitment, _Mapping]]] = ...) -> None: ...
+    silent_supply_w: int
+    silent_demand_w: int
+    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalCommitment, _Mapping]]] = ..., silent_supply_w: _Optional[int] = ..., silent_demand_w: _Optional[int] = ...) -> None: ...
 
 class IntervalCommitment(_message.Message):
     __slots__ = ("interval", "offers_root", "offers_size")

@@ -14,6 +14,7 @@ from coordinator.escrow.protocol.types import Closed, Decided, Opened, Receipt
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, OUTAGE
+from coordinator.interval.chain.region.recovery import RECOVERY
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.hub_party import HubKnowledge
 from coordinator.interval.party.region_duty import Drafts, RegionDuty
@@ -27,11 +28,13 @@ from coordinator.interval.statements.topics import Interval, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from coordinator.node.between.signature_exchange import Author
+from coordinator.treasury.module import TREASURY
 from tests.coordinator.interval.interval_chain import COLLATERAL, CREDIT, QUORUM, IntervalChain, Request
 from tests.coordinator.ledger.support import VALIDATORS, codes
 from topology.regions import RegionCut
@@ -66,13 +69,18 @@ class IntervalNet:
     real: bool = False
     """True for Ed25519 signatures, which an audit needs. Otherwise signatures are fast test values."""
     parameters: dict[str, str] = field(default_factory=dict)
-    """Parameters of the regions' genesis documents."""
+    """Parameters of all genesis documents."""
     kinds: Mapping[str, str] = field(default_factory=dict)
     """The kind of each resource by its name. The default is a generator."""
     contracts: tuple[Terms, ...] = ()
     """Contracts that are in force from the beginning, in the region of their first resource."""
     gate_closure_s: int = 0
     """If it is above 0, the regions watch the clock."""
+    version: int = NEWEST_VERSION
+    limit: int = 10 * COLLATERAL
+    """The most that each region may owe on the hub."""
+    recovers: bool = False
+    """True if owners are charged for every deficit of their neutral account."""
 
     def __post_init__(self) -> None:
         names = self.cut.interconnection.region_names
@@ -92,9 +100,11 @@ class IntervalNet:
         if self.tie_meters is not None:
             on_hub["tie_meters"] = self.tie_meters
         self.hub = IntervalChain(
-            modules=(CORE, ESCROW_HUB, INTERVAL_HUB),
+            modules=(CORE, ESCROW_HUB, INTERVAL_HUB, TREASURY),
             sections={"escrow_hub": windows, "interval_hub": on_hub},
             real=self.real,
+            version=self.version,
+            parameters=self.parameters,
         )
         self.regions = [self._region(number, section) for number in range(len(names))]
         self._register(names)
@@ -134,12 +144,22 @@ class IntervalNet:
         modules: tuple[Module, ...] = (CORE, ESCROW_REGION, INTERVAL_REGION)
         sections: dict[str, dict[str, object]] = {"escrow_region": escrow, "interval_region": own}
         agreed = tuple(terms for terms in self.contracts if terms.resources[0] in self.resources[number])
+        if self.recovers:
+            modules += (RECOVERY,)
+            sections["recovery"] = {"threshold": 0}
         if self.contracts:
             modules += (CONTRACTS, ORIGIN)
             rules = {"grace_s": 3600, "payments_per_block": 100}
             sections["contracts"] = {**rules, "agreed": [Contracts(agreed).encode().hex()] if agreed else []}
             sections["origin"] = {"kinds": ["hydro", "wind"], "reserve_ppm": 0, "loss_ppm": 0}
-        return IntervalChain(modules=modules, name=name, sections=sections, real=self.real, parameters=self.parameters)
+        return IntervalChain(
+            modules=(*modules, TREASURY),
+            name=name,
+            sections=sections,
+            real=self.real,
+            parameters=self.parameters,
+            version=self.version,
+        )
 
     def tie_ends(self) -> list[tuple[str, int, int]]:
         """Return each tie-line with the regions at its ends."""
@@ -150,7 +170,7 @@ class IntervalNet:
     def _register(self, names: Sequence[str]) -> None:
         for name, region in zip(names, self.regions, strict=True):
             keys = tuple(map(region.key, VALIDATORS))
-            content = NewRegion(name, region.chain_id, region.epoch_length, keys, (("EUR", 10 * COLLATERAL),)).encode()
+            content = NewRegion(name, region.chain_id, region.epoch_length, keys, (("EUR", self.limit),)).encode()
             for validator in VALIDATORS[:3]:
                 assert self.hub.block(("escrow_region", content), signer=validator) == [""]
 

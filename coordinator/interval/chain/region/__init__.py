@@ -8,6 +8,7 @@ meters       who may register which meter
 ceilings     the most energy that a resource's meters can count
 charges      payments besides the bills of resources, and their shares
 loss_surplus  returns the surplus of marginal loss prices to consumers
+silence      the resources that have stopped making offers
 suspension   the open sums of intervals in which not all regions were coupled
 scheduling   positions and dispatch instructions
 bills        applies bills and pays them

@@ -21,7 +21,7 @@ loss_surplus/<interval>          the surplus of marginal loss prices (16 bytes);
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
 
-`charges`, `suspension`, `region_ties`, `region_outages`, `region_grids` and `conduct/` list more entries.
+`charges`, `silence`, `suspension`, `region_ties`, `region_outages`, `region_grids` and `conduct/` list more entries.
 """
 
 from __future__ import annotations

@@ -26,6 +26,7 @@ from coordinator.interval.chain.region.ceilings import update_ceiling
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.interval.chain.region.gates import close_missed_gate
 from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
+from coordinator.interval.chain.region.silence import note_silent
 from coordinator.interval.chain.region.suspension import note_suspension, write_off
 from coordinator.interval.chain.region_records import (
     Position,
@@ -57,6 +58,7 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
+    note_silent(books, interval)
     note_suspension(books, topic, schedule)
     spread = 0 if books.is_suspended(interval) else books.parameters.imbalance_spread
     if schedule.voltages is not None and not books.applies(Rule.VOLTAGES_IN_SCHEDULES, interval):

@@ -7,7 +7,6 @@ surplus. The rest becomes one when the interval's bills can no longer change.
 Key                       entry
 suspension                the Suspension of the last schedule at suspension prices
 suspended/<interval>      present if the interval has suspension prices
-offered                   present once a schedule under this rule has had offers
 unsettled/<interval>      Unsettled; kept like the schedule
 unsettled_sum             the sum of all open amounts
 
@@ -35,7 +34,6 @@ from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 UNSETTLED_EVENT = "unsettled"
 UNSETTLED_KEY = b"unsettled/"
 _LAST = b"suspension"
-_OFFERED = b"offered"
 _SUM = b"unsettled_sum"
 
 
@@ -62,11 +60,6 @@ def last_suspension(books: RegionIntervals) -> Suspension:
     return books.records.find(_LAST, Suspension) or Suspension()
 
 
-def has_offered(books: RegionIntervals) -> bool:
-    """Return whether the region has had offers. Some regions only take prices, or only carry the flows of others."""
-    return books.records.get(_OFFERED) is not None
-
-
 def unsettled(books: RegionIntervals, interval: Interval) -> Unsettled | None:
     """Return the state of an interval's settlement, or None if it needs none."""
     return books.records.find(UNSETTLED_KEY + interval.encode(), Unsettled)
@@ -74,8 +67,6 @@ def unsettled(books: RegionIntervals, interval: Interval) -> Unsettled | None:
 
 def note_suspension(books: RegionIntervals, topic: Topic, schedule: Schedule) -> None:
     """Store the terms of a new schedule, if it has any."""
-    if schedule.rows and not has_offered(books) and Rule.SUSPENSION.applies(books.context.view):
-        books.records.put(_OFFERED, b"\x01")
     if schedule.suspension is None:
         return
     if not Rule.SUSPENSION.applies(books.context.view):

@@ -14,7 +14,7 @@ import numpy as np
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.party.suspended_market import suspended_dispatch
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, Curve
-from coordinator.interval.statements.suspension import Suspension
+from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
@@ -108,6 +108,7 @@ class SuspensionPrices:
             if not self._record.hub.parameters.holds:
                 is_zero = not any(export.fallback_w for export in terms.exports)
                 self.check.add_condition(is_zero, interval, region.name, "fallback", "the rule is zero exchange")
+            self._silent(region, interval, terms.silent)
             dispatch = suspended_dispatch(grid, RULES, offers, region.resources, terms)
             bus_price = np.where(dispatch.is_suspended, bus_price, dispatch.cleared.clearing.price / PRICES_PER_MICRO)
             due_w = {row.resource: row.power_w for row in dispatch.rows}
@@ -123,6 +124,19 @@ class SuspensionPrices:
             self.check.add_condition(is_due, interval, region.name, row.resource, problem)
             miss = abs(row.price / PRICES_PER_MICRO - due[row.resource]) / MICRO
             self.check.add_deviation(miss, interval, region.name, row.resource)
+
+    def _silent(self, region: RegionHistory, interval: Interval, silent: SilentPower) -> None:
+        """Check that the resources without an offer have once offered the power that the region says is silent."""
+        if silent == NOBODY_SILENT or region.snapshot_height:
+            return
+        supply_w = 0
+        demand_w = 0
+        for name in (name for name, curve in region.offers[interval].items() if curve == Curve(0, ())):
+            earlier = [offers[name] for at, offers in region.offers.items() if at <= interval and name in offers]
+            supply_w += max(curve.highest_w for curve in earlier)
+            demand_w -= min(curve.lowest_w for curve in earlier)
+        is_possible = silent.supply_w <= supply_w and silent.demand_w <= demand_w
+        self.check.add_condition(is_possible, interval, region.name, "silent resources", "they never offered so much")
 
 
 def _medians(region: RegionHistory, last: Interval, network: DcNetwork) -> dict[str, int]:

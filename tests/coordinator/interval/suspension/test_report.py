@@ -1,0 +1,67 @@
+"""Tests that the report catches validators who forge a suspension, and passes honest ones who disagree."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import Any
+
+import pytest
+
+from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.interval.chain.hub_shipments import channel
+from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
+from coordinator.market.offers import MICRO
+from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal, takes
+
+pytestmark = pytest.mark.slow
+_FORGERIES: dict[str, tuple[str, Callable[[Any], Any]]] = {
+    "usual prices": ("party.suspension_terms._median_prices", lambda prices: dict.fromkeys(prices, 49 * MICRO)),
+    "has not fixed": ("party.region_duty.suspension_prices", lambda terms: replace(terms, fixed_price=MICRO)),
+    "square: off by": ("party.suspended_market._loss", lambda loss: 2 * loss),
+    "no suspension price": ("party.region_duty.can_suspend", lambda _: False),
+    "other limits": ("party.region_party.boundary_exports", lambda ends: (replace(ends[0], lowest_w=-1),)),
+    "but its bill gives": ("chain.region.suspension.divide_half_even", lambda amount: amount // 2),
+    "award: off by": ("chain.suspension.matching.shares_micro", lambda shares: [part // 2 for part in shares]),
+    "nettings and debts": ("chain.suspension.debts._in_pairs", lambda pairs: pairs + pairs),
+}
+
+
+@pytest.mark.parametrize("finding", _FORGERIES)
+def test_a_forgery_is_caught(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, finding: str) -> None:
+    """The forged code also runs during the report, so only an independent check can notice it."""
+    name, forge = _FORGERIES[finding]
+    honest = resolve_name(f"coordinator.interval.{name}")
+    monkeypatch.setattr(f"coordinator.interval.{name}", lambda *arguments: forge(honest(*arguments)))
+    valley = Valley(tmp_path)
+    valley.trade(0)
+    valley.trade(1, cut_off=["town"], engine=sells(100, 200))
+    valley.bill(1, hydro=300, engine=100, square=-400)
+    valley.settle(2)
+    assert [failure for failure in valley.failures() if failure.startswith("suspension_") and finding in failure]
+
+
+def test_a_region_cannot_send_another_a_surcharge(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    batch = Batch(0, 0, (Shipment.of_suspension(Cargo.SURCHARGE, "town", MICRO, hour(0)),))
+    assert valley.net.hub.block(valley.chain("upland").statement(batch.topic, batch.encode(), valley.net.hub)) == [""]
+    assert channel(valley.hub, valley.names.index("town")).waiting == 0
+
+
+@pytest.mark.parametrize("version", [3, 4])
+def test_one_region_may_hold_its_export_while_the_other_holds_no_import(tmp_path: Path, version: int) -> None:
+    valley = Valley(tmp_path, fallback="held", version=version)
+    net = valley.net
+    valley.trade(0)
+    valley.trade(1, off=["town"])
+    assert valley.schedule(1, "hydro")[0] == 400
+    # The hub still has upland's commitment, and begins when the town comes back without collateral.
+    assert not any(signal(net.hub, "region", RegionChange("town", limits=(("EUR", 25 * MICRO),)).encode()))
+    net.offer(valley.names.index("town"), hour(1), {"square": takes(400), "engine": sells(500, 200)})
+    net.silent = set()
+    net.run(hour(1))
+    valley.wait()
+    assert valley.schedule(1, "engine")[0] == 400
+    assert valley.failures() == []

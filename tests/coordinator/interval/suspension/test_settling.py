@@ -1,0 +1,133 @@
+"""Tests of the payments between regions for the energy that flowed while not all of them were coupled."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.interval.chain.suspension.accounts import find_account
+from coordinator.interval.chain.suspension.debts import unpaid_micro
+from coordinator.interval.chain.suspension.matching import Stake, matched
+from coordinator.interval.statements.schedules import Metered
+from coordinator.market.offers import MICRO
+from tests.coordinator.interval.interval_chain import COLLATERAL
+from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal
+from tests.gridaccord.results.run_folders import TIE_METERS
+
+_AMOUNTS = st.integers(-(10**12), 10**12)
+
+
+@pytest.mark.parametrize("fallback", ["zero_exchange", pytest.param("held", marks=pytest.mark.slow)])
+def test_the_town_pays_the_plant_whose_node_was_off(tmp_path: Path, fallback: str) -> None:
+    valley = Valley(tmp_path, fallback=fallback)
+    valley.trade(0)
+    valley.trade(1, off=["upland"])
+    valley.bill(1, square=-400)
+    assert (valley.schedule(1, "square"), valley.paid_eur(1, "square")) == ((-400, 50), -20)
+    assert valley.open_eur == {"town": -20}
+    assert valley.settle(2) == {"upland": 20, "town": -20}, "only the first hour is paid so far"
+    valley.bill(1, hydro=400)
+    assert valley.paid_eur(1, "hydro") == 20
+    assert valley.settle(3) == {"upland": 40, "town": -40}
+    assert (valley.open_eur, valley.deficit_eur("upland")) == ({}, 0)
+    assert valley.books("upland").scores.score("alice") == 1000
+    assert valley.failures() == []
+
+
+@pytest.mark.slow
+def test_late_and_corrected_readings_are_settled_once(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    valley.trade(0)
+    valley.trade(1, cut_off=["upland", "town"])
+    valley.bill(1, hydro=400, square=0)
+    assert valley.settle(2)["upland"] == 20
+    valley.bill(0, hydro=400, square=-400)
+    assert (valley.open_eur, valley.deficit_eur("upland")) == ({"upland": 20}, 0)
+    valley.bill(1, square=-400)
+    assert valley.settle(3)["upland"] == 40
+    valley.bill(1, hydro=300, square=-300)
+    assert valley.settle(4) == valley.settle(5) == {"upland": 35, "town": -35}
+    assert [valley.net.neutral(number) for number in range(2)] == [0, 0]
+    assert valley.failures() == []
+
+
+@pytest.mark.slow
+def test_a_region_without_collateral_owes_its_imports_until_it_has_some(tmp_path: Path) -> None:
+    valley = Valley(tmp_path, fallback="held")
+    town = valley.names.index("town")
+    valley.trade(0)
+    assert not any(signal(valley.net.hub, "region", RegionChange("town", limits=(("EUR", 25 * MICRO),)).encode()))
+    valley.trade(1)
+    valley.bill(1, hydro=400, square=-400)
+    assert (valley.paid_eur(1, "hydro"), valley.paid_eur(1, "square")) == (20, -20)
+    assert valley.settle(2) == {"upland": 25, "town": -25}
+    assert (unpaid_micro(valley.hub, town), valley.deficit_eur("upland")) == (-15 * MICRO, 0)
+    assert not any(signal(valley.net.hub, "region", RegionChange("town", limits=(("EUR", 2 * COLLATERAL),)).encode()))
+    assert valley.settle(3) == {"upland": 40, "town": -40}
+    assert valley.failures() == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fallback", ["zero_exchange", "held"])
+@pytest.mark.parametrize("has_meters", [False, True])
+def test_regions_that_stay_coupled_are_paid_once_for_the_third(tmp_path: Path, fallback: str, has_meters: bool) -> None:
+    valley = Valley(tmp_path, has_village=True, fallback=fallback, tie_meters=TIE_METERS if has_meters else None)
+    readings = {(valley.names.index("upland"), hour(1)): (Metered("tie-town", -600_000),)}
+    valley.net.tie_rows = lambda number, interval: readings.get((number, interval))
+    valley.trade(0)
+    valley.trade(1, off=["town"])
+    assert not valley.books("upland").is_suspended(hour(1))
+    valley.bill(1, hydro=700, green=-100)
+    valley.settle(2)
+    valley.bill(1, square=-600)
+    assert valley.settle(3) == {"upland": 60, "town": -50, "village": -10}
+    valley.bill(0, hydro=500, square=-400, green=-100)
+    assert [valley.net.neutral(number) for number in range(3)] == [0, 0, 0]
+    assert valley.open_eur == {}
+    assert valley.failures() == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("price", "paid_eur"), [(80, 32), (100, 40), (300, 40)])
+def test_silence_saves_nothing_until_the_price_has_doubled(tmp_path: Path, price: int, paid_eur: int) -> None:
+    valley = Valley(tmp_path, has_village=True)
+    valley.trade(0)
+    valley.trade(1, cut_off=["town"], hydro=sells(3000, price))
+    valley.bill(1, hydro=500, square=-400, green=-100)
+    valley.settle(2)
+    assert valley.settle(3)["town"] == -20 - paid_eur
+    valley.bill(0, square=-400)
+    assert valley.deficit_eur("town") == paid_eur - 20
+    assert valley.failures() == []
+
+
+@pytest.mark.slow
+def test_a_claim_that_nobody_admits_lapses_with_its_records(tmp_path: Path) -> None:
+    valley = Valley(tmp_path, parameters={"late_limit_s": "7200"})
+    valley.trade(0)
+    valley.trade(1, cut_off=["town"])
+    valley.bill(1, hydro=400, square=0)
+    assert find_account(valley.hub, hour(1)) is not None
+    valley.trade(30)
+    assert valley.books("upland").scheduled() == [hour(28), hour(29), hour(30)]
+    assert find_account(valley.hub, hour(1)) is None
+    assert not valley.books("upland").is_suspended(hour(1))
+    valley.bill(30, hydro=400)
+    assert (valley.open_eur, valley.deficit_eur("upland")) == ({}, 20)
+
+
+@given(st.lists(st.builds(Stake, st.booleans(), _AMOUNTS, st.none() | _AMOUNTS), min_size=2, max_size=6))
+def test_no_lie_makes_another_region_pay_more_than_twice_its_own_sum(stakes: list[Stake]) -> None:
+    matches = matched(tuple(stakes))
+    assert sum(match.received for match in matches) == 0
+    for stake, match in zip(stakes, matches, strict=True):
+        assert min(0, stake.claim * (1 if stake.was_coupled else 2)) <= match.received <= max(0, stake.claim)
+
+
+def test_an_importer_does_not_pay_for_one_that_is_still_away() -> None:
+    matches = matched((Stake(stated=40), Stake(stated=-20), Stake()))
+    assert [match.received for match in matches] == [20, -20, 0]
