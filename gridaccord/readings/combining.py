@@ -20,6 +20,7 @@ from coordinator.economy.supply.courses import (
     Course,
     blank_marks,
     following_s,
+    joined,
     recorded_course,
     with_marks,
 )
@@ -153,7 +154,7 @@ class Combination:
 
     def _remove(self, is_removed: BoolArray) -> None:
         _forget_energy(self.course, np.roll(is_removed, -1))
-        self.course = self.course[~is_removed]
+        self.course = self.course.compress(~is_removed)
 
     # Registers.
 
@@ -177,8 +178,9 @@ class Combination:
     def _join_registers(self) -> None:
         """Set the energy next to each register of the files and of the log."""
         course = self.course
-        events_s = np.array([*self._life.by_time], np.int64)
-        is_stated = np.isin(course["at_s"], np.concatenate([events_s, *(series.end_s for series in self.used)]))
+        is_stated = np.isin(course["at_s"], [*self._life.by_time])
+        for series in self.used:
+            is_stated |= np.isin(course["at_s"], series.end_s, assume_unique=True)
         increases_wh = self._increases_wh()
         is_open = _joins_registers(course) & (course["energy_wh"] < 0) & (increases_wh >= 0)
         is_open &= is_stated | np.roll(is_stated, -1)
@@ -231,7 +233,7 @@ class Combination:
         marks["energy_wh"] = np.where(has_interval[right], np.append(course["energy_wh"], UNKNOWN)[right], UNKNOWN)
         _forget_energy(course, left[(left >= 0) & ~has_interval[left]])
         is_summed = has_interval[left] & has_interval[right]
-        self.course = with_marks(course, marks[~is_summed])
+        self.course = with_marks(course, marks.compress(~is_summed))
         return np.extract(is_summed, marks["at_s"])
 
     def _rolled_wh(self) -> IntArray:
@@ -320,7 +322,7 @@ class Combination:
             marks["before_wh"][-1] = UNKNOWN
         else:
             marks["energy_wh"][-1] = rest_wh
-        self.course = np.concatenate((course[:low], marks, course[high:]))
+        self.course = joined(course[:low], marks, course[high:])
 
 
 def _register_marks(

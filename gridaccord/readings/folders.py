@@ -26,6 +26,7 @@ from coordinator.economy.supply.courses import (
     amended,
     amendments_of,
     blank_marks,
+    joined,
     recorded_course,
     with_marks,
 )
@@ -33,8 +34,9 @@ from coordinator.economy.supply.profiles import STEPS_PER_DAY
 from coordinator.economy.supply.records import FOREVER_S
 from coordinator.ledger.errors import Flaw, Rejected
 from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.column import Column
 from coordinator.ledger.formats.records import Device
-from coordinator.ledger.machine.meter_log import ENTRIES_MAX, log_of
+from coordinator.ledger.machine.meter_log import ENTRIES_MAX, Life, log_of
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
@@ -63,6 +65,7 @@ from gridaccord.readings.importing import (
 from gridaccord.readings.inventory import Inventory, Task
 from gridaccord.readings.own_meters import OwnMeters, Progress, time_text
 from gridaccord.readings.planning import Choices, Plan, on_the_dot
+from topology.arrays import IntArray
 
 _BINDING = (Flaw.TOO_LATE, Flaw.TOO_EARLY, Flaw.BEYOND_CAPACITY)
 """These refusals are about a value itself, not about earlier imports. Such a value is not amended either."""
@@ -129,15 +132,19 @@ async def import_folder(
 
 
 class _Register:
-    """One device on its way from the `recorded` course to the wanted one."""
+    """One device on its way from the recorded course to the wanted one."""
 
-    def __init__(self, task: Task, sources: Sequence[Source], view: View, recorded: Course) -> None:
+    def __init__(
+        self, task: Task, sources: Sequence[Source], view: View, times_s: IntArray, registers_wh: IntArray
+    ) -> None:
         self.task = task
         self.device = task.device
-        self.recorded = recorded
+        self._readings = [np.array([times_s, registers_wh])]
         self.is_behind = False
         self._sources = sources
         self._log = log_of(view, task.device)
+        recorded = recorded_course(self._log.life, times_s, registers_wh)
+        self._recorded = recorded
         self._amendments = amendments_of(view, task.device)
         self._oldest_s = int(time.time()) - reading_rules(view).late_limit_s
         self._from_s = int(recorded["at_s"][recorded["at_s"] < task.from_s].max(initial=0))
@@ -166,11 +173,21 @@ class _Register:
         """Yield the wanted values that the readings lack, in the order of time."""
         for series in sorted(self._wanted.used, key=span_of):
             is_wanted = ~series.estimated & (values_in(self._wanted.course, series) == series.energy_wh)
-            lacking = np.flatnonzero(is_wanted & (values_in(self.recorded, series) != series.energy_wh))
+            lacking = np.flatnonzero(is_wanted & (values_in(self._recorded, series) != series.energy_wh))
             if len(lacking):
                 is_wanted[: max(0, lacking[0] - 1)] = False
                 is_new_meter = series.start_s[0] in self._wanted.exchanges
                 yield Entry(self.device, only(series, is_wanted), Choices(replace=True, must_continue=is_new_meter))
+
+    def note_sent(self, column: Column) -> None:
+        ends_s = np.arange(column.start_s, column.end_s, column.duration_s) + column.duration_s
+        self._readings.append(np.array([ends_s, column.registers_wh]))
+
+    def update_recorded(self, life: Life) -> None:
+        """Add what was sent to the recorded course. This is much faster than reading it from the ledger."""
+        times_s, registers_wh = np.hstack(self._readings[::-1])
+        times_s, newest = np.unique(times_s, return_index=True)
+        self._recorded = recorded_course(life, times_s, registers_wh[newest])
 
     def note_refusals(self, plan: Plan) -> None:
         for code in _BINDING:
@@ -206,38 +223,31 @@ class _Register:
 
     def _differences(self) -> Course:
         wanted = self._open(self._wanted.course)
-        recorded = self._open(self.recorded)
-        twins = np.append(recorded, blank_marks([FOREVER_S])).take(np.searchsorted(recorded["at_s"], wanted["at_s"]))
+        recorded = self._open(self._recorded)
+        twins = joined(recorded, blank_marks([FOREVER_S])).take(np.searchsorted(recorded["at_s"], wanted["at_s"]))
         is_same = np.all([wanted[name] == twins[name] for name in ("at_s", "until_s", "energy_wh", "flags")], axis=0)
         for side in ("before_wh", "after_wh"):
             is_same &= (wanted[side] == twins[side]) | (wanted[side] == UNKNOWN)
         withdrawn = blank_marks(np.setdiff1d(recorded["at_s"], wanted["at_s"], assume_unique=True))
         withdrawn["until_s"] = withdrawn["at_s"] + 1
         withdrawn["flags"] = WITHDRAWN
-        marks = with_marks(withdrawn, wanted[~is_same])
+        marks = with_marks(withdrawn, wanted.compress(~is_same))
         return marks[marks["until_s"] >= self._oldest_s]
 
 
 def _registers(meters: OwnMeters, inventory: Inventory, portion: Sequence[Task]) -> list[_Register]:
-    with meters.ledger.meters() as (_, facts):
-        # Where amendments reach the new values, the last readings do not show how the course ends.
-        tasks = [
-            task._replace(from_s=0)
-            if (amendments_of(facts.view, task.device)["until_s"] >= task.from_s).any()
-            else task
-            for task in portion
-        ]
-        recorded = _recorded(meters, tasks)
-        return [_Register(task, list(inventory.sources(task)), facts.view, recorded[task.device]) for task in tasks]
-
-
-def _recorded(meters: OwnMeters, tasks: Sequence[Task]) -> dict[str, Course]:
-    from_s = max(0, min(task.from_s for task in tasks) - 1)
     with meters.ledger.meters() as (stored, facts):
-        readings = stored.registers_between([task.device for task in tasks], from_s, FOREVER_S, INT64_MAX)
-        return {
-            device: recorded_course(facts.life(device), times_s, values_wh) for device, times_s, values_wh in readings
-        }
+        tasks = {}
+        for task in portion:
+            # Where amendments reach the new values, the last readings do not show how the course ends.
+            is_amended = (amendments_of(facts.view, task.device)["until_s"] >= task.from_s).any()
+            tasks[task.device] = task._replace(from_s=0) if is_amended else task
+        from_s = max(0, min(task.from_s for task in tasks.values()) - 1)
+        registers = [
+            _Register(tasks[device], list(inventory.sources(tasks[device])), facts.view, times_s, registers_wh)
+            for device, times_s, registers_wh in stored.registers_between([*tasks], from_s, FOREVER_S, INT64_MAX)
+        ]
+    return sorted(registers, key=lambda register: register.device)
 
 
 async def _send_readings(
@@ -257,19 +267,20 @@ async def _send_readings(
         if scratch is None:
             with meters.ledger.meters() as (_, facts):
                 fitting = {device: plan for device, plan in plans.items() if _fits_log(facts.view, device, plan)}
-            await send_plans(meters, fitting)
+            for column in await send_plans(meters, fitting):
+                by_device[column.device].note_sent(column)
         for device, series, _ in filter(None, entries):
             by_device[device].note_refusals(plans[device])
             result.imported += len(series.end_s) - plans[device].unchanged - len(plans[device].left_out)
 
 
 async def _send_amendments(meters: OwnMeters, registers: Sequence[_Register], scratch: View | None) -> None:
-    recorded = _recorded(meters, [register.task for register in registers])
     with meters.ledger.meters() as (_, facts):
         may_amend = scratch is not None or Rule.AMENDMENTS.applies(facts.view)
+        for register in registers:
+            register.update_recorded(facts.life(register.device))
     amendments: list[Amendment] = []
     for register in registers:
-        register.recorded = recorded[register.device]
         if may_amend:
             amendments += register.amendments()
         else:

@@ -144,8 +144,8 @@ def plan_portion(own: OwnMeters, portion: Sequence[Entry]) -> dict[str, Plan]:
         }
 
 
-async def send_plans(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
-    """Send events and readings. Add the readings that the chain would refuse to the plans' `left_out`."""
+async def send_plans(own: OwnMeters, plans: Mapping[str, Plan]) -> list[Column]:
+    """Send events, and send and return readings. Add those that the chain would refuse to the plans' `left_out`."""
     await own.record([(device, event) for device, plan in plans.items() for event in plan.events])
     columns: list[Column] = []
     with own.ledger.meters() as (stored, facts):
@@ -158,6 +158,7 @@ async def send_plans(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
     for device, column in sieve.refused_by_chain.items():
         if column.end_s in plans[device].left_out:
             await own.report_held(column)
+    return columns
 
 
 def portions(entries: Iterable[Entry], most_values: int) -> Iterator[list[Entry]]:

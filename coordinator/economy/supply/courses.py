@@ -87,9 +87,14 @@ def following_s(course: Course) -> IntArray:
     return np.append(course["at_s"], FOREVER_S)[1:]
 
 
+def joined(*parts: Course) -> Course:
+    """Concatenate marks. NumPy copies plain bytes many times faster than fields."""
+    return np.concatenate([part.view(np.uint8) for part in parts]).view(MARK)
+
+
 def with_marks(course: Course, marks: Course) -> Course:
     """Return a course with further marks, which replace those of the same times."""
-    merged = np.concatenate((course[~np.isin(course["at_s"], marks["at_s"])], marks))
+    merged = joined(course.compress(~np.isin(course["at_s"], marks["at_s"], assume_unique=True)), marks)
     return merged.take(np.argsort(merged["at_s"], kind="stable"))
 
 
@@ -125,7 +130,7 @@ def amended(recorded: Course, amendments: Course, until_s: int = FOREVER_S) -> C
     if not len(amendments):
         return recorded
     course = with_marks(recorded, amendments)
-    course = course[course["flags"] != WITHDRAWN]
+    course = course.compress(course["flags"] != WITHDRAWN)
     # If the first reading after `until_s` is withdrawn, the mark that really follows has not been loaded.
     for end_s in course["until_s"][course["at_s"] < until_s][-1:].tolist():
         if until_s <= end_s < FOREVER_S:

@@ -138,7 +138,9 @@ class Sheets:
         )
         for page, places in groupby(np.argsort(numbers).tolist(), lambda place: int(numbers[place]) // SHEET_METERS):
             cells = self._cells(query, {"page": page, "from_s": from_s, "until_s": until_s, "height": height})
-            yield from ((place, cells.readings[cells.numbers == numbers[place]]) for place in places)
+            slots = (cells.numbers - page * SHEET_METERS).astype(np.uint8)
+            for place in places:
+                yield place, cells.readings.compress(slots == int(numbers[place]) % SHEET_METERS, axis=0)
 
     def count(self) -> int:
         """Return the number of readings."""
