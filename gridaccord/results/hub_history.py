@@ -25,7 +25,7 @@ from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
 from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
 from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
-from coordinator.interval.chain.suspension.accounts import find_account
+from coordinator.interval.chain.suspension.accounts import all_accounts, find_account
 from coordinator.interval.chain.suspension.debts import suspension_nonce, unpaid_micro
 from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.party.changed_public import changed_public
@@ -191,8 +191,9 @@ class Suspensions:
         batches = (Batch.decode(item.message) for item, _ in _statements(entry) if item.topic.step is Step.SHIPMENTS)
         billed = {item.interval for batch in batches for item in batch.shipments if item.cargo is Cargo.BILLED}
         events = (event for receipt in entry.receipts for event in receipt.events)
-        ended = {Ended.decode(event.payload).interval for event in events if event.kind == END_EVENT}
-        for interval in sorted(billed | (ended & self.stakes.keys())):
+        if any(event.kind == END_EVENT for event in events):
+            self.stakes |= {interval: account.stakes for interval, account in all_accounts(books).items()}
+        for interval in sorted(billed):
             account = find_account(books, interval)
             self.stakes[interval] = () if account is None else account.stakes
         if self.stakes:

@@ -52,7 +52,10 @@ def _median_prices(here: RegionIntervals, last: Interval, network: DcNetwork, ru
     resources = here.resources()
     prices: defaultdict[str, list[int]] = defaultdict(list)
     for interval in traded[:: max(1, -(-len(traded) // _SAMPLES))]:
-        for name, position in here.positions(interval).items():
+        positions = here.positions(interval)
+        if not any(position.power_w or position.price for position in positions.values()):
+            continue  # A price of 0 means nothing if nobody has traded.
+        for name, position in positions.items():
             price = divide_half_even(position.price, 1 << PRICE_BITS)
             if resources[name].bus in carrier_at and not rules.is_scarcity(price):
                 prices[carrier_at[resources[name].bus]].append(price)

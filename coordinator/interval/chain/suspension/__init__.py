@@ -1,6 +1,6 @@
 """The hub's settlement of the energy that flowed while not all regions were coupled.
 
-matching  decides who pays and who is paid for one interval
+matching  decides who pays and who is paid
 debts     the debts that follow, and their payment from free collateral
 accounts  keeps the sums that regions state, and tells them the results
 """

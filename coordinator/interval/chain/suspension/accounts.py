@@ -16,7 +16,7 @@ from coordinator.interval.chain.hub_books import Ended, HubIntervals
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.suspension.debts import collect_debts, replace_debts
-from coordinator.interval.chain.suspension.matching import Match, Stake, matched
+from coordinator.interval.chain.suspension.matching import Match, Stake, carried_over, matched
 from coordinator.interval.statements.decisions import Agreed
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
@@ -75,10 +75,44 @@ def add_billed(books: HubIntervals, number: int, batch: Batch) -> None:
 
 
 def on_interval_end(context: Context, payload: bytes) -> None:
-    """Collect the debts, and delete old accounts."""
+    """Delete old accounts, match across intervals, and collect the debts."""
     books = HubIntervals(context)
-    collect_debts(books, Ended.decode(payload).interval)
     _forget_old(books)
+    for spell in _spells(books):
+        _carry_over(books, spell)
+    collect_debts(books, Ended.decode(payload).interval)
+
+
+def all_accounts(books: HubIntervals) -> dict[Interval, Account]:
+    """Return the accounts in order of time."""
+    return {
+        Interval.of_key(key[len(_ACCOUNT) :]): Account.decode(value) for key, value in books.records.items(_ACCOUNT)
+    }
+
+
+def _spells(books: HubIntervals) -> list[dict[Interval, Account]]:
+    """Return the accounts in groups of consecutive intervals."""
+    by_next: dict[Interval, dict[Interval, Account]] = {}
+    for interval, account in all_accounts(books).items():
+        spell = by_next.pop(interval, {})
+        spell[interval] = account
+        by_next[replace(interval, start_s=interval.end_s)] = spell
+    return [*by_next.values()]
+
+
+def _carry_over(books: HubIntervals, spell: dict[Interval, Account]) -> None:
+    before = [account.stakes for account in spell.values()]
+    if sum(_carried_sums(before)):
+        return  # A deleted account had a part of what was carried, so that is final.
+    after = carried_over(before)
+    for (interval, account), stakes in zip(spell.items(), after, strict=True):
+        if stakes != account.stakes:
+            _update(books, interval, account, stakes)
+    replace_debts(books, _carried_sums(before), _carried_sums(after))
+
+
+def _carried_sums(spell: Sequence[tuple[Stake, ...]]) -> list[int]:
+    return [sum(stake.carried for stake in of_region) for of_region in zip(*spell, strict=True)]
 
 
 def _forget_old(books: HubIntervals) -> None:
@@ -113,4 +147,4 @@ def _update(books: HubIntervals, interval: Interval, account: Account, stakes: S
 
 def _award(stake: Stake, match: Match) -> int:
     """Return the part of a region's stated sum that is settled."""
-    return 0 if stake.stated is None else stake.prepaid + match.share
+    return 0 if stake.stated is None else stake.prepaid + stake.carried + match.share

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from fractions import Fraction
-from itertools import zip_longest
+from itertools import accumulate, zip_longest
 
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.interval.chain.region import RegionIntervals
@@ -70,6 +70,9 @@ class SuspensionPayments:
         answers = [(name, shipment) for name, queue in hub.shipments.forwarded.items() for shipment in queue]
         for name, shipment in (*billed, *answers):
             sums[shipment.cargo, shipment.interval][name] += shipment.amount
+        history: defaultdict[tuple[Interval, str], list[int]] = defaultdict(list)
+        for name, shipment in billed:
+            history[shipment.interval, name].append(shipment.amount)
         received = Counter[str]()
         forgotten = 0
         for interval, in_order in hub.suspensions.stakes.items():
@@ -83,7 +86,17 @@ class SuspensionPayments:
                 if any(stake.was_coupled or stake.prepaid for stake in in_order)
                 else Counter[str]()
             )
-            for name, due in _received({name: stated[name] - prepaid[name] for name in stated}, stakes).items():
+            transfers = hub.transfers.get(interval, {})
+            lacking = {name: stated[name] - prepaid[name] - stakes[name].carried for name in stated}
+            for name, share in _received(lacking, stakes).items():
+                self._carried(
+                    interval,
+                    name,
+                    stakes[name].carried,
+                    (prepaid[name], transfers.get(name, 0)),
+                    history[interval, name],
+                )
+                due = share + stakes[name].carried
                 amount = sums[Cargo.AWARD, interval][name] - sums[Cargo.SURCHARGE, interval][name] - prepaid[name]
                 self.check.add_deviation(float(abs(amount - due)), interval, name, "award", _ROUNDING_MICRO)
                 received[name] += amount
@@ -98,6 +111,17 @@ class SuspensionPayments:
         for name, unpaid in hub.suspensions.unpaid_micro.items():
             paid = sum(leg.amount for leg in legs if leg.account == collateral_account(name))
             self.check.add_deviation(abs(paid + unpaid - received[name]), None, name, "nettings and debts")
+
+    def _carried(
+        self, interval: Interval, region: str, carried: int, prepaid: tuple[int, int], changes: list[int]
+    ) -> None:
+        """Check that other intervals settle only a part of a claim or debt.
+
+        The hub carries sums over when an interval ends, which may be before the last bill or the metered exchange.
+        """
+        claims = [0, *(stated - amount for stated in accumulate(changes) for amount in prepaid)]
+        beyond = max(0, carried - max(claims), min(claims) - carried)
+        self.check.add_deviation(beyond, interval, region, "sum from other intervals")
 
 
 def _billed(region: RegionHistory) -> Iterator[tuple[Interval, int]]:

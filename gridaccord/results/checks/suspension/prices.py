@@ -148,7 +148,8 @@ def _medians(region: RegionHistory, last: Interval, network: DcNetwork) -> dict[
         if 0 <= last.start_s - interval.start_s < _DAY_S and interval.end_s >= kept_from_s
         if signed.schedule.rows and signed.suspension is None
     ]
-    rows = [row for sample in day[:: ceil(len(day) / _SAMPLES) or 1] for row in sample]
+    samples = day[:: ceil(len(day) / _SAMPLES) or 1]
+    rows = [row for sample in samples if any(item.power_w or item.price for item in sample) for row in sample]
     medians = {}
     for carrier in set(network.carriers):
         buses = {bus for bus, carried in zip(network.bus_ids, network.carriers, strict=True) if carried == carrier}

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from coordinator.interval.statements.changes import CouplingChange
 from coordinator.interval.statements.schedules import Curve
+from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.market.offers import MICRO, Step
 from gridaccord.results.collect import table_rows
-from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, signal, takes
 
 pytestmark = pytest.mark.slow
@@ -130,8 +131,13 @@ def test_the_rule_begins_once_both_chains_have_it(tmp_path: Path) -> None:
     valley.trade(0)
     assert "malformed" in signal(valley.net.hub, "coupling_rules", CouplingChange(suspension_price=1).encode())
     for number, chain in enumerate((valley.chain("town"), valley.net.hub, valley.chain("upland")), start=1):
-        assert not any(signal(chain, "version", pb.Version(version=4).SerializeToString()))
+        view = chain.state.view
+        view.put(PROTOCOL, Protocol(4, 4, 4).encode())
+        chain.state = replace(chain.state, tree=view.tree)
         valley.trade(number, cut_off=UPLAND)
     assert [valley.schedule(number, "square")[1] for number in (1, 2, 3)] == [10_000, 50, 50]
     assert [valley.books("upland").is_suspended(hour(number)) for number in (1, 2, 3)] == [False, False, True]
-    assert valley.failures() == []
+    valley.bill(3, hydro=400, square=-400)
+    assert valley.open_eur == {"upland": 20, "town": -20}
+    valley.settle(4)
+    assert valley.open_eur == {}

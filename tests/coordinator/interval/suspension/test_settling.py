@@ -120,6 +120,20 @@ def test_a_claim_that_nobody_admits_lapses_with_its_records(tmp_path: Path) -> N
     assert (valley.open_eur, valley.deficit_eur("upland")) == ({}, 20)
 
 
+@pytest.mark.slow
+def test_energy_that_is_billed_at_another_time_is_paid_too(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    valley.trade(0)
+    valley.trade(1, 2, cut_off=["upland"])
+    valley.bill(1, square=-1500, hydro=800)
+    valley.bill(2, square=-100, hydro=800)
+    assert valley.settle(3) == {"upland": 100, "town": -100}
+    assert valley.open_eur == {}
+    valley.bill(1, square=-1000)
+    assert valley.settle(4)["town"] == -80, "20 when coupled, 55 admitted, and a surcharge of 5"
+    assert valley.failures() == []
+
+
 @given(st.lists(st.builds(Stake, st.booleans(), _AMOUNTS, st.none() | _AMOUNTS), min_size=2, max_size=6))
 def test_no_lie_makes_another_region_pay_more_than_twice_its_own_sum(stakes: list[Stake]) -> None:
     matches = matched(tuple(stakes))
