@@ -84,8 +84,10 @@ def _busy_times_s(week: Week) -> list[int]:
     boundaries_s = range(starts_s.start, starts_s.stop + 1, starts_s.step)
     times_s = {*boundaries_s, *(start_s - GATE_CLOSURE_S for start_s in boundaries_s)}
     for gate_s in range(starts_s.start - GATE_CLOSURE_S, starts_s.stop, DAY_S):
-        # Regions begin to plan, stop waiting for each other, and stop waiting for the hub.
-        times_s.update(gate_s - _PLAN_LEAD_S // part for part in (1, 2, 5))
+        times_s.add(gate_s - _PLAN_LEAD_S)
+        if any(mishap.from_s < gate_s < mishap.until_s for mishap in week.mishaps):
+            # Regions that plan stop waiting for each other, and then for the hub.
+            times_s.update((gate_s - _PLAN_LEAD_S // 2, gate_s - _PLAN_LEAD_S // 5))
     for mishap in week.mishaps:
         times_s.update((mishap.from_s, mishap.until_s))
         # A gateway that gets no schedule makes its next offers after half an interval.

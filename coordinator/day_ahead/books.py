@@ -74,15 +74,17 @@ class Models(Record):
 class DayPlan(Record):
     """The transaction `day_ahead_plan`. `reserve_w` is the region's share of the reserve that all regions need.
 
-    A plan that is `priced` has the region's result of the day-ahead market.
+    A plan that is `priced` has the region's result of the day-ahead market. If the plan `expects_trade` with absent
+    regions, nobody has agreed to the other side of its positions. They then guide the offers, but are not paid.
     """
 
-    ADDED = 1
+    ADDED = 2
     day: Interval
     assets: Assets
     plan: Plan
     reserve_w: Powers
     priced: Priced | None = None
+    expects_trade: bool = False
 
     @property
     def models(self) -> Models:

@@ -31,6 +31,9 @@ def refuse_newer_record(view: View, record: Record, stores: Iterable[Store] = ()
     if has_loss_flows and not Rule.DAY_AHEAD_LOSSES.applies(view):
         problem = f"a plan with marginal losses needs protocol version {Rule.DAY_AHEAD_LOSSES.since}"
         raise DecodeError(f"{problem}; raise the chain's version")
+    if isinstance(record, DayPlan) and record.expects_trade and not Rule.PLANS_EXPECT_TRADE.applies(view):
+        problem = f"a plan that expects trade needs protocol version {Rule.PLANS_EXPECT_TRADE.since}"
+        raise DecodeError(f"{problem}; raise the chain's version")
     if not Rule.LONG_DAYS.applies(view) and _is_too_long(record, None):
         problem = f"a day of over {EARLIER_INTERVALS_MAX} intervals needs protocol version {Rule.LONG_DAYS.since}"
         raise DecodeError(f"{problem}; raise the chain's version")

@@ -1,7 +1,7 @@
 """Pays the positions and the reserves of the day-ahead market, together with the first bill of each interval.
 
 The positions of an interval count if the hub has settled the same result between the regions, or if the region has
-planned alone. Otherwise they lapse, and only the real-time bill is paid.
+planned alone and expected no trade. Otherwise they lapse, and only the real-time bill is paid.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval) -> 
 def due_micro(context: Context, interval: Interval) -> int | None:
     """Return what the positions of the interval that was scheduled last cost the region, or None if none count."""
     region, planned = RegionIntervals(context), DayAhead.of(context.view).plan_at(interval.start_s)
-    if planned is None or planned.priced is None:
+    if planned is None or planned.priced is None or planned.expects_trade:
         return None
     terms, transferred = planned.priced.terms, region.for_positions
     if len(terms.regions) > 1 and (transferred is None or transferred.digest != terms.digest):

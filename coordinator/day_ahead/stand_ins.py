@@ -2,7 +2,7 @@
 
 Each present region states the net export that it expects. The sum is what the absent regions take. It is spread over
 the lines to them by their capacity, as offers at the present end of each line. Nobody has registered these offers, so
-the neutral account carries their positions, and closes them at the prices of real time.
+the positions of such a plan are not paid (`DayPlan.expects_trade`).
 """
 
 from __future__ import annotations

@@ -47,6 +47,8 @@ class Outcome(NamedTuple):
     """The day with the look-ahead on which the regions agreed."""
     ignores_trade: bool = False
     """Whether lines lead to regions that are left out, and nothing stands in for these."""
+    expects_trade: bool = False
+    """Whether offers stand in for regions that are left out."""
 
 
 Looking = Callable[[int], RegionDay]
@@ -125,7 +127,7 @@ def _attempt(
         planned = yield from stage(candidate, networks)
         if planned.turn.missing_w <= TOLERANCE_W:
             break
-    return Outcome(planned, {}, candidate, any(lines) and not candidates)
+    return Outcome(planned, {}, candidate, any(lines) and not candidates, bool(candidates))
 
 
 def _without_ties(knowledge: Sequence[RegionKnowledge], ties_out: Sequence[tuple[str, ...]]) -> list[RegionKnowledge]:

@@ -268,11 +268,14 @@ class DayInPlanning:
             priced = replace(priced, loss_flows=())
         assert outcome.day is not None
         priced = priced and only_registered(priced, self._registered, self._selling)
-        return DayPlan(self._request.day, self._assets, plan, tuple(outcome.day.reserve_w), priced)
+        expects_trade = outcome.expects_trade and Rule.PLANS_EXPECT_TRADE.applies(self._views.region)
+        return DayPlan(self._request.day, self._assets, plan, tuple(outcome.day.reserve_w), priced, expects_trade)
 
     def result_of(self, outcome: Outcome, planned: DayPlan) -> Result:
         """Return the result for the caller."""
         assert outcome.day is not None
+        if planned.priced and planned.expects_trade:
+            self.warnings.append("regions are absent, so positions and reserve are not paid; real time settles the day")
         return Result(
             self.models,
             planned,

@@ -59,7 +59,7 @@ async def register(
 
 async def sign_result(hub: NodeCalls, planned: DayPlan, harmless: str = "") -> None:
     """Tell the hub the day-ahead result that a plan shares with other regions. Raises DayAheadRefused, CallFailed."""
-    if (priced := planned.priced) is not None and len(priced.terms.regions) > 1:
+    if (priced := planned.priced) is not None and len(priced.terms.regions) > 1 and not planned.expects_trade:
         await _submit(hub, RESULT, Result(planned.day, priced.book.region, priced.terms).encode(), harmless)
 
 

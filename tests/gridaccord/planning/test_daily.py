@@ -68,6 +68,7 @@ def test_a_region_dies_in_the_rounds_returns_during_the_day_and_joins_the_next(t
         live.until(lambda: live.round() >= 5)
         live.kill(victim)
         assert live.planned(survivor, 0).priced.terms.regions == (survivor,)
+        assert live.planned(survivor, 0).expects_trade
         assert f"without region {victim}" in live.until(live.alerts)
         live.skip_to(0.5)
         live.start_gateway(victim)

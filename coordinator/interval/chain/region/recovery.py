@@ -87,6 +87,14 @@ def _on_paid(context: Context, payload: bytes) -> None:
     _add_to_position(context, Paid.decode(payload).amount)
 
 
+def _on_exchanged(context: Context, payload: bytes) -> None:
+    """Book metered exchange. The bill usually comes first, and has then charged the owners for the region's exports."""
+    income = Paid.decode(payload)
+    _add_to_position(context, income.amount)
+    if income.amount > 0 and Rule.EXCHANGE_REFUNDS.applies(context.view):
+        _charge(context, income.interval, -min(_covered(context, income.interval), income.amount))
+
+
 def _on_billed(context: Context, payload: bytes) -> None:
     billed = Billed.decode(payload)
     received = _RECEIVED + billed.interval.encode()
@@ -182,7 +190,7 @@ RECOVERY = Module(
     genesis=_genesis,
     listeners={
         DISPATCH_EVENT: _on_dispatch,
-        EXCHANGED_EVENT: _on_paid,
+        EXCHANGED_EVENT: _on_exchanged,
         RENT_EVENT: _on_paid,
         LOSS_REFUND_EVENT: _on_paid,
         COLLECTED_EVENT: _on_paid,

@@ -9,6 +9,7 @@ from dataclasses import astuple
 from coordinator.commitment.model import CommitmentError
 from coordinator.commitment.pricing.certificate import check_region, check_terms
 from coordinator.commitment.pricing.result import Priced
+from coordinator.day_ahead.books import DayPlan
 from coordinator.day_ahead.history import PlannedDay
 from coordinator.interval.statements.topics import Interval
 from gridaccord.results.checks.day_ahead.grid import GridChecks
@@ -56,9 +57,7 @@ class PositionChecks:
                 together.setdefault((day.planned.day.start_s, priced.terms.digest), []).append(priced)
             for interval in day.planned.intervals_of(region.parameters.duration_s):
                 if region.bills_of(interval):
-                    self._payments(
-                        region, interval, (interval.start_s - day.planned.day.start_s) // priced.duration_s, priced
-                    )
+                    self._payments(region, interval, day.planned, priced)
         if self._record.folder.unseen:
             self._gaps["day-ahead prices against the grid, which needs all regions"] += len(together)
             return
@@ -89,12 +88,12 @@ class PositionChecks:
             expect(is_there, one.name, f"it is not connected at {one.site}")
         return not problem
 
-    def _payments(self, region: RegionHistory, interval: Interval, number: int, priced: Priced) -> None:
+    def _payments(self, region: RegionHistory, interval: Interval, planned: DayPlan, priced: Priced) -> None:
+        number = (interval.start_s - planned.day.start_s) // priced.duration_s
         schedule = region.schedules[interval].schedule
         due: Mapping[str, tuple[int, ...]] = {}
-        if len(priced.terms.regions) == 1 or (
-            schedule.for_positions and schedule.for_positions.digest == priced.terms.digest
-        ):
+        is_transferred = schedule.for_positions and schedule.for_positions.digest == priced.terms.digest
+        if not planned.expects_trade and (len(priced.terms.regions) == 1 or is_transferred):
             due = lines_micro(priced, number, interval.duration_s, {row.resource: row for row in schedule.rows})
         else:
             self._lapsed.add(interval)
