@@ -28,6 +28,8 @@ from gridaccord.invoices.tariffs import TARIFFS
 from gridaccord.invoices.validator import forget_unfinished_blocks, has_one_validator
 from gridaccord.results.run_ledgers import open_view
 
+RESTORED = "restored.txt"
+"""Marks a folder that cannot know which invoices were sent after its backup."""
 _REPLACED = f"{OWN_LEDGER}.replaced-"
 _LEFT_OUT = ("drafts/", _REPLACED, f"{OWN_LEDGER}.unfinished")
 
@@ -51,6 +53,7 @@ def restore_invoices(backup: Path, folder: Path) -> None:
         raise BackupError(f"{folder}: exists already; give a new folder, or replace its ledger with --chain {CHAIN}")
     with new_folder(folder) as unfinished:
         _copy(backup, "", unfinished)
+        (unfinished / RESTORED).write_bytes(b"This folder is from a backup, so `gridaccord send` needs --since once.\n")
         _prepare(unfinished / OWN_LEDGER / SUPPLIER)
 
 

@@ -20,7 +20,13 @@ from gridaccord.invoices.outdated import Outdated, due_documents, forget_checks,
 from gridaccord.invoices.payments import record_payments
 from gridaccord.invoices.prices import price_changes
 from gridaccord.invoices.tariffs import TARIFFS, TariffFile
-from gridaccord.invoices.terms import Request, changed_connections, send_connections, unlisted_contracts
+from gridaccord.invoices.terms import (
+    Request,
+    changed_connections,
+    check_leading_zeros,
+    send_connections,
+    unlisted_contracts,
+)
 
 ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[str], list[str]]]]
 """Imports the files of some meters. Returns all warnings, and those about refused values of the month."""
@@ -129,6 +135,7 @@ async def _send_terms(
     """Send what is new in all files but those of the meters. Return the customers, and warnings."""
     books, me = ledger.books, ledger.supplier
     customers = customers_of(folder, ledger, tariffs)
+    check_leading_zeros(books, me, customers)
     prices, warnings = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
     warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
     if month.until_s > time.time():

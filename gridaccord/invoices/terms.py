@@ -31,6 +31,18 @@ def _parts(entries: Sequence[_T]) -> Iterator[tuple[_T, ...]]:
     return (tuple(entries[first : first + AT_ONCE]) for first in range(0, len(entries), AT_ONCE))
 
 
+def check_leading_zeros(books: SupplyBooks, supplier: str, customers: Customers) -> None:
+    """Raise InvoiceError if a spreadsheet has turned an invoiced id into a number, which would open a new account."""
+    known = {supply.customer for _, supply in books.supplies() if supply.supplier == supplier}
+    new = customers.addresses.keys() - known
+    for former in sorted(known - customers.addresses.keys()):
+        if (number := former.lstrip("0") or "0") in new and books.invoices(supplier, former):
+            raise InvoiceError(
+                f"{CUSTOMERS}: customer {number} was invoiced as {former}; restore the leading zeros in all columns,"
+                " which a spreadsheet drops unless they are text. If these are two customers, list both"
+            )
+
+
 def changed_connections(books: SupplyBooks, supplier: str, customers: Customers) -> list[Connection]:
     """Return the supplier's connections whose contracts differ from the listed ones.
 

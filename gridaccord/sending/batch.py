@@ -9,6 +9,7 @@ from pathlib import Path
 from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.records import Invoice, Payment
+from gridaccord.backup.invoice_folders import RESTORED
 from gridaccord.invoices.customers import CUSTOMERS, PAYMENTS, Address, read_addresses
 from gridaccord.invoices.ledger import InvoiceError, Ledger
 from gridaccord.invoices.pages import checked_email, checked_iban, checked_mandate
@@ -95,9 +96,17 @@ class Sender:
         if not invoices and not orders:
             self.outbox.save()
             return None
+        if since is None and (self._folder / RESTORED).exists():
+            raise InvoiceError(
+                "this folder is from a backup, so the money of later batches could be ordered twice; add their"
+                f" orders to {PAYMENTS}, and give --since with the first invoice whose period was not sent"
+                + ("" if invoices else ", or with the last invoice")
+            )
         customers = sorted({*of_customer, *orders})
         for customer in customers:
             self._check(customer, orders.get(customer))
+        self._check_mandates(orders)
+        self._check_changed_ids(invoices, orders)
         pages = await write_documents(self._folder, self._ledger, invoices, self._warnings, progress)
         languages = Languages(self._folder, self._settings.pages, self._warnings)
         letters = {}
@@ -114,6 +123,7 @@ class Sender:
         batch = Batch(number=number, last_number=last_number, orders=[*orders.values()], files={})
         progress("writing the e-mails and the files for the bank")
         self.outbox.add(batch, self._files(batch, letters))
+        (self._folder / RESTORED).unlink(missing_ok=True)
         return batch
 
     def _next_number(self, *, may_skip: bool) -> int:
@@ -205,6 +215,42 @@ class Sender:
         if order and order.amount > 0:
             columns: dict[str, Callable[[str], str]] = {"mandate": checked_mandate, "mandate_date": self._past}
             self._require(customer, "a direct debit", columns, ["creditor_id"])
+
+    def _check_mandates(self, orders: Mapping[str, Order]) -> None:
+        """Refuse a debit under another person's mandate, as when a new tenant gets a copy of the old one's row."""
+        holders = defaultdict[str, list[str]](list)
+        for customer, address in self._addresses.items():
+            holders[address.mandate].append(customer)
+        for customer in (order.customer for order in orders.values() if order.amount > 0):
+            address = self._addresses[customer]
+            for other in holders[address.mandate]:
+                if self._addresses[other].name != address.name:
+                    raise InvoiceError(
+                        f"{CUSTOMERS}: customers {customer} and {other} have different names, but the same mandate"
+                        f" {address.mandate}; give each its own iban and mandate, or clear them"
+                    )
+
+    def _check_changed_ids(self, invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> None:
+        """Refuse an order for a period whose money stays on the account of an id that is no longer listed."""
+        waiting = self.pending_orders()
+        successors = {
+            (invoice.month, line.meter): invoice.customer
+            for invoice in invoices
+            if invoice.customer in orders and not invoice.cancels
+            for line in invoice.lines
+            if line.meter
+        }
+        for note in (note for note in invoices if note.cancels and note.customer not in self._addresses):
+            former = note.customer
+            if not waiting.get(former) and not self._ledger.books.account(self._ledger.supplier, former).owed:
+                continue
+            for line in note.lines:
+                if successor := successors.get((note.month, line.meter)):
+                    raise InvoiceError(
+                        f"{CUSTOMERS}: {successor} has replaced {former} in {note.month}, whose account is not settled,"
+                        f" so money could be ordered twice; if they are one customer, restore the id {former} and"
+                        f" invoice {note.month} again. Otherwise list {former} with `until` equal to `from`"
+                    )
 
     def _past(self, day: str) -> str:
         if day > self._today.isoformat():

@@ -190,6 +190,7 @@ def test_a_lost_journal_is_noticed(folder: Path) -> None:
         ("customers.csv", "DE89", "DE88", "customer A: iban 'DE88"),
         ("customers.csv", "a@example.org", '"a@example.org\nBcc: x@example.org"', "is no e-mail address"),
         ("customers.csv", "M-1", "<M>", "is no reference of a mandate"),
+        ("customers.csv", "M-3", "M-1", "A and C have different names, but the same mandate"),
         ("customers.csv", "2024-12-01", "", "customer A has no mandate_date"),
         ("customers.csv", "2024-12-01", "2924-12-01", "is in the future"),
         ("tariffs.yaml", "DE98", "DE97", "creditor_id"),
@@ -215,3 +216,44 @@ def test_erasure_covers_all_files_of_a_customer(folder: Path) -> None:
     stored = b"".join(file.read_bytes() for file in folder.rglob("*") if file.is_file())
     assert not [text for text in (NAMES["A"], "Zolc Laka", "a@example.org", ",M-1,") if text.encode() in stored]
     assert send(folder)["batch"] is None
+
+
+@pytest.mark.slow
+def test_an_id_that_lost_its_zeros_opens_no_new_account(folder: Path) -> None:
+    edit(folder / "customers.csv", "\nA,", "\n007,")
+    invoice(folder, "2025-01")
+    edit(folder / "customers.csv", "\n007,", "\n7,")
+    with pytest.raises(GridAccordError, match="customer 7 was invoiced as 007"):
+        invoice(folder, "2025-02")
+    edit(folder / "customers.csv", "\n7,", "\n007,")
+    assert ordered(folder) == {"007": 1200, "B": -20, "C": 60}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_same_person", [True, False])
+def test_a_changed_id_is_not_collected_twice(folder: Path, is_same_person: bool) -> None:
+    send(folder)
+    edit(folder / "customers.csv", "\nA,", "\nZ,")
+    invoice(folder, "2025-01")
+    assert "Z has replaced A in 2025-01" in gridaccord("send", folder).err
+    pay(folder, "A,2025-02-20,1200,GA-0001-00001")
+    assert "Z has replaced A in 2025-01" in gridaccord("send", folder).err
+    if is_same_person:
+        edit(folder / "customers.csv", "\nZ,", "\nA,")
+        invoice(folder, "2025-01")
+    else:
+        edit(folder / "customers.csv", "\nZ,", f"\nA,Former,MA,home,2025-01-01,2025-01-01,,,{IBAN},,\nZ,")
+    assert ordered(folder) == ({} if is_same_person else {"A": -1200, "Z": 1200})
+
+
+@pytest.mark.slow
+def test_a_restored_folder_asks_once_what_was_sent(folder: Path, tmp_path: Path) -> None:
+    restored = tmp_path / "restored"
+    gridaccord("backup", folder, "-o", tmp_path / "backup")
+    lost_batch = Path(send(folder)["batch"])
+    gridaccord("restore", tmp_path / "backup", restored)
+    assert "this folder is from a backup" in gridaccord("send", restored).err
+    shutil.copy(lost_batch / "expected-payments.csv", restored / "payments.csv")
+    invoice(restored, "2025-02")
+    assert Path(send(restored, since=5)["batch"]).name == "batch-0002"
+    assert ordered(restored, cancel="debits-0002.xml") == {"A": 1200, "C": 60}
