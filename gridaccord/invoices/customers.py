@@ -194,7 +194,22 @@ def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> t
         if (first := rows.setdefault((one.customer, one.reference), row)) != row:
             problem = f"{one.customer} has the same reference in line {table.lines[first]}"
             raise table.error(row, problem, "give each payment its own reference")
+    _check_returned_instalments(table, payments)
     return payments, warnings
+
+
+def _check_returned_instalments(table: Table, payments: Sequence[Payment]) -> None:
+    """Raise GridError if a row may take back an instalment, which an invoice would still deduct."""
+    first_paid_s = {
+        (payment.customer, payment.amount): payment.paid_s
+        for payment in sorted(payments, key=lambda payment: -payment.paid_s)
+        if payment.is_instalment and payment.amount > 0
+    }
+    for row, (payment, mark) in enumerate(zip(payments, _column(table, "instalment", str), strict=True)):
+        instalment_s = first_paid_s.get((payment.customer, -payment.amount))
+        if not mark and instalment_s is not None and instalment_s <= payment.paid_s:
+            remedy = "if that came back, write yes in the column `instalment`, and otherwise no"
+            raise table.error(row, f"pays back the amount of an instalment of {payment.customer}", remedy)
 
 
 def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) -> tuple[Table, list[str]]:

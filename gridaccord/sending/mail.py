@@ -43,13 +43,17 @@ class Letter:
         name = " ".join(self.address.name.split())
         paragraphs = [say("Dear {name},", name=name) if name else say("Hello,")]
         if self.invoices:
-            lines = ("{title} ({month}): {total}".format_map(figures_of(invoice, say)) for invoice in self.invoices)
-            paragraphs += [say("Please find attached:"), "\n".join(lines)]
+            paragraphs += [say("Please find attached:"), "\n".join(map(self._summary, self.invoices))]
         paragraphs.append(self._notice(supplier))
         if self.order and self.replaces_order:
             paragraphs.append(say("This replaces our earlier notice."))
         paragraphs += [say.texts["email"], f"{say('Kind regards')}\n{supplier.name}"]
         return "\n\n".join(filter(None, paragraphs)) + "\n"
+
+    def _summary(self, invoice: Invoice) -> str:
+        figures = figures_of(invoice, self.say)
+        line = "{title} ({month}): {total}".format_map(figures)
+        return f"{line}\n{self.say('Already paid')}: {figures['paid']}" if invoice.paid > 0 else line
 
     def _notice(self, supplier: SupplierSettings) -> str:
         say = self.say

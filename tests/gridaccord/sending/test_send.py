@@ -257,3 +257,15 @@ def test_a_restored_folder_asks_once_what_was_sent(folder: Path, tmp_path: Path)
     invoice(restored, "2025-02")
     assert Path(send(restored, since=5)["batch"]).name == "batch-0002"
     assert ordered(restored, cancel="debits-0002.xml") == {"A": 1200, "C": 60}
+
+
+@pytest.mark.slow
+def test_a_returned_instalment_is_not_deducted(folder: Path) -> None:
+    rows = "C,2025-02-03,25,first,yes\nC,2025-02-06,-25,returned,\nC,2025-02-17,25,second,yes\n"
+    (folder / "payments.csv").write_text(f"customer,date,amount,reference,instalment\n{rows}")
+    with pytest.raises(GridAccordError, match="line 3: pays back the amount of an instalment"):
+        invoice(folder, "2025-02")
+    edit(folder / "payments.csv", "returned,", "returned,yes")
+    invoice(folder, "2025-02")
+    letter = Path(send(folder, since=5)["emails"][-1]).read_text()
+    assert "60.00 EUR\nAlready paid: 25.00 EUR\n\nWe will collect 35.00 EUR" in letter
