@@ -20,7 +20,7 @@ from coordinator.market.offers import MICRO
 from gridaccord.invoices.components import CLOCK, PriceUnit, RateSettings
 from topology.arrays import IntArray
 from topology.errors import suggestion
-from topology.tables.clock import read_instants, zone_of
+from topology.tables.clock import in_skipped_hour, read_instants, zone_of
 from topology.tables.numbers import CellError, meanings
 from topology.tables.table import Cells, Header, Table, header_with, is_notes, parse_table, read_table
 from topology.tables.text import Notation, read_bytes
@@ -74,6 +74,13 @@ def _parsed_prices(content: bytes, source: str, rate: RateSettings, zone: str) -
         return micro
 
     prices = np.rint(table.converted(cells, price))[cells.codes[:, 0]]
+    is_blank = np.isnan(prices)
+    if is_blank.any() and not is_blank.all():
+        # Some exports keep empty rows for the hour that the clocks skip.
+        kept = ~(is_blank & in_skipped_hour(table, starts))
+        table = table.only(kept)
+        prices = prices[kept]
+        starts, ends = _time_cells(table)
     from_s, until_s = _spans_s(table, starts, ends)
     rows = np.argsort(from_s, kind="stable")
     rows = rows[~np.isnan(prices[rows])]

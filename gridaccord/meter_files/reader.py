@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import zlib
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from zipfile import BadZipFile, ZipFile
@@ -14,12 +15,14 @@ from gridaccord.meter_files.nem12 import is_nem, read_nem12
 from gridaccord.meter_files.series import MeterFile, MeterFormat
 from gridaccord.meter_files.tabular import read_tabular
 from topology.errors import GridError
-from topology.tables.table import Table, parse_table
+from topology.tables.table import Header, Table, parse_table
 from topology.tables.text import encoding_of, keyword, read_bytes
 
 LARGEST_BYTES = 500_000_000
 _HEAD_BYTES = 4096
 _GREEN_BUTTON = "Green Button"
+_UNNAMED_QUALITY = b";rechnerisch ermittelt"
+"""Wiener Netze marks substitute values like this, in a column without a name."""
 
 
 def read_meter_file(path: Path, form: MeterFormat | None = None) -> MeterFile:
@@ -46,7 +49,7 @@ class OpenedFile:
             self._content = content.decode(encoding)
             self.header = _GREEN_BUTTON if head.lstrip().startswith("<") else "NEM"
         else:
-            self._content = with_preamble(parse_table(content, self._source, find_header, form.notation))
+            self._content = with_preamble(_table(content, self._source, form))
             self.header = ", ".join(keyword(name.encode("ascii", "ignore").decode()) for name in self._content.names)
 
     def read(self, form: MeterFormat) -> MeterFile:
@@ -60,6 +63,19 @@ class OpenedFile:
             problem = "; ".join(["has no values of energy", *found.warnings])
             raise GridError(self._source, "", problem, "give a table, a NEM file or a Green Button file with readings")
         return found
+
+
+def _table(content: bytes, source: str, form: MeterFormat) -> Table:
+    def with_quality(rows: Sequence[Sequence[str]]) -> Header | None:
+        header = find_header(rows)
+        return header._replace(next_name="quality") if header else None
+
+    try:
+        return parse_table(content, source, find_header, form.notation)
+    except GridError:
+        if _UNNAMED_QUALITY not in content:
+            raise
+    return parse_table(content, source, with_quality, form.notation)
 
 
 def _check_size(size_bytes: int, source: str) -> None:

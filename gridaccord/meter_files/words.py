@@ -36,7 +36,9 @@ ESTIMATES = _set("estimated estimate substituted geschätzt ersatzwert geschat e
 NO_USE = _set("no_consumption geen_verbruik pas_de_consommation")
 """Qualities with which a blank value is a measured 0."""
 MEASURED = NO_USE | _set("a actual measured valid validated read ok good w wahrer_wert l1 gemessen")
-MEASURED |= _set("gevalideerd uitgelezen validé lu réel real målt")
+MEASURED |= _set(
+    "gevalideerd uitgelezen validé lu réel real målt wert_ist_gültig wert_ist_gültig_l1 der_wert_ist_gültig"
+)
 MEASURED_IN = {"nature": _set("r b"), "obtencion": _set("r"), "obtención": _set("r"), "estimado": _set("r")}
 """Codes that mean a measured value only in a column with this word."""
 MISSING = frozenset({"", "-", "n/a", "na", "nan", "null", "unavailable", "unknown"})
@@ -53,7 +55,7 @@ KINDS: dict[Kind, frozenset[str]] = {
 DIRECTIONS: dict[Direction, frozenset[str]] = {
     "withdrawn": _set("withdrawn import imported usage consumption bezug verbrauch offtake afname verbruik")
     | _set("prélèvement consommation consumo"),
-    "injected": _set("injected export exported generation einspeisung injection injectie teruglevering")
+    "injected": _set("injected export exported generation einspeisung einspeiser injection injectie teruglevering")
     | _set("vertida energiavertida"),
 }
 DIRECTION_CODES: dict[str, Direction] = {"cons": "withdrawn", "prod": "injected", "production": "injected"}

@@ -82,6 +82,21 @@ def read_instants(table: Table, cells: Cells, *, closing: bool = False) -> Insta
     return Instants(table, cells, bounds[cells.codes[:, 0], 0], bounds[cells.codes[:, 0], 1])
 
 
+def in_skipped_hour(table: Table, cells: Cells) -> NDArray[np.bool_]:
+    """Return for each row whether its local time does not exist, because the clocks go forward. Raises GridError."""
+    zone = zone_of(table)
+    read = TimeReader(cells.texts, table.notation)
+
+    def is_skipped(text: str) -> bool:
+        moment = read(text)
+        if zone is None or moment.tzinfo:
+            return False
+        before, after = (zone.utcoffset(moment.replace(fold=fold)) or timedelta() for fold in (0, 1))
+        return before < after
+
+    return np.array(table.converted(cells, is_skipped), dtype=bool)[cells.codes[:, 0]]
+
+
 def _bounds_s(texts: tuple[str, ...], notation: Notation, zone: tzinfo | None, closing: bool) -> Seconds:
     return np.array(list(map(_bounds_reader(texts, notation, zone, closing), texts)), dtype=np.int64).reshape(-1, 2)
 

@@ -43,6 +43,8 @@ class Header(NamedTuple):
     score: int
     position: int
     has_names: bool = True
+    next_name: str = ""
+    """A name for the column after the last named one, if the header has a blank cell there."""
 
 
 HeaderFinder = Callable[[Sequence[Sequence[str]]], Header | None]
@@ -196,6 +198,8 @@ def parse_table(
         records = chain([(header_line, first)], records)
     while len(names) > 1 and not names[-1]:
         names = names[:-1]
+    if header.next_name and len(first) > len(names):
+        names = (*names, header.next_name)
     texts, codes, lines, broken = _encoded(
         records, len(names), source, skip_broken, str if notation.verbatim else cleaned
     )

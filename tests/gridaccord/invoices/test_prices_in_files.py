@@ -94,3 +94,13 @@ def test_wrong_components_are_refused_by_key(tmp_path, home, message):
     write_tariff(tmp_path, home)
     with pytest.raises(GridAccordError, match=message):
         read_tariffs(tmp_path)
+
+
+def test_the_hour_that_the_clocks_skip_may_have_a_row_but_no_price(tmp_path):
+    text = "start,price\n2025-03-30 01:00,0.1\n2025-03-30 02:00,{}\n2025-03-30 03:00,0.3"
+    (tmp_path / "p.csv").write_text(text.format(""))
+    spans = read_prices(tmp_path, RateSettings(price="p.csv"), "Europe/Vienna").spans
+    assert (spans[:, :2] - spans[0, 0]).tolist() == [[0, 3600], [3600, 7200]]
+    assert spans[:, 2].tolist() == [100e6, 300e6]
+    with pytest.raises(GridAccordError, match="the clocks go forward"):
+        first_quarters_per_mwh(tmp_path, text.format("0.2"))

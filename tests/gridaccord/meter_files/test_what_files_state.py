@@ -99,3 +99,18 @@ def test_marks_of_estimates(read, name, cells):
 def test_no_energy_is_dropped_or_scaled(read, text, cause):
     with pytest.raises(GridError, match=cause):
         read(text)
+
+
+@pytest.mark.parametrize(
+    ("column", "measured", "substitute"),
+    [
+        ("", "", "rechnerisch ermittelt"),
+        ("Status", "Wert ist gültig", "Wert fraglich"),
+        ("Status", "Wert ist gültig(L1)", "Wert ist gültig(L2)"),
+    ],
+)
+def test_qualities_of_austrian_portals(read, column, measured, substitute):
+    rows = f"20.01.2026;00:00;00:15;0,5;{measured};\n20.01.2026;00:15;00:30;0,25;{substitute};\n"
+    (series,) = read(f"Datum;Zeit von;Zeit bis;AT001 - Einspeiser [kWh];{column};\n{rows}", time_zone="UTC").series
+    assert (series.direction, series.energy_wh.tolist()) == ("injected", [500, 250])
+    assert series.estimated.tolist() == [False, True]
