@@ -88,7 +88,7 @@ class _Loop(asyncio.SelectorEventLoop):
             task.add_done_callback(process.tasks.discard)
         return task
 
-    def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:
+    def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:  # type: ignore[override]
         PROCESS.get().signal_handlers[sig] = partial(callback, *args)
 
     call_soon_threadsafe = asyncio.SelectorEventLoop.call_soon

@@ -8,10 +8,11 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
+from coordinator.market.offers import MICRO
 from gridaccord.api.invoicing import run_to_end
 from gridaccord.invoices.ledger import InvoiceError, ledger_path, open_ledger
 from gridaccord.invoices.payments import record_payments
-from gridaccord.invoices.tariffs import MICRO, read_tariffs
+from gridaccord.invoices.tariffs import read_tariffs
 from gridaccord.web.documents.outbox import Order
 from gridaccord.web.documents.writing import INSTALL_EXTRA
 

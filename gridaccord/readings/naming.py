@@ -66,7 +66,7 @@ def parts_by_device(series: Sequence[MeterSeries], naming: Naming, meters: Colle
     for part in series:
         if part.rate:
             of_total.setdefault(_device(part, naming, meters, {}), []).append(part)
-    devices = {}
+    devices: dict[str, MeterSeries] = {}
     for total, parts in of_total.items():
         meter, point, sign = parse_register_name(total) or ("", "", 0)
         by_name = {"3" if part.rate == "shoulder" else part.rate: part for part in parts}

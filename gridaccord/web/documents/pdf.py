@@ -9,7 +9,7 @@ from functools import cache
 from importlib.metadata import distribution
 from itertools import groupby
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 from xml.sax.saxutils import escape
 
 from reportlab.graphics.shapes import Drawing, Line, Rect, String
@@ -118,7 +118,7 @@ class Printer:
 
     def _style(self, size: float, colour: str, **more: Any) -> ParagraphStyle:
         font = self._regular[0].fontName
-        return ParagraphStyle("", fontName=font, fontSize=size, leading=1.3 * size, textColor=colour, **more)
+        return ParagraphStyle("", fontName=font, fontSize=size, leading=1.3 * size, textColor=HexColor(colour), **more)
 
     def _paragraph(
         self, phrase: Phrase | str, size: float = 8, colour: str = _INK, *, is_bold: bool = False, **style: Any
@@ -134,7 +134,8 @@ class Printer:
         paddings = {"LEFTPADDING": 0, "RIGHTPADDING": 0, "TOPPADDING": 1.5, "BOTTOMPADDING": 1.5}
         usual = {"VALIGN": "TOP", "LEADING": 8, "FONTNAME": self._regular[0].fontName, **paddings}
         commands = [*((name, *_ALL, value) for name, value in usual.items()), *style]
-        return Table(rows, [share * _WIDTH for share in shares], style=commands, spaceBefore=_GAP, **options)
+        widths = [share * _WIDTH for share in shares]
+        return Table([list(row) for row in rows], widths, style=commands, spaceBefore=_GAP, **options)
 
     def _head(self, content: Content) -> Iterator[Flowable]:
         name, _, details = content.sender.text.partition("\n")
@@ -206,7 +207,7 @@ class Printer:
         step = (_WIDTH - axis) / len(days.columns)
         drawing = Drawing(_WIDTH, top + 7)
 
-        def label(x: float, y: float, text: str, anchor: str) -> None:
+        def label(x: float, y: float, text: str, anchor: Literal["start", "middle", "end"]) -> None:
             font = self._font_for(text)
             drawing.add(String(x, y, text, fontName=font, fontSize=6, fillColor=HexColor(_SOFT), textAnchor=anchor))
 
@@ -239,4 +240,5 @@ class Printer:
 
 
 def _box(x: float, y: float, width: float, height: float, colour: str) -> Rect:
-    return Rect(x, y, width, height, fillColor=HexColor(colour), strokeColor=None)
+    style: dict[str, Any] = {"fillColor": HexColor(colour), "strokeColor": None}
+    return Rect(x, y, width, height, **style)
