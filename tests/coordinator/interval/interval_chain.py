@@ -10,6 +10,7 @@ from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.formats.history import prove_leaf
 from coordinator.ledger.storage.store import Finalized
 from coordinator.ledger.verification.proofs import EventProof
+from coordinator.treasury.module import TREASURY
 from tests.coordinator.escrow.test_escrow_ledger import EscrowChain
 from tests.coordinator.ledger.support import MILLION, VALIDATORS
 
@@ -22,6 +23,12 @@ QUORUM = VALIDATORS[:3]
 @dataclass
 class IntervalChain(EscrowChain):
     """An escrow chain whose participants have credit."""
+
+    def __post_init__(self) -> None:
+        # A stored ledger is audited with the modules that every node runs.
+        if self.path is not None and TREASURY not in self.modules:
+            self.modules = (*self.modules, TREASURY)
+        super().__post_init__()
 
     def content(self) -> dict[str, object]:
         owners = ("alice", "bob")

@@ -101,7 +101,7 @@ def test_a_module_from_another_package_collects_a_levy(package: Path, tmp_path: 
 
     store = Store.open(ledger)  # The node restarts.
     assert store.state.tree.root == chain.state.tree.root
-    chain.machine, chain.state = machine_of(store.genesis, modules, chain.scheme), store.state
+    chain.machine, chain.state = machine_of(store.genesis, chain.modules, chain.scheme), store.state
     assert chain.block(chain.statement(Topic(FIRST, Step.METERED, 0, 1), bill)) == [""]
     store.commit(chain.blocks[-1:])
     store.close()
