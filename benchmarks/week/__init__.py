@@ -1,6 +1,6 @@
 """Does a consortium run a bad week unattended, and is every bill fair?
 
-    python -m benchmarks.week [--seed 3] [--days 7] [--interval-h 3] [--keep DIR]
+    python -m benchmarks.week [--seed 3] [--days 7] [--interval-h 6] [--keep DIR]
 
 The nodes and gateways of the example `unattended` run in one process. Seed 0 is a calm week; others draw mishaps.
 

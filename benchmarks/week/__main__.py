@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import tempfile
 import time
 from collections import Counter
@@ -11,15 +12,13 @@ from typing import Annotated
 import typer
 
 from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress
-from benchmarks.week.books import read_books
 from benchmarks.week.mishaps import bad_week, calm_week
-from benchmarks.week.oracle import CHECKS, Outcome, rest_eur
-from benchmarks.week.running import run_week
+from benchmarks.week.oracle import CHECKS, Outcome, differences_from_study, failures_of_report, rest_eur
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.ledger.machine.versions import NEWEST_VERSION
-from examples.unattended.files import REGIONS
 
 _BAD_WEEKS = 20
+_YOUNG_OBJECTS = 50_000
 _FAULTS_SHOWN = 6
 
 
@@ -38,12 +37,19 @@ def _figures(outcome: Outcome) -> Row:
 def main(
     seeds: Annotated[list[int] | None, typer.Option("--seed", min=0, help="Repeat it. Default: 0 to 20.")] = None,
     days: Annotated[int, typer.Option(min=1, max=7)] = 7,
-    interval_h: Annotated[int, typer.Option(min=1, max=4)] = 3,
+    interval_h: Annotated[int, typer.Option(min=1, max=6, help="A divisor of 24.")] = 6,
     version: Annotated[int, typer.Option(min=3, max=NEWEST_VERSION, help="The protocol version.")] = NEWEST_VERSION,
+    report: Annotated[bool, typer.Option(help="The report and its audits take a fifth of the time.")] = True,
     keep: Annotated[Path | None, typer.Option(help="A new folder for the ledgers and the log of each seed.")] = None,
 ) -> None:
     """Run the weeks, and check their bills and alerts."""
+    if 24 % interval_h:
+        raise typer.BadParameter("a day must have whole intervals", param_hint="--interval-h")
+    checks = {claim: check for claim, check in CHECKS.items() if report or check is not failures_of_report}
+    gc.freeze()
+    gc.set_threshold(_YOUNG_OBJECTS)
     rows: list[Row] = []
+    tried = Counter[str]()
     failed = Counter[str]()
     for seed in seeds or range(_BAD_WEEKS + 1):
         week = (bad_week if seed else calm_week)(seed, days, interval_h)
@@ -52,9 +58,11 @@ def main(
         with tempfile.TemporaryDirectory() as temporary:
             folder = (keep or Path(temporary)) / str(seed)
             folder.mkdir(parents=True)
-            observed = run_week(week, folder, version)
-            outcome = Outcome(week, folder, observed, {region: read_books(folder, region) for region in REGIONS})
-            for claim, check in CHECKS.items():
+            outcome = Outcome.of(week, folder, version)
+            for claim, check in checks.items():
+                if check is differences_from_study and not week.is_calm:
+                    continue
+                tried[claim] += 1
                 if faults := list(check(outcome)):
                     failed[claim] += 1
                     print(
@@ -62,7 +70,7 @@ def main(
                     )
         rows.append({"seed": seed, **_figures(outcome), "CPU s": time.process_time() - started_s})
     print_table(f"{days} days in intervals of {interval_h} h", [Column(key, key, ",.0f") for key in rows[0]], rows)
-    conclude([Criterion(claim, not failed[claim], f"{failed[claim]} seeds fail") for claim in CHECKS])
+    conclude([Criterion(claim, not failed[claim], f"{failed[claim]} of {tried[claim]} fail") for claim in tried])
 
 
 if __name__ == "__main__":

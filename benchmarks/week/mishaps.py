@@ -38,7 +38,7 @@ _VICTIMS = {
 class Mishap:
     """A trouble of one organization. If it begins at a gate, it waits for `after_blocks` blocks of the clearing.
 
-    A partition `splits_hub` if the exchange is cut off with the organization, so that neither side has a quorum.
+    A partition `splits_hub` if the exchange is cut off with the organization, so that the others lose the hub.
     """
 
     trouble: Trouble
@@ -61,6 +61,7 @@ class Week:
     starts_s: range
     mishaps: tuple[Mishap, ...] = ()
     town_limit_eur: int | None = None
+    hub_validators: tuple[str, ...] = ORGANIZATIONS
 
     @property
     def is_calm(self) -> bool:
@@ -77,6 +78,8 @@ def bad_week(seed: int, days: int, interval_h: int) -> Week:
     chance = Random(seed)
     starts_s = calm_week(seed, days, interval_h).starts_s
     limit_eur = round(days * _DAILY_IMPORTS_EUR * chance.uniform(0.8, 1.4))
+    # A hub at the exchange alone, which the other nodes follow, takes a third less CPU time.
+    hub_validators = ORGANIZATIONS if seed % 4 == 1 else ("exchange",)
     for _ in range(100_000):
         mishaps = [_draw(trouble, starts_s, chance) for trouble in Trouble]
         mishaps.sort(key=lambda mishap: mishap.from_s)
@@ -85,7 +88,7 @@ def bad_week(seed: int, days: int, interval_h: int) -> Week:
             for place, later in enumerate(mishaps)
             for earlier in mishaps[:place]
         ):
-            return Week(seed, starts_s, tuple(mishaps), limit_eur)
+            return Week(seed, starts_s, tuple(mishaps), limit_eur, hub_validators)
     raise ValueError("the mishaps do not fit; give more days or shorter intervals")
 
 

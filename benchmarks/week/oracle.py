@@ -11,10 +11,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import gridaccord as ga
-from benchmarks.week.books import Books, Line, chain_folder
+from benchmarks.week.books import Books, Line, chain_folder, read_books
 from benchmarks.week.mishaps import Mishap, Trouble, Week
-from benchmarks.week.running import Observed
+from benchmarks.week.running import Observed, run_week
 from coordinator.interval.chain.region.charges import Reason
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.api.alerts import Alert
 from examples.unattended.files import REGIONS, iso_time
 from examples.unattended.physics import BATTERY, ENGINE, HARBOUR, HYDRO, SOLAR, SQUARE
@@ -38,6 +39,12 @@ class Outcome:
     folder: Path
     observed: Observed
     books: dict[str, Books]
+
+    @staticmethod
+    def of(week: Week, folder: Path, version: int = NEWEST_VERSION) -> Outcome:
+        """Run a week in an empty folder."""
+        observed = run_week(week, folder, version)
+        return Outcome(week, folder, observed, {region: read_books(folder, region) for region in REGIONS})
 
     @property
     def lines(self) -> list[Line]:
@@ -163,8 +170,6 @@ def wrong_alerts(outcome: Outcome) -> Iterator[str]:
 
 def differences_from_study(outcome: Outcome) -> Iterator[str]:
     """Without mishaps, schedules, prices and incomes are those of the study."""
-    if not outcome.week.is_calm:
-        return
     starts_s = outcome.week.starts_s
     study = ga.Study(outcome.folder / "grid", day_ahead=True, intervals=len(starts_s)).simulate(coupled=True)
     for line in outcome.lines:

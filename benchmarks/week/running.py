@@ -8,17 +8,18 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import yaml
+from nacl.bindings import crypto_sign_open
 
 from benchmarks.week.consortium import Program, SimulatedConsortium
 from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, Week
 from benchmarks.week.processes import Clock, simulated_time
-from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import MICRO
 from coordinator.node.api.alerts import Alert
 from coordinator.node.setup.consortium import Consortium, create_consortium
@@ -68,11 +69,15 @@ def _found(week: Week, folder: Path, version: int) -> None:
         settings["intervals"] |= {"duration_s": week.starts_s.step, "gate_closure_s": GATE_CLOSURE_S, **_WAITS}
         settings["day_ahead"] = {"join_s": 3, "round_s": 5}
         for chain in settings["chains"]:
+            if chain["name"] == "hub":
+                chain["validators"] = list(week.hub_validators)
             if chain["name"] == "town" and week.town_limit_eur is not None:
                 chain["limits"]["EUR"] = week.town_limit_eur * MICRO + settings["intervals"]["collateral"]
     for region in REGIONS:
         with _edited(folder / f"{region}.yaml") as settings:
             settings["plan"].update(day_s=DAY_S, lead_s=_PLAN_LEAD_S)
+            if not week.is_calm:
+                settings["plan"]["look_ahead_h"] = 0  # This halves the work of a plan.
     founded = datetime.fromtimestamp(week.starts_s.start - DAY_S, UTC)
     with patch("coordinator.node.setup.consortium.NEWEST_VERSION", version):
         create_consortium(read_settings(folder / "consortium.yaml", Consortium), folder / "nodes", founded, folder)
@@ -146,12 +151,14 @@ async def _live(consortium: SimulatedConsortium, week: Week, clock: Clock) -> Ob
     return observed
 
 
-def run_week(week: Week, folder: Path, version: int = NEWEST_VERSION) -> Observed:
+def run_week(week: Week, folder: Path, version: int) -> Observed:
     """Run a week in an empty folder, under a protocol version. The seed also decides all keys and salts."""
     clock = Clock(week.starts_s.start - 2 * _PLAN_LEAD_S)
     chance = random.Random(week.seed)
     with (
         simulated_time(clock) as loop,
+        patch("coordinator.consensus.signing.crypto_sign_open", lru_cache(1024)(crypto_sign_open)),  # For all nodes.
+        patch("coordinator.node.node.shorten_pauses"),  # It would keep the nodes of earlier weeks in memory.
         patch("os.urandom", chance.randbytes),
         patch.multiple("random", _urandom=chance.randbytes, uniform=chance.uniform),
         (folder / "log.jsonl").open("w", encoding="utf-8") as log,

@@ -27,7 +27,7 @@ from .sunspec import DEVICES, FIRST_REGISTER, Device
 _GRIDACCORD = (sys.executable, "-m", "gridaccord.cli")
 _READY = {"serve": b'"serving"', "gateway": b'"started"'}
 """The event that each command logs when it works."""
-_START_S = 60
+_START_S = 75
 """The time that the programs get to start and to plan, before the market opens."""
 _STOP_S = 30
 _FORECAST_DAYS = 30

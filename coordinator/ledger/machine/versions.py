@@ -63,7 +63,7 @@ class Rule(Enum):
     REGISTERED_LEVELS = 4, "A store may begin any plan at the level that its owner has registered."
     PLANS_ON_CHANGED_GRIDS = 4, "Regions that plan a day tell each other the announced changes of their grids."
     PLANS_EXPECT_TRADE = 4, "Regions that plan a day expect trade with absent ones. Such positions are not paid."
-    EXCHANGE_REFUNDS = 4, "Income from metered exchange goes back to those who covered its interval's deficit."
+    EXCHANGE_REFUNDS = 4, "Money that other regions pay after a bill goes back to those who covered a deficit."
     SUSPENSION = 4, "Uncoupled and missed intervals have a suspension price, and regions settle what flowed in them."
     FINE_STORED_ENERGY = 4, "A plan can carry fractions of a Wh in a store from one interval to the next."
     AMENDMENTS = 4, "Invoices follow substitute values, withdrawn readings and corrected payments; numbers can skip."

@@ -88,11 +88,13 @@ def _on_paid(context: Context, payload: bytes) -> None:
 
 
 def _on_exchanged(context: Context, payload: bytes) -> None:
-    """Book metered exchange. The bill usually comes first, and has then charged the owners for the region's exports."""
+    """Book what other regions pay later. The bill usually comes first, and may have charged the owners for it."""
     income = Paid.decode(payload)
     _add_to_position(context, income.amount)
     if income.amount > 0 and Rule.EXCHANGE_REFUNDS.applies(context.view):
-        _charge(context, income.interval, -min(_covered(context, income.interval), income.amount))
+        is_billed = any(position.version for position in RegionIntervals(context).positions(income.interval).values())
+        if is_billed:
+            _give_back(context, income.interval, min(income.amount, max(0, money(context.records, _POSITION))))
 
 
 def _on_billed(context: Context, payload: bytes) -> None:

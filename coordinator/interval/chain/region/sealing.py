@@ -247,6 +247,10 @@ def _end_of_block(context: Context) -> None:
     if closing is None or closing.interval != gate:
         if unopened:
             context.records.put(_CLOSING, Closing(gate, now, rules).encode())
+    elif _is_missed(context, closing):
+        for owner in unopened:
+            _put_hashes(context, gate, owner, ())
+        context.records.delete(_CLOSING)
     elif not unopened or now.waited_ms(closing.since) >= 1000 * closing.rules.opening_s:
         books = RegionIntervals(context)
         penalties = {owner: _penalty_micro(context, closing.rules, owner) for owner in unopened}
@@ -261,6 +265,12 @@ def _end_of_block(context: Context) -> None:
             for kind, amount in ((UNOPENED_EVENT, sum(penalties.values())), (COLLECTED_EVENT, collected)):
                 context.emit(kind, Paid(gate, min(amount, INT64_MAX)).encode())
         context.records.delete(_CLOSING)
+
+
+def _is_missed(context: Context, closing: Closing) -> bool:
+    """Return whether the chain has stood still from a gate until its interval was over. No owner is to blame."""
+    due_ms = closing.since.time_ms + 1000 * closing.rules.opening_s
+    return due_ms < 1000 * closing.interval.end_s <= context.block.time_ms and Rule.SUSPENSION.applies(context.view)
 
 
 def _forget_before(context: Context, gate: Interval) -> None:
