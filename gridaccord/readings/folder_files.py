@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import glob
 import hashlib
+import json
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import replace
@@ -59,7 +61,10 @@ class FolderFiles:
         notes = list(file.warnings)
         targets = self.targets(name, {series.meter for series in file.series})
         used = [replace(series, meter=targets[series.meter]) for series in file.series if targets[series.meter]]
-        naming = Naming(direction=form.direction, how_to_set=_FORM.how_to_set)
+        # A direction for the whole folder would also turn a later consumer's import into export.
+        pattern = json.dumps(glob.escape(name), ensure_ascii=False).replace("{", "{{").replace("}", "}}")
+        for_this_file = _FORM.notation.setting("files", "{{" + pattern + ": {{{key}: {value}}}}}")
+        naming = Naming(direction=form.direction, how_to_set=for_this_file)
         try:
             of_device = by_device(used, naming, self._meters, (), notes.append)
             of_device |= parts_by_device(used, naming, self._meters)

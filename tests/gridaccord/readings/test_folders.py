@@ -9,6 +9,7 @@ import pytest
 from gridaccord.meter_files import reader
 from gridaccord.readings.folder_files import FolderFiles
 from gridaccord.readings.folders import import_folder
+from gridaccord.readings.own_meters import MeterError
 from topology.errors import GridError
 
 
@@ -83,3 +84,16 @@ def test_the_folder_answers_what_a_file_leaves_open(street):
     (street.folder / "meters/formats.yaml").write_text(answers)
     street.load()
     assert [street.billed_wh(name)[:2] for name in street.loads] == [[7, 5], [10, 20]]
+
+
+def test_the_advised_direction_holds_only_for_its_file(street):
+    street.write("M1 [{a}].csv", "time,register Wh", {0: 500, 1: 510, 2: 530})
+    with pytest.raises(MeterError) as refusal:
+        street.load()
+    advice = str(refusal.value).partition("beside the meter files: ")[2]
+    (street.folder / "meters/formats.yaml").write_text(advice.replace(" or injected", ""))
+    street.load()
+    assert street.billed_wh("M1")[:2] == [10, 20]
+    street.write("M2.csv", "time,register Wh", {0: 500, 1: 510, 2: 530})
+    with pytest.raises(MeterError, match="whether 'M2' counts"):
+        street.load()
