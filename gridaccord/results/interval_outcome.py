@@ -146,6 +146,9 @@ def suspended_outcome(
     grid: RegionGrid, region: RegionHistory, interval: Interval, terms: Suspension
 ) -> tuple[ClearedAlone | None, FloatArray]:
     """Return a suspended market's clearing, if it has one, and each bus's price per MWh before any compensation."""
+    if not terms.prices_micro_per_mwh.keys() >= {*grid.network.carriers}:
+        place = f"region {region.name}: the suspension prices in block {region.schedules[interval].height}"
+        raise RunError(f"{place} do not fit its grid; restore its grid file")
     price = bus_prices(grid.network, terms)
     # Without offers there are no exports, and a grid that stands in for an unpublished one may have other buses.
     if len(terms.exports) != len(grid.boundary):

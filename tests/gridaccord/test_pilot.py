@@ -30,6 +30,7 @@ def pilot(tmp_path_factory):
             {"name": f"load-{name}", "bus": "e2", "kind": "load", "owner": name, "agent": "grid"}
             for name in ("rival", "cottage")
         ],
+        "suspension_price": 70_000_000,
         "connections": {"load-cottage": {"withdraws_mw": 0.014, "injects_mw": 0}},
         "contracts": [
             {"name": "park", "payer": "works", "payee": "grid", "resources": ["unit-wind"], **YEARS, **difference}
@@ -122,3 +123,7 @@ def test_with_the_other_region_silent_the_schedule_comes_before_delivery(pilot):
     interval, schedule = found[0]
     assert schedule.is_alone
     assert schedule.time_ms < 1000 * interval.start_s
+    assert schedule.suspension.prices_micro_per_mwh == {"electricity": 70_000_000}
+    rows = json.loads(succeed("bills", pilot.home("cottage"), "--json"))
+    assert {row["suspended"] for row in rows} == {False, True}
+    assert "has the suspension price" in succeed("bills", pilot.home("cottage"))

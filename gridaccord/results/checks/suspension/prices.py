@@ -100,7 +100,13 @@ class SuspensionPrices:
         network = grid.network
         offers = region.sorted_offers(interval)
         rows = region.schedules[interval].schedule.rows
-        bus_price = np.array([terms.prices_micro_per_mwh.get(carrier, np.nan) for carrier in network.carriers], float)
+        fits = len(terms.exports) in (0, len(grid.boundary)) and terms.prices_micro_per_mwh.keys() >= {
+            *network.carriers
+        }
+        self.check.add_condition(fits, interval, region.name, "terms", "they do not fit the region's grid")
+        if not fits:
+            return
+        bus_price = np.array([terms.prices_micro_per_mwh[carrier] for carrier in network.carriers], float)
         if terms.exports:
             if self._has_fixed_ties:
                 is_true = [[export.lowest_w, export.highest_w] for export in terms.exports] == self._rooms_w(grid.index)
