@@ -37,6 +37,7 @@ from gridaccord_base.text import printable
 PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
 GOVERN, DEVICES = "Change members, rules and certificates", "Connect meters and devices"
 ACCOUNTS, PROOFS = "Bills, payments and contracts", "Prove and audit"
+CUSTOMERS = "Invoices and customers"
 COMMANDS = {
     "example": (PLAN, "gridaccord.cli.example"),
     "validate": (PLAN, "gridaccord.study.command"),
@@ -62,15 +63,15 @@ COMMANDS = {
     "gateway": (DEVICES, "gridaccord.gateway.command"),
     "readings": (DEVICES, "gridaccord.readings.command"),
     "openadr": (DEVICES, "gridaccord.openadr.command"),
-    "invoice": (ACCOUNTS, "gridaccord.cli.accounts.invoice"),
-    "send": (ACCOUNTS, "gridaccord.cli.accounts.send"),
+    "invoice": (CUSTOMERS, "gridaccord.cli.accounts.invoice"),
+    "send": (CUSTOMERS, "gridaccord.cli.accounts.send"),
     "bills": (ACCOUNTS, "gridaccord.cli.accounts.bills"),
     "bank": (ACCOUNTS, "gridaccord.cli.accounts.bank"),
     "pay": (ACCOUNTS, "gridaccord.cli.accounts.pay"),
     "contract": (ACCOUNTS, "gridaccord.cli.accounts.contract"),
     "party": (ACCOUNTS, "gridaccord.cli.accounts.party"),
-    "customer": (ACCOUNTS, "gridaccord.cli.accounts.customer"),
-    "consent": (ACCOUNTS, "gridaccord.cli.consent"),
+    "customer": (CUSTOMERS, "gridaccord.cli.accounts.customer"),
+    "consent": (CUSTOMERS, "gridaccord.cli.consent"),
     "origin": (ACCOUNTS, "gridaccord.cli.accounts.origin"),
     "submit": (ACCOUNTS, "gridaccord.cli.consortium.serve"),
     "plan": (OPERATE, "gridaccord.cli.plan"),

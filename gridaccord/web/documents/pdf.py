@@ -48,7 +48,7 @@ _LOOKS = {"small": f'size="7" color="{_SOFT}"', "mark": f'size="7" color="#8f1d4
 _ALL = (0, 0), (-1, -1)
 
 
-class Unprintable(Exception):
+class Unprintable(InvoiceError):
     """One invoice cannot be a PDF. The message says why, and what to do."""
 
 

@@ -126,7 +126,8 @@ def test_a_message_without_the_number_names_the_cause(meter, port):
             ((), "1e999999999", "is not a number"),
             ("ENERGY.total", TASMOTA, "the fields there are Total, Today, Power"),
             ("a", '{"a": [1, 2]}', "the fields there are 0, 1"),
-            *(("a", f'{{"a": {value}}}', "no number at a") for value in ("null", "true", "NaN")),
+            *(("a", f'{{"a": {value}}}', "no number at a") for value in ("null", "NaN")),
+            ("a", '{"a": true}', "'True' is not a number"),
             ("a", "[" * 100_000, "is not JSON"),
         ]
     ):
