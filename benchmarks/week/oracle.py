@@ -82,8 +82,8 @@ def unfair_prices(outcome: Outcome) -> Iterator[str]:
 def _explained_eur(outcome: Outcome, region: str) -> tuple[float, float]:
     """Return the largest deficit (negative) and surplus that fair payments between regions leave in a region.
 
-    Both are 0 while all regions have one price and all meters are read. Otherwise, the others may pay any of the
-    interval's prices, for the true or the estimated exports.
+    Both are 0 while all regions have one price and all meters are read. Otherwise, the others may pay any
+    region's price, for the true or the estimated exports.
     """
     deficit_eur = -_LATE_READINGS_EUR
     surplus_eur = _LATE_READINGS_EUR
@@ -96,7 +96,8 @@ def _explained_eur(outcome: Outcome, region: str) -> tuple[float, float]:
             exports_wh.append(-sum(line.energy_wh for line in lines if line not in inside))
             exports_wh.append(round(sum(outcome.true_wh(name, start_s) for name in RESOURCES[region])))
         billed_eur = sum(line.paid_eur for line in inside)
-        rests_eur = [wh / _WH_PER_MWH * line.price_per_mwh - billed_eur for wh in exports_wh for line in lines]
+        prices = {line.price_per_mwh for line in lines if line.resource in (HYDRO, SQUARE, SOLAR)}
+        rests_eur = [wh / _WH_PER_MWH * price - billed_eur for wh in exports_wh for price in prices]
         deficit_eur += min([0.0, *rests_eur])
         surplus_eur += max([0.0, *rests_eur])
     return deficit_eur, surplus_eur

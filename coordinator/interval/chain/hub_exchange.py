@@ -19,6 +19,7 @@ tie_rules                 TieRules; absent if metered exchange is not settled
 exchange/<interval>       Exchange, until the netting is opened
 tied/<interval><region>   the readings that the region with this number has reported
 clock/<interval>          marks that a deadline is running; set when the first region reports its readings
+unaccepted/<region><interval>  an amount that was settled without the region's ACCEPT; the latest ones are kept
 """
 
 from __future__ import annotations
@@ -41,12 +42,15 @@ from coordinator.interval.statements.topics import Amount, Interval, Step, Topic
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Int64, Record
 from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Records, View
 
 EXCHANGE_EVENT = "exchange"
 _KEPT = 256
 """At most this many intervals can wait for their first readings. If there are more, the oldest are never settled."""
 _RULES, _EXCHANGE, _TIED, _CLOCK = b"tie_rules", b"exchange/", b"tied/", b"clock/"
+_UNACCEPTED = b"unaccepted/"
+_UNACCEPTED_KEPT = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +107,12 @@ class Exchanges:
         entries = self.records.items(prefix)
         return {int.from_bytes(key[len(prefix) :], "big"): TieMeters.decode(value).rows for key, value in entries}
 
+    def unaccepted(self, number: int) -> dict[Interval, int]:
+        """Return the amounts that went through a region's collateral account. It books them by a late ACCEPT."""
+        prefix = _UNACCEPTED + number.to_bytes(4, "big")
+        entries = self.records.items(prefix)
+        return {Interval.decode(key[len(prefix) :]): Amount.decode(value).amount for key, value in entries}
+
     def nonce(self, interval: Interval) -> bytes:
         """Return the nonce of the netting that settles an interval's metered exchange."""
         parameters = self.books.parameters
@@ -124,6 +134,13 @@ class Exchanges:
     def put_stated(self, interval: Interval, number: int, message: bytes) -> None:
         """Store a region's TIES message."""
         self.records.put(_TIED + interval.encode() + number.to_bytes(4, "big"), message)
+
+    def put_unaccepted(self, interval: Interval, number: int, amount: int) -> None:
+        """Store an amount that a region has not accepted, and forget its oldest ones."""
+        prefix = _UNACCEPTED + number.to_bytes(4, "big")
+        self.records.put(prefix + interval.encode(), Amount(amount).encode())
+        for key, _ in list(self.records.items(prefix))[:-_UNACCEPTED_KEPT]:
+            self.records.delete(key)
 
     def delete(self, interval: Interval) -> None:
         """Delete an exchange that is settled, or that the hub will not settle."""
@@ -260,6 +277,10 @@ def _settle(exchanges: Exchanges, exchange: Exchange) -> None:
         )
     except InvalidSettlement:
         return
+    if Rule.EXCHANGE_REFUNDS.applies(books.context.view):
+        # The suspension's award covers the other regions.
+        for number in sorted({*exchange.pending} & {*exchange.scheduled}):
+            exchanges.put_unaccepted(exchange.interval, number, exchange.amounts[number])
     exchanges.delete(exchange.interval)
 
 

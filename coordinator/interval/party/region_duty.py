@@ -12,6 +12,7 @@ from coordinator.interval.chain.hub_claims import amount_to_repay, due_repayment
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals, are_offers_final
+from coordinator.interval.chain.region.books import STATED_KEY
 from coordinator.interval.chain.region.silence import silent_power
 from coordinator.interval.party.absence import can_price_without_offers, next_missed, sits_out
 from coordinator.interval.party.changed_public import changed_public
@@ -193,7 +194,7 @@ class RegionDuty:
         the hub may still need. `time_ms` is the time of the region's last block.
         """
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
-        amounts = self._amounts_to_accept(on_hub).items()
+        amounts = (self._unbooked_amounts(on_hub, here) | self._amounts_to_accept(on_hub)).items()
         drafts = {topic: Amount(amount).encode() for topic, amount in amounts if _can_accept(here, topic, amount)}
         drafts |= channel(on_hub, self._number).due(here.shipments)
         for interval, is_urgent in self._without_readings(on_hub, recent).items():
@@ -346,6 +347,15 @@ class RegionDuty:
             for one in waiting
             if self._number not in exchanges.stated(one.interval)
         }
+
+    def _unbooked_amounts(self, on_hub: HubIntervals, here: RegionIntervals) -> dict[Topic, int]:
+        """Return the metered exchange that the hub has settled in this region's absence, unless it is booked."""
+        amounts = {}
+        for interval, amount in Exchanges(on_hub).unaccepted(self._number).items():
+            topic = Topic(interval, Step.ACCEPT)
+            if not here.is_settled(interval) and here.records.get(STATED_KEY + topic.encode()) is None:
+                amounts[topic] = amount
+        return amounts
 
     def _amounts_to_accept(self, on_hub: HubIntervals) -> dict[Topic, int]:
         """Return the amounts that the hub asks this region to accept, in micro-units.

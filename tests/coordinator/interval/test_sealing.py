@@ -16,21 +16,21 @@ from coordinator.interval.chain.region.sealing import (
 from coordinator.interval.chain.region_records import Mandate
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers, with_salt
-from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine import view
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.invariants import check_books
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, LOAD, SECOND, UNIT, books, region, state
-from tests.coordinator.ledger.support import MILLION
+from tests.coordinator.ledger.support import MILLION, TIME_MS
 
 PENALTY, OPENING_S = 7 * MILLION, 5
 
 
-def sealing_region(penalty: int = PENALTY, least_score: int = 0, version: int = 2) -> IntervalChain:
+def sealing_region(penalty: int = PENALTY, least_score: int = 0, version: int = 2, **changes: object) -> IntervalChain:
     """Return a region's chain with sealed offers, on which Alice owns a unit and Bob a load."""
-    plain = region(least_score=least_score, operator="carol")
+    plain = region(least_score=least_score, operator="carol", **changes)
     sections = {**plain.sections, "sealing": {"opening_s": OPENING_S, "penalty": penalty}}
     return IntervalChain(modules=(*plain.modules, SEALING), name="A", sections=sections, version=version)
 
@@ -135,6 +135,18 @@ def test_owners_have_all_their_time_after_the_chain_stood_still() -> None:
     assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
     chain.make(time_ms=chain.state.header.time_ms + 3_600_000)
     assert submit(chain, "alice", unit) == ""
+
+
+@pytest.mark.parametrize(("version", "penalty"), [(3, PENALTY), (4, 0)])
+def test_a_chain_that_stands_still_for_the_whole_interval_charges_no_penalty(version: int, penalty: int) -> None:
+    interval = Interval(TIME_MS // 1000, 3600)
+    chain = sealing_region(version=version, opens_s=interval.start_s)
+    assert chain.block((SEAL, SealedOffers(interval, (bytes(32),)).encode()), signer="alice") == [""]
+    assert state(chain, Topic(interval, Step.GATE), b"") == ""
+    chain.make(time_ms=1000 * interval.end_s)
+    while not are_offers_final(chain.state.view, interval):
+        chain.block()
+    assert balance(chain.state.view, "alice", "EUR") == -penalty
 
 
 def test_an_account_must_cover_the_penalty() -> None:
