@@ -18,12 +18,13 @@ from coordinator.day_ahead.books import RELEASE, Release
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFERS
 from coordinator.interval.chain.region.charges import Reason, charges
-from coordinator.interval.chain.region.sealing import OPEN, SEAL
+from coordinator.interval.chain.region.sealing import OPEN, SEAL, cover_micro
 from coordinator.interval.chain.region_records import Parameters, Resource
 from coordinator.interval.statements.schedules import Curve, Offers, check_curve
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import StoreError
+from coordinator.ledger.machine import accounts
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
 from coordinator.node.api.alerts import Kind
@@ -39,6 +40,7 @@ from gridaccord.gateway.store import Store
 
 _RETRY_S = 60
 _STOP_S = 30
+_MICRO_PER_CENT = 10_000
 _STANDING_BYTES = 64 << 10
 """The most that a stopping gateway leaves in open offers, so that it does not use up its owner's allowance."""
 
@@ -65,6 +67,7 @@ class Offering:
         self._made_s = -math.inf
         self._refused: Offers | None = None
         self._refused_s = -math.inf
+        self._lacked_cover = False
 
     async def seal(self, log: Log) -> None:
         """Seal the offers for the next interval, if they differ from the sealed ones. Raises CallFailed."""
@@ -93,8 +96,24 @@ class Offering:
                 log.info("release from the plan", resource=name, outcome=reply.code or "done")
         sealed = self._store.offers(interval)
         is_sealed = offers.curves == (sealed.offers.curves if sealed else ()) and not self._store.sent_offers(interval)
-        if not is_sealed and (offers != self._refused or now_s >= self._refused_s + _RETRY_S):
+        if not is_sealed and (offers != self._refused or self._is_retry_due(now_s)):
             await self._seal(offers, log)
+
+    def _is_retry_due(self, now_s: float) -> bool:
+        return now_s >= self._refused_s + _RETRY_S or (self._lacked_cover and not self._missing_cover_micro())
+
+    def _missing_cover_micro(self) -> int:
+        owner = self._calls.organization
+        with self._ledger.view() as view:
+            region = RegionIntervals.of(view)
+            return max(0, cover_micro(region, owner) - accounts.after_bills(view, owner, region.parameters.asset))
+
+    def _cover_remedy(self) -> str:
+        cents = math.ceil(self._missing_cover_micro() / _MICRO_PER_CENT)
+        return (
+            f"pay the region {cents / 100:,.2f} {self._ledger.parameters.asset} plus enough for the coming bills, "
+            "and let its issuer run `gridaccord bank record --deposit`"
+        )
 
     async def _seal(self, offers: Offers, log: Log) -> None:
         interval = offers.interval
@@ -111,11 +130,10 @@ class Offering:
             self._store.refuse_offers(opened)
         self._refused = offers
         self._refused_s = time.time()
+        self._lacked_cover = reply.code == "no_cover"
         log.warning("offers refused", start_s=interval.start_s, reason=f"{reply.code}: {reply.detail}")
         if not (earlier and reply.code == "gate_closed"):
-            remedy = (
-                "pay money into the account" if reply.code == "no_cover" else "check the clock and the gateway's log"
-            )
+            remedy = self._cover_remedy() if self._lacked_cover else "check the clock and the gateway's log"
             problem = f"the chain refused the offers for {when(interval.start_s)} ({reply.detail or reply.code})"
             self._alerts.report(Kind.OFFERS, "sealing", problem, remedy)
 

@@ -30,6 +30,7 @@ from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, SECOND, books, state
 from tests.coordinator.interval.test_sealing import sealing_region
 from tests.coordinator.ledger.support import MILLION
+from tests.coordinator.treasury.test_debts import transfer
 
 
 @dataclass
@@ -119,6 +120,19 @@ def test_a_refused_offer_is_an_alert_and_is_sent_once(node, tmp_path, code):
         asyncio.run(refused.seal(Log(text)))
     assert text.getvalue().count(code) == 1
     assert [alert.subject for alert in alerts.current] == ["load", "sealing"]
+
+
+def test_the_alert_names_the_missing_money_and_offers_follow_as_soon_as_it_is_there(node, tmp_path):
+    node.chain = sealing_region(penalty=CREDIT + 12_341_000)
+    alerts = Alerts()
+    running = offering(node, tmp_path, alerts, fixed_w=1)
+    asyncio.run(running.seal(LOG))
+    assert "pay the region 12.35 EUR" in alerts.current[-1].text
+    assert node.chain.block(transfer("alice", 12_350_000), signer="bob") == [""]
+    running.bidding.has_news = True
+    asyncio.run(running.seal(LOG))
+    assert not are_offers_final(node.chain.state.view, FIRST)
+    assert [alert.subject for alert in alerts.current] == ["load"]
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
