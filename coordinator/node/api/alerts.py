@@ -203,5 +203,5 @@ def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[tupl
         remedy = "check that owners make offers, and that the hub has new blocks"
         yield Kind.NO_SCHEDULE, f"has had no schedule since {since}: {remedy}"
     elif last is not None and last.attempt == ALONE:
-        remedy = "check its collateral, its connection to the hub, and that the other regions' nodes run"
+        remedy = "check that every region has a connection to the hub, enough offers, and free collateral"
         yield Kind.EXCLUDED, f"cleared its last interval without the other regions: {remedy}"

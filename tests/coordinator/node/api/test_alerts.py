@@ -130,6 +130,7 @@ def test_a_region_that_clears_alone(tmp_path: Path) -> None:
     assert alone.state(Topic(FIRST, Step.SCHEDULE, ALONE), Schedule(0, (Scheduled("load", 0, 0),)).encode()) == ""
     (alert,) = alerts(tmp_path, alone.chain)
     assert "without the other regions" in alert
+    assert "enough offers" in alert
 
 
 def test_only_recent_proposals_of_validators_show_a_wrong_clock(
