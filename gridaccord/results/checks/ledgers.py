@@ -43,7 +43,8 @@ class LedgerChecks:
         """Note the copies that lack transactions. Nodes never stop at the same moment, so empty blocks do not count."""
         with chain.reading() as connection:
             # An empty block has only one receipt, its own.
-            (needed,) = connection.execute("SELECT coalesce(max(height), 0) FROM receipts WHERE place > 0").fetchone()
+            query = "SELECT coalesce(max(height), 0) FROM receipts WHERE place > 0 AND height <= ?"
+            (needed,) = connection.execute(query, (chain.height,)).fetchone()
         for name, copy in copies.items():
             if copy.height < needed:
                 self._lacking.setdefault(name, []).append(f"{chain.name} ends at block {copy.height} of {chain.height}")

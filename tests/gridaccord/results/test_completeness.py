@@ -12,7 +12,9 @@ from coordinator.interval.chain.region import Paid
 from coordinator.interval.chain.region.sealing import UNOPENED_EVENT
 from coordinator.ledger.formats.receipt import Event
 from gridaccord.results.checks import completeness
+from gridaccord.results.checks.ledgers import LedgerChecks
 from gridaccord.results.collect import read_run
+from gridaccord.results.run_ledgers import organizations
 from tests.gridaccord.support import gridaccord
 
 
@@ -80,3 +82,12 @@ def test_the_report_shows_no_totals_of_a_part_and_names_short_and_missing_ledger
     assert f"complete: {start}: the run has an interval that no ledger has" in result.err
     for text in ("shed unknown", "NOT verified", "complete NO", "beta: 1 ends at block 17 of", "gamma: 1 is missing"):
         assert text in shown
+
+
+def test_blocks_that_a_node_adds_during_the_report_are_no_gap(record):
+    grown = record.folder.regions[0]
+    checks = LedgerChecks(record.folder, {})
+    checks._note_gaps(
+        replace(grown, height=10), dict.fromkeys(organizations(record.folder.path), replace(grown, height=12))
+    )
+    assert checks.unchecked == []
