@@ -83,7 +83,10 @@ class HubDuty:
 
     def _close_gate(self, books: HubIntervals, topic: Topic, running: Running | None) -> None:
         beacon = self._beacon.of(topic.interval)
-        if running is None or beacon is None:
+        if running is None:  # The hub has ended the interval at its gate, so there is nothing to sign.
+            self._party.abstain("")
+            return
+        if beacon is None:
             self._party.abstain("the gate closed before this node began to follow the chain")
             return
         can_suspend = Rule.SUSPENSION.applies(books.context.view)

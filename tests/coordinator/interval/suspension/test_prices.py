@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.escrow.ledger.handlers import RegionChange
 from coordinator.interval.statements.changes import CouplingChange
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
@@ -43,6 +44,16 @@ def test_a_first_price_serves_until_a_quorum_fixes_one(tmp_path: Path) -> None:
     for resource in ("square", "hydro"):
         assert [valley.schedule(number, resource)[1] for number in range(3)] == [100, 80, 100]
     assert valley.failures() == []
+
+
+def test_an_interval_that_ends_at_its_gate_is_no_fault_of_the_hubs_validators(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    valley.trade(0)
+    for name in valley.names:
+        assert not any(signal(valley.net.hub, "region", RegionChange(name, limits=(("EUR", 25 * MICRO),)).encode()))
+    valley.trade(1)
+    assert valley.books("town").is_suspended(hour(1))
+    assert {duty.fault for duty in valley.net.hub_duties.values()} == {""}
 
 
 def test_nobody_loses_by_following_a_schedule(tmp_path: Path) -> None:
