@@ -9,10 +9,11 @@ import pytest
 from benchmarks.processes import ROOT
 from coordinator.economy.contracts import RegionContracts
 from coordinator.ledger.machine.versions import Rule, in_force
+from coordinator.market.offers import MICRO
 from gridaccord.results.checks.contract_rules import settled_intervals
 from gridaccord.results.checks.economy import check_contracts
 from gridaccord.results.checks.verdict import Check
-from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, succeed
+from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, selling, succeed
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4
 from tests.support.programs import program
@@ -31,7 +32,7 @@ def released(commit, tmp_path_factory):
 
 
 def couple(pilot):
-    """Wait until both regions have new schedules in which the east exports."""
+    """Wait until both regions have new schedules in which they trade."""
     since_ms = 1000 * time.time()
 
     def coupled(region):
@@ -39,6 +40,25 @@ def couple(pilot):
         return {at for at, one in schedules if one.time_ms > since_ms and one.schedule.transfer}
 
     pilot.until(lambda: coupled("east") & coupled("west"))
+
+
+def price_while_west_is_off(pilot, source=ROOT):
+    """Stop the west's node until the east has billed an interval alone. Return the load's price per MWh in it."""
+    since_s = time.time()
+    pilot.stop("rival")
+
+    def lone_bills():
+        bills = measured_bills(pilot)
+        schedules = pilot.history("east").schedules
+        return [bill for at, bill in bills.items() if at.start_s > since_s and schedules[at].is_alone and bill.power_w]
+
+    bill = pilot.until(lone_bills)[0]
+    pilot.serve("rival", source=source)
+    return (bill.credited / MICRO) / (bill.metered_wh / 10**6)
+
+
+def measured_bills(pilot):
+    return {at: bill for at, bill in pilot.bills("load-e2").items() if not bill.substituted}
 
 
 def propose_daily_charge(pilot):
@@ -58,12 +78,17 @@ def payments(pilot, name):
 def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
     signal = ("version", f'{{"version": {version}}}')
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
+        if brings_suspension := version == Rule.SUSPENSION.since:
+            pilot.devices["east"]["unit-chp"] = selling(2, 50)  # The east imports the rest, at the west's price of 90.
         pilot.init(released)
         pilot.serve(*MEMBERS, source=released)
         for region in OWNERS:
             pilot.gateway(region, released)
         assert f"{version - 1}, not {version}; install" in gridaccord("signal", pilot.home("grid"), *signal).err
         couple(pilot)
+        if brings_suspension:
+            assert price_while_west_is_off(pilot, released) == pytest.approx(10_000)
+        old_bills = pilot.until(lambda: measured_bills(pilot))
 
         # With two nodes of each release, every block and every statement needs both releases to agree.
         for name in MEMBERS[:2]:
@@ -89,9 +114,13 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
                 pilot.until(lambda accept=accept: gridaccord(*accept).code == 0, 20)
             couple(pilot)
         assert set(pilot.until(lambda: payments(pilot, "daily"))) == {7}
+        if brings_suspension:
+            assert price_while_west_is_off(pilot) == pytest.approx(90)
+            couple(pilot)
         for name in (*OWNERS, *MEMBERS):
             pilot.stop(name)
 
+    assert {at: pilot.bills("load-e2")[at] for at in old_bills} == old_bills
     for ledger in tmp_path.glob("homes/*/chains/*/ledger.sqlite"):
         succeed("audit", ledger, "--quiet")
     assert sum(payments(pilot, "fee")) == -sum(one.metered_wh for one in pilot.bills("load-e2").values()) > 0
