@@ -25,10 +25,12 @@ from coordinator.node.api.alerts import Alert
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import read_settings
 from examples.unattended.files import ORGANIZATIONS, REGIONS, copy_settings, write_forecast, write_forecasts
-from examples.unattended.physics import DAY_S, SOLAR, SQUARE, Grid
+from examples.unattended.physics import DAY_S, HOUR_S, SOLAR, SQUARE, Grid
 
 _PLAN_LEAD_S = 300
 _LONGEST_WORK_S = 60
+_COLLATERAL_EUR_PER_H = 400
+"""It covers the town's peak at the dearest offer. The hub excludes a region that would owe more for an interval."""
 _WAITS = {"opening_s": 2, "step_s": 4, "absent_s": 3, "billing_delay_s": 4, "tie_meters": {"patience_s": 3}}
 """Chains make a block for each second that they wait, so long waits would cost much CPU time."""
 _PROGRAMS = {
@@ -67,6 +69,7 @@ def _found(week: Week, folder: Path, version: int) -> None:
     write_forecasts(folder, _forecast_times_s(week))
     with _edited(folder / "consortium.yaml") as settings:
         settings["intervals"] |= {"duration_s": week.starts_s.step, "gate_closure_s": GATE_CLOSURE_S, **_WAITS}
+        settings["intervals"]["collateral"] = _COLLATERAL_EUR_PER_H * MICRO * week.starts_s.step // HOUR_S
         settings["day_ahead"] = {"join_s": 3, "round_s": 5}
         for chain in settings["chains"]:
             if chain["name"] == "hub":
