@@ -45,6 +45,7 @@ _SLOW = (
     "gridaccord/simulation/test_on_ray.py",
     "gridaccord/web/test_pages.py",
     "gridaccord/web/test_verifiers.py",
+    "benchmarks/test_week.py",
     "benchmarks/test_commitment.py",
     "coordinator/day_ahead/test_run.py",
     "gridaccord/runner/test_changing_grid.py",
@@ -92,6 +93,7 @@ _SLOW = (
 )
 """Paths of slow tests, the longest first, so that no core waits for them at the end."""
 _IN_EVERY_PART = (
+    "benchmarks/test_week.py::test_unattended",
     "gridaccord/results/test_verification.py",
     "gridaccord/results/test_completeness.py",
     "gridaccord/test_report.py",
