@@ -38,6 +38,8 @@ const CHECK_MEANINGS = {
   audits: "every chain is valid from its genesis, block by block",
   tips: "no copy of a ledger has a different block, as far as it goes",
   complete: "a finished run has all its intervals, offers and schedules",
+  suspension_prices: "uncoupled intervals have the suspension price",
+  suspension_payments: "payments between regions follow from the bills of uncoupled intervals",
 };
 
 // Money.

@@ -27,9 +27,14 @@ def options(command: Any) -> set[str]:
     return {"--help", *(option for one in command.params for option in (*one.opts, *one.secondary_opts))}
 
 
+def runnable(module: str) -> str:
+    """Return the module that `python -m MODULE` runs."""
+    return f"{module}.__main__" if (ROOT / module.replace(".", "/")).is_dir() else module
+
+
 def source(module: str) -> Path:
     """Return the file of one of the project's modules."""
-    return ROOT / f"{module.replace('.', '/')}.py"
+    return ROOT / f"{runnable(module).replace('.', '/')}.py"
 
 
 def module_options(module: str) -> set[str]:
@@ -37,7 +42,7 @@ def module_options(module: str) -> set[str]:
     if found := re.findall(r'add_argument\(\s*"(--[\w-]+)"', source(module).read_text(encoding="utf-8")):
         return set(found)
     app = typer.Typer(add_completion=False)
-    app.command()(import_module(module).main)
+    app.command()(import_module(runnable(module)).main)
     return options(get_command(app))
 
 

@@ -28,7 +28,6 @@ from coordinator.interval.statements.topics import Interval, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
@@ -76,7 +75,7 @@ class IntervalNet:
     """Contracts that are in force from the beginning, in the region of their first resource."""
     gate_closure_s: int = 0
     """If it is above 0, the regions watch the clock."""
-    version: int = NEWEST_VERSION
+    version: int | None = None
     limit: int = 10 * COLLATERAL
     """The most that each region may owe on the hub."""
     recovers: bool = False
@@ -103,7 +102,7 @@ class IntervalNet:
             modules=(CORE, ESCROW_HUB, INTERVAL_HUB, TREASURY),
             sections={"escrow_hub": windows, "interval_hub": on_hub},
             real=self.real,
-            version=self.version,
+            **({"version": self.version} if self.version else {}),
             parameters=self.parameters,
         )
         self.regions = [self._region(number, section) for number in range(len(names))]
@@ -158,7 +157,7 @@ class IntervalNet:
             sections=sections,
             real=self.real,
             parameters=self.parameters,
-            version=self.version,
+            **({"version": self.version} if self.version else {}),
         )
 
     def tie_ends(self) -> list[tuple[str, int, int]]:
