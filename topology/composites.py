@@ -8,21 +8,40 @@ A link with losses is modelled as a lossless link to an extra bus, followed by a
 losses and delivers the rest to the real destination. Each direction needs its own link and converter, because running
 the converter backwards would create energy.
 
-A line with several circuits becomes a branch for each, so that one of them can fail.
+A line with several circuits becomes a branch for each, so that one of them can fail. A curve of power factors becomes
+straight pieces of reactive power.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 from typing import NamedTuple
 
-from topology.grid import INSIDE, LINK_LOSSES, Branch, Bus, Case, ControllableLink, Converter, Output, Ratings, Resource
+import numpy as np
+
+from topology.grid import (
+    INSIDE,
+    LINK_LOSSES,
+    Branch,
+    Bus,
+    Case,
+    ControllableLink,
+    Converter,
+    Output,
+    Ratings,
+    ReactiveCurve,
+    Resource,
+)
 from topology.series import Series
 
 BACK = ":back"
 """The id suffix that marks the reverse direction of a link with losses."""
 _MOST_CIRCUITS = 100
+_CURVE_ERROR = 0.002
+"""Straight pieces follow a curve of power factors within about this share of its largest power."""
 _POWER_OF_CIRCUITS = {"rating": -1, "reverse_rating": -1, "reactance": 1, "shift": 0, "branch_in_service": 0}
 """A circuit has the series of its line, times the number of circuits to this power."""
 
@@ -122,3 +141,25 @@ def _circuit(line: Branch, name: str) -> Branch:
         reverse=line.reverse and shared(line.reverse),
         circuits=1,
     )
+
+
+def power_factor_curve(points: Sequence[tuple[float, float]], max_mw: float) -> ReactiveCurve:
+    """Return the curve for ascending pairs of MW and cos phi. With a negative cos phi, the inverter takes Mvar."""
+    powers_mw = [power_mw for power_mw, _ in points]
+    below_unity = [math.copysign(1 - abs(factor), factor) for _, factor in points]
+    corners_mw = sorted({0.0, max_mw, *powers_mw})
+    tolerance_mvar = _CURVE_ERROR * (corners_mw[-1] - corners_mw[0])
+
+    def exact_mvar(power_mw: float) -> float:
+        distance = float(np.interp(power_mw, powers_mw, below_unity))
+        return math.copysign(power_mw * math.tan(math.acos(1 - abs(distance))), distance)
+
+    def ends_mw(low_mw: float, high_mw: float) -> list[float]:
+        chord = np.linspace((low_mw, exact_mvar(low_mw)), (high_mw, exact_mvar(high_mw)), 5)
+        if all(abs(exact_mvar(power_mw) - power_mvar) <= tolerance_mvar for power_mw, power_mvar in chord):
+            return [high_mw]
+        middle_mw = (low_mw + high_mw) / 2
+        return [*ends_mw(low_mw, middle_mw), *ends_mw(middle_mw, high_mw)]
+
+    knots_mw = [corners_mw[0], *(end_mw for piece in pairwise(corners_mw) for end_mw in ends_mw(*piece))]
+    return ReactiveCurve("power", tuple((power_mw, exact_mvar(power_mw)) for power_mw in knots_mw))

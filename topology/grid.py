@@ -13,8 +13,11 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import pairwise
 from math import inf
 from typing import TYPE_CHECKING, Literal, NamedTuple
+
+import numpy as np
 
 from topology.account import Entry, reported
 from topology.series import WHOLE_CASE, Actual, Key, Series
@@ -477,9 +480,101 @@ class UnitData(NamedTuple):
         return None if self.min_mvar <= self.max_mvar else ("min_mvar is above max_mvar", "correct one of them")
 
 
+class TapChanger(NamedTuple):
+    """An ideal transformer at one end of a branch, with its controller.
+
+    The branch has the values of `position`, at which every interval starts. Each step up adds the share `step` to the
+    turns at that end, so the voltage of the end's bus is `turns` times the voltage that the branch sees.
+    """
+
+    bus: str
+    min_voltage_pu: float
+    max_voltage_pu: float
+    step: float
+    min_position: float
+    max_position: float
+    position: float = 0.0
+    at_to_bus: bool = False
+    """Whether the tapped winding is at the branch's `to_bus`."""
+    continuous: bool = False
+    """Whether it can stand between two positions. It then aims at the middle of the band."""
+
+    def turns(self, position: float) -> float:
+        return 1 + (position - self.position) * self.step
+
+    def raising_direction(self, from_bus: str) -> int:
+        """Return the step, 1 or -1, that raises the voltage of `bus`. Any bus but `from_bus` is behind the branch."""
+        is_on_tapped_side = self.at_to_bus != (self.bus == from_bus)
+        return 1 if is_on_tapped_side == (self.step > 0) else -1
+
+    def next_position(self, position: float, voltage_pu: float, from_bus: str) -> float:
+        """Return the position after one action of the controller, given the voltage of `bus`."""
+        if self.continuous:
+            steps = ((self.min_voltage_pu + self.max_voltage_pu) / 2 - voltage_pu) / abs(self.step)
+        else:
+            steps = int(voltage_pu < self.min_voltage_pu) - int(voltage_pu > self.max_voltage_pu)
+        return min(max(position + steps * self.raising_direction(from_bus), self.min_position), self.max_position)
+
+    def problem(self) -> tuple[str, str] | None:
+        """Return what is wrong and its remedy, if anything is."""
+        if not VOLTAGE_RANGE_PU[0] < self.min_voltage_pu <= self.max_voltage_pu < VOLTAGE_RANGE_PU[1]:
+            return "the band of the voltage is not valid", "give per unit values, such as 0.98 and 1.02"
+        if not self.min_position <= self.position <= self.max_position:
+            return f"position {self.position:g} is outside the range of the tap changer", "correct one of them"
+        if not (self.step and all(0.5 < self.turns(end) < 1.5 for end in (self.min_position, self.max_position))):
+            return f"step is {self.step:g}", "give a share of the turns, such as 0.025 for 2.5 %"
+        return None
+
+
+class ReactiveRange(NamedTuple):
+    """The reactive power that the market may ask of an inverter, at any active power. Into the grid is positive."""
+
+    min_mvar: float
+    max_mvar: float
+
+    def nearest_mvar(self, power_mvar: float) -> float:
+        return min(max(power_mvar, self.min_mvar), self.max_mvar)
+
+
+class ReactiveCurve(NamedTuple):
+    """Mvar as a function of the voltage at the inverter's bus in per unit, or of its own power in MW.
+
+    The `points` ascend. The curve is straight between them, and flat beyond them.
+    """
+
+    follows: Literal["voltage", "power"]
+    points: tuple[tuple[float, float], ...]
+
+    def mvar(self, voltage_pu: float, power_mw: float) -> float:
+        inputs, outputs_mvar = zip(*self.points, strict=True)
+        return float(np.interp(voltage_pu if self.follows == "voltage" else power_mw, inputs, outputs_mvar))
+
+    def problem(self) -> tuple[str, str] | None:
+        """Return what is wrong and its remedy, if anything is."""
+        if any(point[0] >= later[0] for point, later in pairwise(self.points)):
+            return f"the curve has two points at one {self.follows}", "move one of them"
+        if self.follows == "voltage" and not 0 <= self.points[0][0] <= self.points[-1][0] <= 2:
+            return "the voltages of the curve are not valid", "give per unit values, such as 1.03"
+        if self.follows == "voltage" and any(point[1] < later[1] for point, later in pairwise(self.points)):
+            return "the Mvar of the curve rise with the voltage", "give negative Mvar where the inverter takes them"
+        return None
+
+
+class DemandPart(NamedTuple):
+    """A battery or a roof with a fixed power, which is included in the demand of its bus.
+
+    A market that keeps voltages treats it as a unit (see `topology.composites.with_parts_apart`).
+    """
+
+    bus: str
+    demand_mw: float
+    demand_mvar: float = 0.0
+    kind: str = "storage"
+
+
 @dataclass(frozen=True)
 class ReactiveData:
-    """The data that only an AC power flow needs, by the ids of buses, units and branches."""
+    """The data that only an AC power flow needs, by the ids of buses, units, stores and branches."""
 
     buses: dict[str, BusData] = field(default_factory=dict)
     units: dict[str, UnitData] = field(default_factory=dict)
@@ -493,6 +588,16 @@ class ReactiveData:
     """The demand to which a bus's `demand_mvar` belongs, if that is not its usual one (see `topology.varying`)."""
     without_limits: set[str] = field(default_factory=set, compare=False)
     """The `buses` whose file lacks a limit of the voltage, so that they have the default."""
+    taps: dict[str, TapChanger] = field(default_factory=dict)
+    ranges: dict[str, ReactiveRange] = field(default_factory=dict)
+    """Until the market asks for another value in its range, an inverter has its fixed Mvar in `units`."""
+    curves: dict[str, ReactiveCurve] = field(default_factory=dict)
+    """A curve replaces the fixed Mvar in `units`. An inverter with a curve has no range."""
+    parts: dict[str, DemandPart] = field(default_factory=dict)
+    store_buses: dict[str, str] = field(default_factory=dict, compare=False)
+    """The bus of each store among the `units`, because a `Grid` has no stores."""
+    unmodelled: tuple[str, ...] = ()
+    """A line for each thing in the file that changes voltages, and that the model lacks. Any forbids a verdict."""
 
     def shunt_pu(self, branch: str) -> complex:
         """Return the admittance of a branch to the ground. Each end has half of it."""

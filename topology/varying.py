@@ -19,6 +19,7 @@ from topology.errors import GridError
 from topology.grid import (
     HIGHEST_EFFICIENCY,
     LINK_LOSSES,
+    VOLTAGE_RANGE_PU,
     Branch,
     Case,
     ControllableLink,
@@ -30,6 +31,7 @@ from topology.grid import (
     ReactiveData,
     Resource,
     StoreRow,
+    UnitData,
 )
 from topology.series import DURATION, SECONDS_PER_HOUR, WEIGHT, WHOLE_CASE, Key, Series
 
@@ -59,9 +61,14 @@ EFFICIENCIES = ("efficiency", *(f"efficiency_{output}" for output in range(2, 10
 REACTIVE_DEMAND = "demand_mvar"
 FEEDER_MVAR, FEEDER_MW = "reactive demand", "demand at the reactive demand"
 """The reactive demand and its demand, as a change of the network. No file has these (see `with_feeder_values`)."""
+UNIT_MVAR, SET_POINT = "unit_mvar", "voltage_pu"
+"""The reactive power of a unit that holds no voltage, and the voltage of one that does."""
+FEEDER_SERIES = {FEEDER_MVAR: REACTIVE_DEMAND, "reactive power": UNIT_MVAR, "held voltage": SET_POINT}
+"""The changes of a feeder, each with the series that it comes from."""
 QUANTITIES: Mapping[str, Quantity] = {
     **dict.fromkeys(("demand", REACTIVE_DEMAND), Quantity("bus")),
-    **dict.fromkeys(("available", "must_take", *COSTS, CO2), Quantity("unit")),
+    **dict.fromkeys(("available", "must_take", *COSTS, CO2, UNIT_MVAR), Quantity("unit")),
+    SET_POINT: Quantity("unit", *VOLTAGE_RANGE_PU),
     **dict.fromkeys(("committed", "unit_in_service"), Quantity("unit", is_switch=True)),
     **dict.fromkeys(("rating", "reverse_rating"), Quantity("branch", 0)),
     **dict.fromkeys(("reactance", "shift"), Quantity("branch")),
@@ -73,7 +80,7 @@ QUANTITIES: Mapping[str, Quantity] = {
     **dict.fromkeys(("charge_efficiency", "discharge_efficiency", "loss_per_h"), Quantity("store", 0, 1)),
     "duration": Quantity("interval", 1 / SECONDS_PER_HOUR),
     "weight": Quantity("interval", 0),
-    **dict.fromkeys((FEEDER_MVAR, FEEDER_MW), Quantity("feeder")),
+    **dict.fromkeys((*FEEDER_SERIES, FEEDER_MW), Quantity("feeder")),
 }
 
 
@@ -159,9 +166,9 @@ def varied_grid(grid: Grid, values: Values) -> Grid:
     if not names:
         return grid
     if grid.voltage is not None:
-        mvar = {(REACTIVE_DEMAND, bus): one for (element, bus), one in values.items() if element == FEEDER_MVAR}
+        series = {(FEEDER_SERIES[kind], name): value for (kind, name), value in values.items() if kind in FEEDER_SERIES}
         demand_mw = {bus: one for (element, bus), one in values.items() if element == FEEDER_MW}
-        grid = replace(grid, voltage=varied_reactive(grid.voltage, mvar, demand_mw))
+        grid = replace(grid, voltage=varied_reactive(grid.voltage, series, demand_mw))
     return replace(
         grid,
         buses=tuple(
@@ -194,11 +201,18 @@ def varied(case: Case, values: Values) -> Case:
 
 
 def varied_reactive(data: ReactiveData, values: Values, demand_mw: Mapping[str, float]) -> ReactiveData:
-    """Return the data with these values for the reactive demand. `demand_mw` has the series of the same interval."""
+    """Return the data with these values for loads and units. `demand_mw` has the series of the same interval."""
     given = {name: mvar for (element, name), mvar in values.items() if element == REACTIVE_DEMAND}
     buses = {name: data.bus(name)._replace(demand_mvar=mvar) for name, mvar in given.items()}
+    units = dict(data.units)
+    for (quantity, name), value in values.items():
+        if quantity == UNIT_MVAR:
+            units[name] = UnitData.fixed(value)
+        elif quantity == SET_POINT:
+            units[name] = units.get(name, UnitData())._replace(voltage_pu=value)
     return replace(
         data,
+        units=units,
         buses=data.buses | buses,
         demand_mw={name: demand_mw[name] for name in given if name in demand_mw},
         without_limits=data.without_limits | (buses.keys() - data.buses.keys()),
@@ -206,10 +220,15 @@ def varied_reactive(data: ReactiveData, values: Values, demand_mw: Mapping[str, 
 
 
 def with_feeder_values(values: Values, demand_mw: Mapping[str, float], buses: Container[str]) -> Values:
-    """Return the values of an interval, in which the reactive demand of these buses changes the network."""
-    own = {bus: mvar for (element, bus), mvar in values.items() if element == REACTIVE_DEMAND and bus in buses}
-    of_demand = {(FEEDER_MW, bus): demand_mw[bus] for bus in own if bus in demand_mw}
-    return {**values, **{(FEEDER_MVAR, bus): mvar for bus, mvar in own.items()}, **of_demand} if own else values
+    """Return the values of an interval, in which the reactive series of units and of these buses change the network."""
+    change_of = {series: change for change, series in FEEDER_SERIES.items()}
+    changes = {
+        (change_of[quantity], name): value
+        for (quantity, name), value in values.items()
+        if quantity in change_of and (quantity != REACTIVE_DEMAND or name in buses)
+    }
+    changes |= {(FEEDER_MW, bus): demand_mw[bus] for kind, bus in changes if kind == FEEDER_MVAR and bus in demand_mw}
+    return {**values, **changes} if changes else values
 
 
 def is_off(unit: str, values: Values) -> bool:
