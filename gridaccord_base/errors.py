@@ -6,6 +6,9 @@ from typing import Any
 class GridAccordError(Exception):
     """Input was refused, or a check failed. The message names the cause and, if there is one, the remedy."""
 
+    result: Any = None
+    """If a simulation fails after its first interval: the `StudyResult` of the intervals before."""
+
     def __reduce__(self) -> tuple[Any, ...]:
         """Let the error travel between processes, whatever parameters its class has."""
         return _rebuilt, (type(self), self.args), vars(self)

@@ -34,6 +34,7 @@ from gridaccord.simulation.result import StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation, named_strategies
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.errors import GridAccordError
 from topology.csv_folder import write_csv_folder
 from topology.csv_folder.layout import ACTUAL
 from topology.errors import suggestion
@@ -98,6 +99,7 @@ class Study:
         *,
         coupled: bool = False,
         groups: int | Tree | None = None,
+        ac: bool = False,
     ) -> StudyResult:
         """Simulate the market in this process, and return data frames. Raises GridAccordError.
 
@@ -106,11 +108,16 @@ class Study:
         By default, it is the scenario's key `pricing`.
         With `coupled`, the regions clear each interval as in a run. This is slower, and decides ties as a run does.
         With `groups`, they couple in a tree. Give the most members of a group, or nested lists of the regions' names.
+        With `ac`, an AC power flow checks each dispatch. If an interval fails, the error has the `result` so far.
         """
         given = named_strategies(strategies or {})
         setting = Setting(self.scenario, self.case, given, groups, rule=self._rule(pricing))
         simulation = Simulation(setting, given, coupled=coupled)
-        result = finished(simulation)
+        try:
+            result = finished(simulation, ac=ac)
+        except GridAccordError as error:
+            self._warn(simulation.warnings if error.result else ())
+            raise
         self._warn(simulation.warnings)
         self._latest = given
         return result

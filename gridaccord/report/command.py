@@ -30,6 +30,7 @@ from gridaccord.results.interval_outcome import RULES
 from gridaccord.results.production import STORE_TOTALS, production_totals
 from gridaccord.results.tables import FOLDER, read_tables
 from gridaccord.terminal import echo
+from topology.ac.check import summary_lines
 from topology.units import W_PER_MW
 
 REPORT = "report.html"
@@ -228,11 +229,8 @@ def show(verification: Verification, file: Path) -> None:
     if suspects:
         echo(f"{'suspects':<16} meters at {len(set(suspects))} buses show too little; the report lists them")
     if ac := read_ac_summary(file.parent):
-        echo(f"{'AC check':<16} {ac['verdict']}:")
-        for line in ac["findings"]:
-            echo(f"  {'found':<14} {line}")
-        for line in ac["assumptions"]:
-            echo(f"  {'guessed' if line in ac['guesses'] else 'assumed':<14} {line}")
+        for line in summary_lines(ac):
+            echo(line)
     failures = list(verification.failures)
     for failure in failures[:_FAILURES_SHOWN]:
         echo(f"error: {failure}", err=True)

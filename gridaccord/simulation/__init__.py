@@ -15,6 +15,7 @@ setting      all that a scenario fixes before the first interval
 day/         plans each day, runs its units in real time, and closes it
 incidents/   warns of shed energy, broken limits and extreme prices, with their causes
 connections  the export and import limits of connections
+ac_check     the AC check of the dispatches
 simulation   offers, clearing and payments, one interval after another
 result       the data frames of a simulation
 environment  the simulation as a PettingZoo environment

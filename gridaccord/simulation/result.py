@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from functools import cached_property, partial
 
 import numpy as np
@@ -15,10 +15,14 @@ from rich.progress import track
 from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
 from coordinator.market.voltages import Voltages
+from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold
-from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.simulation import ClearedOutcome, Simulation
 from gridaccord.simulation.zones import ZonalResult
+from gridaccord_base.errors import GridAccordError
+from topology.ac.check import COLUMNS, Rows
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.grid import INSIDE
 from topology.units import W_PER_MW
@@ -36,6 +40,20 @@ _SOLD = {
     "real_time_payments": "real_time_payment",
     "side_payments": "side_payment",
 }
+
+
+@dataclass(frozen=True, eq=False)
+class AcResult:
+    """The AC check of a simulation. The frames have the columns of a run's AC tables."""
+
+    verdict: str
+    within_limits: bool
+    findings: list[str]
+    guesses: list[str]
+    assumptions: list[str] = field(repr=False)
+    intervals: pd.DataFrame = field(repr=False)
+    buses: pd.DataFrame = field(repr=False)
+    branches: pd.DataFrame = field(repr=False)
 
 
 @dataclass(frozen=True, eq=False)
@@ -109,6 +127,8 @@ class StudyResult:
     """The MWh that did not fit into each store."""
     energy_values: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The water value of each store: what one more stored MWh is worth in the interval."""
+    ac: AcResult | None = field(repr=False, default=None)
+    """The AC check of the dispatch. This needs `simulate(ac=True)`."""
 
     @cached_property
     def price_parts(self) -> pd.DataFrame:
@@ -146,28 +166,72 @@ class _Causes:
         return pd.DataFrame(np.hstack([one[:, is_shown] for one in parts.values()]), index, columns)
 
 
-def finished(simulation: Simulation) -> StudyResult:
-    """Run all intervals of a new simulation. Raises the errors of `Simulation.step`."""
-    setting, intervals = simulation.setting, simulation.setting.market.intervals
-    found: dict[str, FloatArray] = {}
-    limits: list[tuple[int, LimitResult]] = []
-    connections: list[dict[str, tuple[int, int]]] = []
-    zonal: list[ZonalResult] = []
-    sold: list[Sold] = []
-    causes = _Causes()
-    is_quiet = len(intervals) < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
-    for number in track(range(len(intervals)), "simulating", console=Console(stderr=True), disable=is_quiet):
-        outcome = simulation.step()
-        connections.append({one.name: (one.export_w, one.import_w) for one in outcome.connection_limits})
-        limits += ((number, one) for one in outcome.cleared.limits)
-        zonal += [outcome.zonal] if outcome.zonal else []
-        sold += [outcome.sold] if outcome.sold else []
-        causes.add(outcome.cleared)
+class _History:
+    """The outcomes of the first `count` intervals, as far as the frames need them."""
+
+    def __init__(self, setting: Setting, *, ac: bool) -> None:
+        self._intervals = setting.market.intervals
+        self.count = 0
+        self.arrays: dict[str, FloatArray] = {}
+        self.limits: list[tuple[int, LimitResult]] = []
+        self.connections: list[dict[str, tuple[int, int]]] = []
+        self.zonal: list[ZonalResult] = []
+        self.sold: list[Sold] = []
+        self.causes = _Causes()
+        self._ac_check = SimulatedAcCheck(setting) if ac else None
+        self._ac_rows: list[Rows] = []
+
+    def add(self, outcome: ClearedOutcome) -> None:
+        if self._ac_check:
+            self._ac_rows.append(self._ac_check.add(self._intervals[self.count], outcome.cleared))
+        self.connections.append({limit.name: (limit.export_w, limit.import_w) for limit in outcome.connection_limits})
+        self.limits += ((self.count, limit) for limit in outcome.cleared.limits)
+        self.zonal += [outcome.zonal] if outcome.zonal else []
+        self.sold += [outcome.sold] if outcome.sold else []
+        self.causes.add(outcome.cleared)
         for key in (*_KEPT, *_OF_STORES):
             values = getattr(outcome, key)
-            if not number:
-                found[key] = np.empty((len(intervals), *np.shape(values)))
-            found[key][number] = values
+            if not self.count:
+                self.arrays[key] = np.empty((len(self._intervals), *np.shape(values)))
+            self.arrays[key][self.count] = values
+        self.count += 1
+
+    def ac_result(self, index: pd.Index) -> AcResult | None:
+        if self._ac_check is None:
+            return None
+        frames = {}
+        for table, columns in COLUMNS.items():
+            starts = index.repeat([len(rows[table]) for rows in self._ac_rows])
+            values = [row for rows in self._ac_rows for row in rows[table]]
+            frames[table.removeprefix("ac_")] = pd.DataFrame(values, starts, list(columns))
+        parts = self._ac_check.summary | frames
+        return AcResult(**{part.name: parts[part.name] for part in fields(AcResult)})
+
+
+def finished(simulation: Simulation, *, ac: bool = False) -> StudyResult:
+    """Run all intervals of a new simulation. Raises the errors of `Simulation.step`, with the `result` so far."""
+    count = len(simulation.setting.market.intervals)
+    history = _History(simulation.setting, ac=ac)
+    is_quiet = count < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
+    try:
+        for _ in track(range(count), "simulating", console=Console(stderr=True), disable=is_quiet):
+            history.add(simulation.step())
+    except GridAccordError as error:
+        if history.count:
+            error.result = _result(simulation, history)
+            error.add_note(f"The attribute `result` of this error has the first {history.count} of {count} intervals.")
+        raise
+    return _result(simulation, history)
+
+
+def _result(simulation: Simulation, history: _History) -> StudyResult:
+    setting = simulation.setting
+    intervals = setting.market.intervals[: history.count]
+    found = {key: values[: history.count] for key, values in history.arrays.items()}
+    limits = history.limits
+    connections = history.connections
+    zonal = history.zonal
+    causes = history.causes
     grid, resources = setting.market.case.grid, np.array(setting.resources, dtype=object)
     starts = pd.to_datetime([one.start_s for one in intervals], unit="s", utc=True)
     index = pd.DatetimeIndex(starts, name="interval").as_unit("us")
@@ -195,7 +259,7 @@ def finished(simulation: Simulation) -> StudyResult:
         )
         voltages = voltages.reindex(index).dropna(axis="columns", how="all")
     of_stages = {}
-    if sold:
+    if sold := history.sold:
         of_stages = {
             name: frame(np.array([getattr(one, key) for one in sold]), resources) for name, key in _SOLD.items()
         }
@@ -204,7 +268,8 @@ def finished(simulation: Simulation) -> StudyResult:
             "reserve_prices": pd.DataFrame([one.reserve_prices for one in sold], index).rename_axis(columns="product"),
         }
         for name, series in zip(("forecasts", "actuals"), setting.market.forecast_and_actual(), strict=True):
-            of_stages[name] = pd.DataFrame(series, index).rename_axis(columns="series")
+            passed = {key: values[: history.count] for key, values in series.items()}
+            of_stages[name] = pd.DataFrame(passed, index).rename_axis(columns="series")
     limited = list(dict.fromkeys(name for own in connections for name in own))
     limit_w = np.array([[own.get(name, (np.nan, np.nan)) for name in limited] for own in connections])
     export_mw, import_mw = np.moveaxis(limit_w.reshape(len(intervals), -1, 2), 2, 0) / W_PER_MW
@@ -230,6 +295,7 @@ def finished(simulation: Simulation) -> StudyResult:
         **(_zonal_frames(zonal, index, lines[: len(branches)]) if len(zonal) == len(index) else {}),
         **of_stages,
         voltages=voltages,
+        ac=history.ac_result(index),
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
 

@@ -20,6 +20,13 @@ from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.connection_limits import ConnectionLimit
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.direct.refinement import refined
+from coordinator.market.errors import (
+    CertificateError,
+    FixedPointRangeError,
+    RoundingError,
+    RoundLimitError,
+    SolverError,
+)
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
 from coordinator.node.setup.errors import ConfigurationError
@@ -240,6 +247,15 @@ class Simulation:
 
         Raises FleetError, ConfigurationError, GridError, OfferError, SolverError, RoundLimitError, CertificateError.
         """
+        time = self.setting.market.intervals[self.number].time
+        try:
+            return self._step(mark_up_per_mwh)
+        except (SolverError, RoundLimitError, CertificateError, RoundingError, FixedPointRangeError) as error:
+            if time:
+                error.args = (f"{error} (in the interval at {time.replace(' ', 'T', 1)})",)
+            raise
+
+    def _step(self, mark_up_per_mwh: FloatArray | None) -> ClearedOutcome:
         setting, timed = self.setting, self.setting.market.intervals[self.number]
         network = self._open()
         # Under zonal pricing, units offer within the zonal plan. Redispatch then follows the plan for the real grid.

@@ -18,11 +18,12 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, L
 from gridaccord.study import display
 from gridaccord.study.coupled import IntervalResult
 from gridaccord.study.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
-from gridaccord.study.output import STORE_COLUMNS, ResultFolder, claim_folder, store_records
+from gridaccord.study.output import AC_COLUMNS, STORE_COLUMNS, ResultFolder, claim_folder, store_records
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
 from gridaccord.terminal import echo
 from gridaccord_base.combinations import Option, check_combination
+from topology.ac.check import summary_lines
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
@@ -94,6 +95,7 @@ Losses = Annotated[bool, typer.Option("--losses", help="Produce the losses of li
 Voltage = Annotated[
     bool, typer.Option("--voltage", help="Keep the voltages and currents of feeders within their limits.")
 ]
+AcOption = Annotated[bool, typer.Option("--ac", help="Check the dispatch with an AC power flow of the whole grid.")]
 DayAheadOption = Annotated[
     bool,
     typer.Option(
@@ -198,6 +200,7 @@ def clear(
     look_ahead: LookAhead = LOOK_AHEAD_H,
     co2_price: Co2Price = 0.0,
     voltage: Voltage = False,
+    ac: AcOption = False,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -226,7 +229,7 @@ def clear(
     interval = interval_at(intervals, time, str(case))
     if settings.commitment:
         _progress(_COMMITTING, quiet)
-    study = Study(content, settings, intervals if settings.commitment else [interval])
+    study = Study(content, settings, intervals if settings.commitment else [interval], ac=ac)
     _progress(f"coupling {len(study.region_names)} regions", quiet)
     result = study.couple(interval)
     report = display.ClearReport(
@@ -244,9 +247,10 @@ def clear(
         else list(study.day_ahead.plan_rows(interval if interval.time else study.intervals[0])),
     )
     if as_json:
-        _print_json(display.clear_json(report, content.grid.name))
+        _print_json(display.clear_json(report, content.grid.name) | _ac_json(study))
     else:
         display.show_clear(report, content.grid.name)
+        _show_ac(study)
 
 
 def couple(
@@ -280,6 +284,7 @@ def couple(
     look_ahead: LookAhead = LOOK_AHEAD_H,
     co2_price: Co2Price = 0.0,
     voltage: Voltage = False,
+    ac: AcOption = False,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -309,7 +314,7 @@ def couple(
     documents = []
     for scenario in scenarios:
         target = output / scenario.name if output is not None and len(scenarios) > 1 else output
-        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread))
+        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread, ac))
     if as_json:
         _print_json(display.run_json(settings, documents))
 
@@ -324,6 +329,7 @@ def _run_scenario(
     plan: bool | None,
     time: str | None,
     allow_unread: bool,
+    ac: bool,
 ) -> display.Json:
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
     plan = _plans(plan, settings)
@@ -337,7 +343,7 @@ def _run_scenario(
 
     if settings.commitment:
         show_line(_COMMITTING)
-    study = Study(case, settings, intervals)
+    study = Study(case, settings, intervals, ac=ac)
     intervals = study.intervals
     show_line(
         f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"
@@ -346,6 +352,7 @@ def _run_scenario(
     show_line(display.interval_heading(study.area_labels, settings.asset))
     documents: list[display.Json] = []
     more_columns = (SOLD_COLUMNS if settings.day_ahead else {}) | (STORE_COLUMNS if study.has_stores else {})
+    more_columns |= AC_COLUMNS if ac else {}
     with ResultFolder(target, more_columns) if target is not None else nullcontext() as written:
 
         def coupled() -> Iterator[IntervalResult]:
@@ -354,7 +361,8 @@ def _run_scenario(
                 if as_json:
                     documents.append(display.interval_json(result) | {"stores": store_records(study.store_rows)})
                 if written is not None:
-                    written.add(result, {**study.sold, "stores": study.store_rows} if study.has_stores else study.sold)
+                    stores = {"stores": study.store_rows} if study.has_stores else {}
+                    written.add(result, {**study.sold, **stores, **study.ac_rows})
                 yield result
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
@@ -372,8 +380,18 @@ def _run_scenario(
             written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs)
     if not as_json:
         display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
+        _show_ac(study)
     document = display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
-    return document | {"convention": study.settings.convention}
+    return document | {"convention": study.settings.convention} | _ac_json(study)
+
+
+def _ac_json(study: Study) -> display.Json:
+    return {"ac": study.ac_check.summary} if study.ac_check else {}
+
+
+def _show_ac(study: Study) -> None:
+    for line in summary_lines(study.ac_check.summary) if study.ac_check else ():
+        echo(line)
 
 
 def convert(

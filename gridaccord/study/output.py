@@ -15,8 +15,10 @@ from types import TracebackType
 from typing import Self
 
 from gridaccord.study.coupled import IntervalResult
+from gridaccord_base.errors import GridAccordError
 from gridaccord_base.release import release
 from gridaccord_base.stamps import Format
+from topology.ac import check
 from topology.tables.text import as_text
 
 _COLUMNS: Mapping[str, str] = {
@@ -31,6 +33,7 @@ _COLUMNS: Mapping[str, str] = {
 }
 STORE_COLUMNS = {"stores": "time store bus stored_mwh spilled_mwh missing_mwh energy_value"}
 """The table of a market in which stores take part."""
+AC_COLUMNS = {table: " ".join(("time", *columns)) for table, columns in check.COLUMNS.items()}
 
 _FORMAT = Format("study")
 _Cell = str | int | float | None
@@ -52,6 +55,7 @@ class ResultFolder:
         self._files = ExitStack()
         self._started = _now()
         self._tables = list(self._columns)
+        self._count = 0
 
     def __enter__(self) -> Self:
         self._path.mkdir(parents=True, exist_ok=True)
@@ -70,11 +74,14 @@ class ResultFolder:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._files.close()
+        if isinstance(error, GridAccordError) and self._count:
+            error.args = (f"{error}; {self._path} has the {self._count} interval{'s' * (self._count > 1)} before it",)
 
     def add(self, result: IntervalResult, more: Mapping[str, Iterable[Sequence[_Cell]]] | None = None) -> None:
         """Write the results of one interval, and `more` rows for the further tables."""
         for name, rows in {**_rows(result), **(more or {})}.items():
             self._writers[name].writerows([result.interval.time, *map(_text, row)] for row in rows)
+        self._count += 1
 
     def add_table(self, name: str, columns: Sequence[str], rows: Iterable[Sequence[_Cell]]) -> None:
         """Write a table that only some studies have."""

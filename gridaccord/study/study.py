@@ -16,6 +16,7 @@ from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w
 from gridaccord.scenario.market import relaxes_minimums
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
 from gridaccord.scenario.units import rules_for
+from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.day.market_days import TOTALS
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import ClearedOutcome, Simulation
@@ -25,6 +26,7 @@ from gridaccord.study.reading import CoupledInterval, read_outcome
 from gridaccord.study.saved import SavedReport, saved_report
 from gridaccord.study.summary import commitment_note
 from gridaccord.study.true_costs import at_true_costs, lost_centrally, lost_decimals
+from topology.ac.check import Rows
 from topology.case_files import BY_AREA
 from topology.dc import Convention, build_dc_network
 from topology.grid import Case, Outages
@@ -87,7 +89,10 @@ def check_case(case: Case, intervals: Sequence[MarketInterval]) -> None:
 class Study:
     """A case divided into regions, and the simulation that couples `intervals`, or else all intervals of the case."""
 
-    def __init__(self, case: Case, settings: Settings, intervals: Sequence[MarketInterval] = ()) -> None:
+    def __init__(
+        self, case: Case, settings: Settings, intervals: Sequence[MarketInterval] = (), *, ac: bool = False
+    ) -> None:
+        self._checks_ac = ac
         self._scenario, self._names = settings.scenario(case.grid.name), shown_names(case)
         self._given = case
         self._begin(intervals or market_intervals(case, case.grid.name))
@@ -102,6 +107,8 @@ class Study:
         """With two stages: the rows of the `SOLD_COLUMNS` in the interval that was coupled last."""
         self.store_rows: list[Sequence[str | float | None]] = []
         """The rows of the `STORE_COLUMNS` in the same interval."""
+        self.ac_rows: Rows = {}
+        """With `ac`: the rows of the AC check in the same interval."""
         self._offers: list[Offer] = []
 
     @property
@@ -135,6 +142,7 @@ class Study:
     def _begin(self, intervals: Sequence[MarketInterval]) -> None:
         setting = Setting(self._scenario, self._given, intervals=(dated := [*map(_dated, intervals)]))
         self._simulation = Simulation(setting, coupled=True)
+        self.ac_check = SimulatedAcCheck(setting) if self._checks_ac else None
         self.intervals = setting.market.intervals
         self._number_at = {one.start_s: number for number, one in enumerate(self.intervals)}
         self._given_at = {one.start_s: one for one in dated}
@@ -169,6 +177,8 @@ class Study:
         named = zip(tables.names, tables.sites, outcome.book.curves(), strict=True)
         self._offers = offers = self._shown(curve.offer(name, site) for name, site, curve in named)
         self.store_rows = [*self._store_rows(outcome)]
+        if self.ac_check:
+            self.ac_rows = self.ac_check.add(self.intervals[number], outcome.cleared)
         if outcome.sold:
             interval = self.intervals[number]
             self.sold = sold_rows(self._simulation.setting, outcome.sold, outcome.power_mw)

@@ -4,6 +4,7 @@ reactive      reads the data that only an AC power flow needs, apart from a case
 circuit       the admittances of a connected part of a grid
 newton        solves a circuit, and gives the slopes of its voltages and currents
 power_flow    the voltages and flows of a grid at a dispatch
+check         the AC check of dispatches, and its verdict
 feeders       finds the parts of a grid whose limits the market can keep, and models them in integers
 feeder_flow   how far a dispatch is from the limits of a feeder, with the slopes
 feeder_rows   the linear rows that keep a feeder within its limits, pass by pass

@@ -96,7 +96,7 @@ KEY_OF_OPTION = {
     **{"look_ahead": "look_ahead_h", "time": "start", "hours": "intervals", "asset": "market.asset"},
     **{"window": "market.window_per_mwh", "round_limit": "market.round_limit"},
 }
-OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output"}
+OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output", "ac"}
 
 
 @pytest.fixture(scope="module")

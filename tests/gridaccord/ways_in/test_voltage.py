@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 import gridaccord as ga
+from coordinator.market.errors import RoundLimitError
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.sweep.sweeping import run_combination
@@ -90,3 +91,37 @@ def test_chains_refuse_a_feeder_that_changes(tmp_path, series):
         ga.GridAccordError, match=rf"while `voltage` is set.*ignore_series: \[{series.split('__')[0]}\]"
     ):
         prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
+
+
+def test_the_ac_check_of_a_study_finds_what_a_market_without_voltages_causes(tmp_path):
+    case = saved(tmp_path, demand__far=[0.002] * 2, demand_mvar__far=[0, 0.004])
+    blind = ga.Study(case).simulate(ac=True).ac
+    assert (blind.verdict, list(blind.intervals.violated_buses)) == ("NOT passed", [1, 1])
+    kept = ga.Study(case, voltage=True).simulate(ac=True)
+    checked_pu = kept.ac.buses.pivot(columns="bus", values="voltage_pu")[kept.voltages.columns]
+    assert checked_pu.to_numpy() == pytest.approx(kept.voltages.to_numpy(), abs=1e-6)
+    assert not kept.ac.buses.violated.any()
+    ran = gridaccord("couple", case, "--ac", "--json", "--output", tmp_path / "out")
+    assert ran.json["scenarios"][0]["ac"]["findings"] == blind.findings
+    written_pu = [float(row["voltage_pu"]) for row in rows(tmp_path / "out" / "ac_buses.csv")]
+    assert written_pu == pytest.approx(list(blind.buses.voltage_pu), abs=1e-6)
+    assert "NOT passed" in gridaccord("clear", case, "--ac").out
+
+
+@pytest.mark.parametrize("keys", [{}])
+def test_a_study_names_the_interval_that_fails_and_keeps_the_earlier_ones(tmp_path, keys):
+    case = saved(tmp_path, **{"available__roof-far": [0, 0.001, 0.04, 0]})
+    study = ga.Study(case, voltage=True, market={"round_limit": 2, "window_per_mwh": 1000}, **keys)
+    with pytest.raises(RoundLimitError, match=r"in the interval at \S+T02:00") as failure:
+        study.simulate(coupled=True)
+    earlier = failure.value.result
+    assert list(earlier.dispatch["roof-far"]) == [0, 0.001]
+    assert earlier.totals["production_cost"] == pytest.approx(14.9 + 14.8)
+
+
+def test_couple_says_where_the_intervals_before_a_failure_are(tmp_path):
+    case = saved(tmp_path, **{"available__roof-far": [0, 0.001, 0.04, 0]})
+    ran = gridaccord("couple", case, "--voltage", "--round-limit=2", "--output", tmp_path / "out")
+    assert "T02:00" in ran.err
+    assert "out has the 2 intervals before it" in ran.err
+    assert len(rows(tmp_path / "out" / "intervals.csv")) == 2

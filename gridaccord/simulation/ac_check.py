@@ -1,0 +1,62 @@
+"""Gives the dispatches of a simulation to the AC check."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from itertools import compress
+from typing import Any
+
+import numpy as np
+
+from coordinator.market.sites import injection_at_buses
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.simulation.clearing import Dispatch
+from gridaccord.simulation.setting import Setting
+from topology.ac import power_flow
+from topology.ac.check import COLUMNS, AcCheck, Rows, summary
+from topology.units import W_PER_MW
+
+
+class SimulatedAcCheck:
+    """The AC check of the intervals so far. It keeps only their totals."""
+
+    def __init__(self, setting: Setting) -> None:
+        """Raises GridAccordError if the reactive data is unusable."""
+        self._setting = setting
+        self._check = AcCheck(setting.market.case)
+        self._totals: list[dict[str, Any]] = []
+        self._hours: dict[datetime, float] = {}
+
+    def add(self, timed: MarketInterval, cleared: Dispatch) -> Rows:
+        """Check an interval, and return its rows."""
+        assert cleared.network is not None, "a simulation's dispatch has its network"
+        rows = self._check.rows(timed.changes, timed.demand_mw, {*cleared.network.branch_ids}, self._dispatch(cleared))
+        start = datetime.fromtimestamp(timed.start_s, UTC)
+        self._totals.append(dict(zip(COLUMNS["ac_intervals"], rows["ac_intervals"][0], strict=True), interval=start))
+        self._hours[start] = timed.hours
+        return rows
+
+    @property
+    def summary(self) -> dict[str, Any]:
+        """The verdict and the findings, as a run gives them."""
+        return summary(self._totals, self._hours, self._check.assumptions)
+
+    def _dispatch(self, cleared: Dispatch) -> power_flow.Dispatch:
+        setting = self._setting
+        grid = setting.market.case.grid
+        network = cleared.network
+        assert network is not None
+        site_w = np.bincount(setting.site, cleared.power_w, len(network.site_ids)).astype(np.int64)
+        injection_w = injection_at_buses(network, site_w).astype(np.float64)
+        np.subtract.at(injection_w, network.link_from, cleared.link_w)
+        np.add.at(injection_w, network.link_to, cleared.link_w)
+        power_mw = dict(zip(setting.tables.names, (cleared.power_w / W_PER_MW).tolist(), strict=True))
+        # The schedule of a load includes the shunt conductance of its bus.
+        demand_mw = {bus.id: -bus.shunt_mw for bus in grid.buses}
+        for name, bus in compress(zip(power_mw, setting.tables.sites, strict=True), setting.is_load):
+            demand_mw[bus] -= power_mw[name]
+        return power_flow.Dispatch(
+            dict(zip(network.bus_ids, (injection_w / W_PER_MW).tolist(), strict=True)),
+            demand_mw,
+            {unit: power_mw.get(name, 0.0) for unit, name in grid.resource_names.items()},
+        )

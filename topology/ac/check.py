@@ -1,0 +1,180 @@
+"""The AC check of dispatches: their voltages, loadings and losses in the whole grid, and a verdict.
+
+Runs and studies in memory share it. It looks beyond the limits that the market promises.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from fnmatch import fnmatchcase
+from typing import Any, NamedTuple
+
+from gridaccord_base.errors import GridAccordError
+from topology.ac.newton import NoSolutionError
+from topology.ac.power_flow import AcFlow, Dispatch, ac_flow
+from topology.account import Use, reported
+from topology.grid import Case, Grid, ReactiveData
+from topology.units import W_PER_MW
+from topology.varying import Values, is_off, varied_grid, varied_reactive
+
+_TOLERANCE, _CURRENT_TOLERANCE = 1e-4, 1e-3
+"""A voltage and a loading may exceed their limits by this much, per unit."""
+_NO_VERDICT = "no verdict, because data is missing"
+_METHOD = "ratings limit the current, taps stay fixed, and the slack or the units that hold a voltage supply the losses"
+_BESIDE_METHOD = ("autoTap*", "COD", "MODSW", "EV??", "cq?_*")
+"""Ignoring these columns is no guess: the automatic control of taps and shunts, emergency limits, and costs."""
+
+
+class _BusRow(NamedTuple):
+    bus: str
+    voltage_pu: float
+    min_voltage_pu: float
+    max_voltage_pu: float
+    supplied_mvar: float
+    violated: bool
+
+
+class _BranchRow(NamedTuple):
+    branch: str
+    from_bus: str
+    to_bus: str
+    flow_mw: float
+    flow_mvar: float
+    loss_mw: float
+    apparent_mva: float
+    loading: float | None
+    violated: bool
+
+
+_TOTALS = ("loss_mw", "lowest_voltage_pu", "highest_voltage_pu", "highest_loading")
+COLUMNS = {
+    "ac_intervals": ("converged", "problem", *_TOTALS, "violated_buses", "violated_branches"),
+    "ac_buses": _BusRow._fields,
+    "ac_branches": _BranchRow._fields,
+}
+"""The tables of the check, without the column of the interval."""
+Rows = Mapping[str, Sequence[tuple[Any, ...]]]
+"""The rows of one interval in each table."""
+
+
+class AcCheck:
+    """Checks the intervals of a case. `assumptions` has a line for each so far, and whether it is a guess."""
+
+    def __init__(self, case: Case) -> None:
+        """Raises GridAccordError if the reactive data is unusable."""
+        if case.reactive.error:
+            raise GridAccordError(case.reactive.error)
+        self._case = case
+        self.assumptions: dict[str, bool] = {}
+
+    def rows(self, values: Values, demand_mw: Mapping[str, float], closed: Container[str], dispatch: Dispatch) -> Rows:
+        """Solve an interval, given the values of its series, and its branches in service."""
+        grid = varied_grid(self._case.grid, values)
+        data = varied_reactive(self._case.reactive, values, demand_mw)
+        self.assumptions = self.assumptions or _assumptions(self._case, data)
+        switched = replace(
+            grid,
+            branches=tuple(replace(branch, in_service=branch.id in closed) for branch in grid.branches),
+            resources=tuple(unit for unit in grid.resources if not is_off(unit.id, values)),
+        )
+        try:
+            flow = ac_flow(switched, data, dispatch, lambda guess: self.assumptions.setdefault(guess, True))
+        except NoSolutionError as error:
+            return {"ac_intervals": [(False, str(error), *[None] * 6)], "ac_buses": [], "ac_branches": []}
+        buses = list(_bus_rows(data, flow))
+        branches = list(_branch_rows(grid, flow))
+        return {"ac_intervals": [(True, None, *_totals(buses, branches))], "ac_buses": buses, "ac_branches": branches}
+
+
+def summary(
+    checked: Sequence[Mapping[str, Any]], hours: Mapping[datetime, float], assumptions: Mapping[str, bool]
+) -> dict[str, Any]:
+    """Return the verdict, the totals and the findings in words, given the rows of `ac_intervals`."""
+    solved = [row for row in checked if row["converged"] and row["interval"] in hours]
+    failed = [row for row in checked if not row["converged"]]
+    loss_mwh = sum(row["loss_mw"] * hours[row["interval"]] for row in solved) if solved else None
+    known = {name: [row[name] for row in checked if row[name] is not None] for name in _TOTALS}
+    low = min(known["lowest_voltage_pu"], default=None)
+    high = max(known["highest_voltage_pu"], default=None)
+    loading = max(known["highest_loading"], default=None)
+    outside, overloaded = (sum(row[name] > 0 for row in solved) for name in ("violated_buses", "violated_branches"))
+    findings = [f"the power flow converged in {len(solved)} of {len(hours)} intervals"]
+    if failed:
+        findings.append(
+            f"it did NOT converge in {len(failed)}, first at {failed[0]['interval']:%Y-%m-%d %H:%M} UTC"
+            f" ({failed[0]['problem']}): the grid may be unable to carry this dispatch, or reactive data is wrong"
+        )
+    if len(hours) > len(checked):
+        findings.append(f"not checked in {len(hours) - len(checked)}; repeat `report --ac` when the run has ended")
+    if low is not None:
+        findings.append(f"voltages of {low:.3f} to {high:.3f} pu; outside their limits in {outside} of {len(solved)}")
+    if loading is not None:
+        findings.append(f"loadings up to {100 * loading:.1f} %; above a rating in {overloaded} of {len(solved)}")
+    if solved:
+        findings.append(f"losses of {loss_mwh:z,.3f} MWh{' in the intervals that converged' if failed else ''}")
+    guesses = [line for line, is_guess in assumptions.items() if is_guess]
+    is_clean = 0 < len(solved) == len(hours) and not outside and not overloaded
+    return {
+        "within_limits": is_clean and not guesses,
+        "verdict": _NO_VERDICT if is_clean and guesses else "within all limits" if is_clean else "NOT passed",
+        "guesses": guesses,
+        "converged": len(solved),
+        "not_converged": len(failed),
+        "loss_mwh": loss_mwh,
+        "lowest_voltage_pu": low,
+        "highest_voltage_pu": high,
+        "highest_loading": loading,
+        "findings": findings,
+        "assumptions": list(assumptions),
+    }
+
+
+def _assumptions(case: Case, data: ReactiveData) -> dict[str, bool]:
+    """Return what the case leaves open, and whether each line is a guess."""
+    ignored = [entry for entry in case.account if entry.use is Use.AC_ONLY]
+    harmless = [entry for entry in ignored if any(fnmatchcase(entry.part, pattern) for pattern in _BESIDE_METHOD)]
+    guesses = [*data.guesses(case.grid), *reported([one for one in ignored if one not in harmless], (Use.AC_ONLY,))]
+    others = [*data.assumptions(case.grid), *reported(harmless, (Use.AC_ONLY,)), _METHOD]
+    return {line: line in guesses for line in (*guesses, *others)}
+
+
+def _bus_rows(data: ReactiveData, flow: AcFlow) -> Iterator[_BusRow]:
+    for bus, phasor in flow.voltage_pu.items():
+        low, high = data.bus(bus).min_voltage_pu, data.bus(bus).max_voltage_pu
+        is_within = low - _TOLERANCE <= abs(phasor) <= high + _TOLERANCE
+        yield _BusRow(bus, abs(phasor), low, high, flow.supplied_mvar[bus], not is_within)
+
+
+def _branch_rows(grid: Grid, flow: AcFlow) -> Iterator[_BranchRow]:
+    for one in grid.branches:
+        if one.id in flow.entering_mva:
+            near, far = flow.entering_mva[one.id]
+            rating_mva = (one.reverse if one.reverse and near.real < 0 else one.ratings).normal_mw
+            mva = max(abs(near), abs(far))
+            current_mva = max(abs(near / flow.voltage_pu[one.from_bus]), abs(far / flow.voltage_pu[one.to_bus]))
+            loading = current_mva / rating_mva if rating_mva else None
+            violated = rating_mva is not None and current_mva > rating_mva * (1 + _CURRENT_TOLERANCE) + 1 / W_PER_MW
+            ends = one.id, one.from_bus, one.to_bus
+            yield _BranchRow(*ends, near.real, near.imag, (near + far).real, mva, loading, violated)
+
+
+def _totals(buses: list[_BusRow], branches: list[_BranchRow]) -> tuple[float | None, ...]:
+    return (
+        sum(row.loss_mw for row in branches),
+        min((row.voltage_pu for row in buses), default=None),
+        max((row.voltage_pu for row in buses), default=None),
+        max((row.loading for row in branches if row.loading is not None), default=None),
+        sum(row.violated for row in buses),
+        sum(row.violated for row in branches),
+    )
+
+
+def summary_lines(checked: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a `summary` as lines for a terminal."""
+    yield f"{'AC check':<16} {checked['verdict']}:"
+    for line in checked["findings"]:
+        yield f"  {'found':<14} {line}"
+    for line in checked["assumptions"]:
+        yield f"  {'guessed' if line in checked['guesses'] else 'assumed':<14} {line}"
