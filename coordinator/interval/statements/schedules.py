@@ -110,11 +110,16 @@ class Offers(Record):
 
 @dataclass(frozen=True, slots=True)
 class Scheduled(Record):
-    """A resource's schedule: its net injection, and the price at its bus."""
+    """A resource's schedule: its net injection, and the price at its bus.
 
+    `reactive_var` is its injection of reactive power, if the market has chosen that within a range.
+    """
+
+    ADDED: ClassVar[int] = 1
     resource: str
     power_w: Int64
     price: Int64
+    reactive_var: Int64 | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -298,17 +303,21 @@ class Setpoint(Record):
     hashes of other instructions. Without the salt, the recipient could discover those instructions by hashing guesses.
     """
 
+    ADDED: ClassVar[int] = 1
     interval: Interval
     resource: str
     power_w: Int64
     price: Int64
     salt: Salt
+    reactive_var: Int64 | None = None
 
 
 def setpoints(interval: Interval, rows: Iterable[Scheduled], secret: bytes) -> list[bytes]:
     """Return the encoded instructions of a schedule, in row order. `secret` is the secret of the region's chain."""
     salts = ((row, salt_of(secret, interval.encode() + row.resource.encode())) for row in rows)
-    return [Setpoint(interval, row.resource, row.power_w, row.price, salt).encode() for row, salt in salts]
+    return [
+        Setpoint(interval, row.resource, row.power_w, row.price, salt, row.reactive_var).encode() for row, salt in salts
+    ]
 
 
 @dataclass(frozen=True, slots=True)

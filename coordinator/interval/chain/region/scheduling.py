@@ -63,6 +63,9 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     spread = 0 if books.is_suspended(interval) else books.parameters.imbalance_spread
     if schedule.voltages is not None and not books.applies(Rule.VOLTAGES_IN_SCHEDULES, interval):
         raise DecodeError(f"a schedule with voltages needs protocol version {Rule.VOLTAGES_IN_SCHEDULES.since}")
+    has_reactive = any(row.reactive_var is not None for row in (*schedule.rows, *schedule.unoffered))
+    if has_reactive and not books.applies(Rule.REACTIVE_SETPOINTS, interval):
+        raise DecodeError(f"reactive set points need protocol version {Rule.REACTIVE_SETPOINTS.since}")
     if schedule.limits is not None:
         _check_limits(books, interval, schedule.limits)
     _add_unoffered(books, interval, schedule.unoffered, spread)
