@@ -42,7 +42,7 @@ const Proof = (() => {
     + " notice:u4 baseline:u4 noticed:u8 bus:t from_bus:t payer_region:t payee_region:t currency:t ended:u8 _:8 owed:i16 _:8 problem:t";
   const READING = "_:16 meter:t start:i8 duration:u4 version:u4 _:8 register:i8";
   const INVOICE = "number:u4 supplier:t customer:t month:t start:u8 until:u8 issued:u8 _:8 cancels:u4 replaces:u4 sender:t currency:t"
-    + " zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8,+t,+o,+u8,+u8,+u1,+u4] days:[i8,i8,i8,i8,u1]"
+    + " zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8,+t,+ou4,+u8,+u8,+u1,+u4] days:[i8,i8,i8,i8,u1]"
     + " taxes:+[u4,i8,i8] registers:+[t,i8,i8,i8,i8] paid:+i8";
   const ACCOUNT = "balance:i8 limit:i8", MATCHED = "used:i16 claimed:i16", REGION = "interval_region/";
 
@@ -54,7 +54,7 @@ const Proof = (() => {
         for (let left = read("u4"); left > 0n; left--) items.push(readAll(kind.slice(1, -1).split(",")));
         return items;
       }
-      if (kind === "o") return read("u1") ? read("u4") : null;
+      if (kind[0] === "o") return read("u1") ? read(kind.slice(1)) : null;
       if (kind === "y") return read(String(read("u2")));
       if (kind === "t") return utf8(read("y"));
       const size = Number(kind.replace(/^[ui]/, "")), bytes = data.subarray(at, (at += size));
@@ -499,9 +499,10 @@ const Proof = (() => {
         return `meter ${meter} showed a series of ${series.length} from ${register(ends[0])} to ${register(ends[1])}`;
       },
       instruction(resource, when) {
-        const one = leaf("dispatch", 16, "start:u8 duration:u4 run:u4 resource:t power:i8 _:24");
+        const one = leaf("dispatch", 16, "start:u8 duration:u4 run:u4 resource:t power:i8 _:24 reactive:+oi8");
         need(one.resource === resource && one.start === startOf(when) && one.run === 1n, "subject: another instruction");
-        return `${resource} was instructed to ${one.power < 0n ? "withdraw" : "inject"} ${decimal(one.power)} MW ${during(one.start, one.duration)}`;
+        const reactive = one.reactive === null ? "" : ` and ${one.reactive < 0n ? "absorb" : "supply"} ${decimal(one.reactive)} Mvar`;
+        return `${resource} was instructed to ${one.power < 0n ? "withdraw" : "inject"} ${decimal(one.power)} MW${reactive} ${during(one.start, one.duration)}`;
       },
     };
   }

@@ -33,7 +33,7 @@ FILE = {"format": str, "statement": str, "kind": str, "subject": [str], "finalit
 CHECKPOINT = r"gridaccord/([0-9a-f]{64}) \d+ \S{44} validators ([0-9a-f]{64}) in epoch (\d{1,19}) at (\S{20})"
 
 # Records. A type is a code of `struct`; t is text, y is bytes, W has 128 bits, and [...] is a list of such items.
-# o is an optional I. + marks a field that a later release has added, and that a record may leave out.
+# o makes a type optional. + marks a field that a later release has added, and that a record may leave out.
 WITH_ADDED = b"\xff\xff\xffadded"
 HEADER = "version:H chain:32s epoch:Q height:Q time_ms:Q _:64s state:32s receipts:32s history:32s validators:32s"
 HEADER += " next_validators:32s _:32s"
@@ -45,7 +45,7 @@ CONTRACT += " payer_deposit:q payee_deposit:q notice:I baseline:I noticed:Q bus:
 CONTRACT += " payee_region:t currency:t ended:Q _:32s _:t"
 READING = "_:16s meter:t start:q duration:I version:I _:q register:q"
 INVOICE = "number:I supplier:t customer:t month:t start:Q until:Q issued:Q _:Q cancels:I replaces:I sender:t currency:t"
-INVOICE += " zone:t vat_ppm:I vat:q total:q lines:[B,t,t,t,q,q,q,q,+t,+o,+Q,+Q,+?,+I] days:[q,q,q,q,?]"
+INVOICE += " zone:t vat_ppm:I vat:q total:q lines:[B,t,t,t,q,q,q,q,+t,+oI,+Q,+Q,+?,+I] days:[q,q,q,q,?]"
 INVOICE += " taxes:+[I,q,q] registers:+[t,q,q,q,q] paid:+q"
 REGION = b"interval_region/"
 ITEMS = {1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid"}
@@ -99,8 +99,8 @@ def record(data: bytes, layout: str) -> Any:
         nonlocal at
         if kind[0] == "[":
             return [read_all(kind[1:-1].split(",")) for _ in range(read("I"))]
-        if kind == "o":
-            return read("I") if read("?") else None
+        if kind[0] == "o":
+            return read(kind[1:]) if read("?") else None
         if kind in ("t", "y"):
             value = read(f"{read('H')}s")
             return value.decode() if kind == "t" else value
@@ -560,9 +560,11 @@ def about_receipt(kind: str, subject: list[str], outcome: Any, header: Any) -> s
             return f"{about}, was carried out"
         case "instruction", resource, when:
             need(events.get("dispatch", b"")[16:48] == root, "content: its path does not lead to the receipt's root")
-            one = record(outcome.content, "start:Q duration:I run:I resource:t power:q _:24s")
+            one = record(outcome.content, "start:Q duration:I run:I resource:t power:q _:24s reactive:+oq")
             need((one.resource, one.start, one.run) == (resource, start_of(when), 1), "subject: another instruction")
             power = f"{'withdraw' if one.power < 0 else 'inject'} {decimal(one.power)} MW"
+            if one.reactive is not None:
+                power += f" and {'absorb' if one.reactive < 0 else 'supply'} {decimal(one.reactive)} Mvar"
             return f"{resource} was instructed to {power} {during(one.start, one.duration)}"
         case "reading", meter, when:
             need(events.get("readings_committed") == root, "content: its path does not lead to the receipt's root")

@@ -320,7 +320,10 @@ def _instruction(shown: Shown, resource: str, time: str) -> str:
     if setpoint.resource != resource or setpoint.interval != _interval(setpoint.interval.duration_s, time):
         raise InvalidProof("subject: the instruction is for a different resource or interval")
     verb = "withdraw" if setpoint.power_w < 0 else "inject"
-    return f"{resource} was instructed to {verb} {decimal(setpoint.power_w)} MW {during(setpoint.interval)}"
+    power = f"{verb} {decimal(setpoint.power_w)} MW"
+    if setpoint.reactive_var is not None:
+        power += f" and {'absorb' if setpoint.reactive_var < 0 else 'supply'} {decimal(setpoint.reactive_var)} Mvar"
+    return f"{resource} was instructed to {power} {during(setpoint.interval)}"
 
 
 def _find_instruction(store: Store, resource: str, time: str) -> Found:
