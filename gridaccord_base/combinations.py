@@ -33,7 +33,6 @@ class Option(StrEnum):
     LOAD_PROFILE = "`load_profile`"
     SERIES = "a case with series"
     CARRIERS = "several carriers"
-    VOLTAGE = "`voltage`"
     MESHED_VOLTAGE = "`voltage` in a meshed region"
     GROUPS = "`groups`"
     SECURITY = "`security`"
@@ -74,7 +73,6 @@ REFUSALS = (
     Refusal(Option.KEPT_MINIMUMS, _STAGES, _BOTH_DECIDE),
     Refusal(Option.RELAXED_MINIMUMS, _STAGES, _BOTH_DECIDE),
     Refusal(Option.SAVED, (*_STAGES, Option.RELAXED_MINIMUMS), _BOTH_DECIDE),
-    Refusal(Option.VOLTAGE, _STAGES, "the day-ahead stage knows no voltages"),
     Refusal(Option.MANY_SEGMENTS, (*_STAGES, Option.CHAINS), "their offers have no more steps", "give fewer"),
     Refusal(
         Option.CO2_PRICE,

@@ -21,13 +21,15 @@ from coordinator.commitment.pricing.last_resort import missed_intervals, with_la
 from coordinator.commitment.pricing.refinement import Focus, Refinement, refine, with_focus
 from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
 from coordinator.commitment.pricing.step import bids_of, price_day
-from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, rehearsal, rehearse
+from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, extreme_rehearsal, rehearsal, rehearse
+from coordinator.commitment.rehearsal.feeder_limits import FeederLimits
 from coordinator.commitment.reserves import check_reserves
 from coordinator.commitment.turn import MessageError, dispatch_again, read_disclosures, required_reserve_w, take_turn
 from coordinator.commitment.unit_rows import can_follow, check_possible, is_possible
 from coordinator.consensus.errors import DecodeError
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules
+from topology.dc import Feeder
 
 MOST_REHEARSALS = 6
 _ROUNDING_W = 2000
@@ -88,18 +90,27 @@ def region_stage(
     if day.reserves:
         check_reserves(day.reserves, {*day.site_of, *bids_of(day)}, day.assets.count, rules)
     day, known = _with_possible_ahead(day, rules), KnownGrid()
-    known.learn((yield rehearsal(day, None)))
+    rehearsed = yield rehearsal(day, None)
+    known.learn(rehearsed)
+    if has_feeders := any(rehearsed[0].public.states_rows):
+        yield from _explore_feeders(day, rehearsed[0].grid.network.feeders, known.feeders, rules)
     messages = yield disclose(day, known.networks, known.states)
     disclosures = read_disclosures(messages, day.region, rules)
     turn = yield from _turns(day.region, order, messages, disclosures, None, rules, say, is_plain)
     for _ in range(MOST_REHEARSALS - 1):
         known.learn((yield rehearsal(day, own_plan(day, turn.encode()))))
+        has_new_tangents = has_feeders and known.feeders.receive(
+            (yield known.feeders.message(day.horizon)), day.horizon
+        )
         messages = yield disclose(day, known.networks, known.states)
         earlier, disclosures = disclosures, read_disclosures(messages, day.region, rules)
-        if is_settled := _is_as_expected(earlier, disclosures):
+        if is_settled := not has_new_tangents and _is_as_expected(earlier, disclosures):
             break
         before, leader = turn, order[0]
-        heard = yield dispatch_again(leader, messages, turn.encode(), rules) if day.region == leader else b""
+        said = b""
+        if day.region == leader:
+            said = dispatch_again(leader, messages, turn.encode(), rules, has_new_steps=has_new_tangents)
+        heard = yield said
         turn = _checked_turn(leader, heard[leader], disclosures, before, may_decide=False)
         if turn.missing_w > before.missing_w or turn.cost_micro - before.cost_micro > _NOTABLE_RISE * abs(
             before.cost_micro
@@ -135,6 +146,23 @@ def region_stage(
         priced = replace(priced, loss_flows=tuple(flows))
     turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
     return planned._replace(plan=with_positions(planned.plan, priced.positions), turn=turn, priced=priced)
+
+
+def _explore_feeders(
+    day: RegionDay, feeders: Sequence[Feeder], limits: FeederLimits, rules: MarketRules
+) -> Generator[Rehearsal | bytes, Any, None]:
+    """Find how far the stores in feeders can charge and discharge in each interval, and exchange the first news.
+
+    Otherwise each plan would move the stores to the next intervals that have no rows yet.
+    """
+    inside = {bus for feeder in feeders for bus in feeder.bus_ids[1:]}
+    stores = {store.name for store in day.assets.stores if day.site_of[store.name] in inside}
+    if any((yield b"stores" if stores else b"").values()):
+        for price in (rules.price_cap_micro_per_mwh, rules.price_floor_micro_per_mwh):
+            for number, rehearsed in enumerate((yield extreme_rehearsal(day, stores, price // 2))):
+                if rehearsed.voltages is not None:
+                    limits.learn_extreme(number, rehearsed.voltages, len(rehearsed.loss_w))
+    limits.receive((yield limits.message(day.horizon)), day.horizon)
 
 
 def _with_possible_ahead(day: RegionDay, rules: MarketRules) -> RegionDay:
@@ -251,8 +279,11 @@ def plan_day(
         if planned:
             return Stage(planned, bytes_sent)
         if isinstance(said[0], Rehearsal):
-            rehearsals += 1
-            say(f"rehearsal {rehearsals} of at most {MOST_REHEARSALS}")
+            if said[0].is_extreme:
+                say("finding the limits of stores in feeders")
+            else:
+                rehearsals += 1
+                say(f"rehearsal {rehearsals} of at most {MOST_REHEARSALS}")
             replies = rehearse(sessions, said)
         elif isinstance(said[0], Refinement):
             say("refining the steps of quadratic costs")

@@ -103,7 +103,7 @@ def dispatch_again(
 ) -> bytes:
     """Return a turn with the same decisions of all regions, and plans that fit newer disclosures.
 
-    New limits leave a bound true, but other losses or steps need a new one.
+    New limits leave a bound true, but other losses, steps or tangents of feeders need a new one.
     """
     disclosures, before = read_disclosures(messages, region, rules), Turn.decode(previous)
     bound_micro = before.bound_micro

@@ -28,7 +28,7 @@ from gridaccord.scenario.day_ahead.stores import beginning_at, with_reachable_li
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from topology.case_files import read_case
-from topology.dc import DcNetwork
+from topology.dc import DcNetwork, Feeder
 from topology.grid import Case, Grid
 from topology.validation import counted
 from topology.varying import Emissions, Values, of_network
@@ -119,12 +119,24 @@ def read_priced_case(path: Path, co2_price: float, *, allow_unread: bool) -> Cas
 
 @dataclass(frozen=True, slots=True)
 class _RegionMarket(ScenarioMarket):
-    """A forecast of the region alone needs no lines, because it has the region's `network`."""
+    """A forecast of the region alone needs no lines, because it has the region's `network`.
+
+    A forecast of the whole grid gets the region's `feeders`, as far as it has their buses and lines.
+    """
 
     network: DcNetwork | None = None
+    feeders: tuple[Feeder, ...] = ()
 
     def network_of(self, grid: Grid) -> DcNetwork:
-        return self.network or ScenarioMarket.network_of(self, grid)
+        if self.network is not None:
+            return self.network
+        whole = ScenarioMarket.network_of(self, grid)
+        feeders = tuple(
+            feeder
+            for feeder in self.feeders
+            if {*feeder.bus_ids} <= {*whole.bus_ids} and {*feeder.branch_ids} <= {*whole.branch_ids}
+        )
+        return replace(whole, feeders=feeders) if feeders else whole
 
     def book(self, number: int) -> OfferBook:
         if self.network is None:
@@ -244,6 +256,7 @@ def _market(
         is_priced=forecast.is_priced,
         refilled=refilled,
         network=known.grid.network if {*region_of_bus} == {region} else None,
+        feeders=known.grid.network.feeders,
     )
 
 

@@ -512,7 +512,6 @@ def _check_keys(scenario: Scenario, on_chains: bool) -> None:
         Option.COMMITMENT: scenario.commitment,
         Option.DAY_AHEAD: scenario.day_ahead,
         Option.MANY_SEGMENTS: (scenario.segments or 0) > STEPS_MAX,
-        Option.VOLTAGE: scenario.voltage,
         # A simulation can replace the scenario's rule, so it checks its own.
         Option.OTHER_PRICING: on_chains and scenario.pricing != "nodal",
         Option.MIN_MARGIN: scenario.min_margin != DEFAULT_MIN_MARGIN,

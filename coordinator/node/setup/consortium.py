@@ -92,7 +92,6 @@ from coordinator.node.setup.roles import (
 )
 from coordinator.node.setup.sections.day_ahead import DayAheadSettings
 from coordinator.node.setup.sections.tree import public_tree, tree_sections
-from gridaccord_base.combinations import Option, check_combination
 
 
 class AssetSettings(Strict):
@@ -247,8 +246,6 @@ def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
     regions = [chain.name for chain in consortium.chains if chain.role is ChainRole.REGION]
     if not regions:
         raise ConfigurationError("intervals: there are no regions; give one chain `role: hub`, others `role: region`")
-    used = {Option.VOLTAGE: consortium.intervals.voltage, Option.DAY_AHEAD: consortium.day_ahead is not None}
-    check_combination(ConfigurationError, used, {Option.VOLTAGE: "`intervals.voltage`"})
     return cut_grid(consortium.intervals, base, regions, consortium.organizations[0].name)
 
 

@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.pricing.settlement import worth_of_part
+from coordinator.commitment.rehearsal.feeder_limits import FeederNews
 from coordinator.commitment.turn import MessageError
 from coordinator.day_ahead.stand_ins import Trade
 from coordinator.day_ahead.talking import Outcome, talk
@@ -18,13 +20,14 @@ from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
+from gridaccord import Study
 from gridaccord.runner.day_ahead import make_plans
 from gridaccord.scenario.day_ahead.look_ahead import looking_ahead
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import read_scenario
 from tests.coordinator.day_ahead.support import scenario_file
+from tests.support.feeders import feeder_case, sunny_lane
 from topology.case_files import read_case
-from topology.dc import build_dc_network
 from topology.regions import cut_network
 
 GARBAGE = b"\x00\x00\x00\x04" + b"\x00\x00\x00\x01\xff" * 4
@@ -50,7 +53,7 @@ def talked(
     With `trades`, only these regions join, and they expect these.
     """
     grid, rules = given.case.grid, MarketRules()
-    cut = cut_network(build_dc_network(grid), tuple(given.region_of_site[bus.id] for bus in grid.buses))
+    cut = cut_network(given.network_of(grid), tuple(given.region_of_site[bus.id] for bus in grid.buses))
     secrets = {one.name: one.name.encode().ljust(32) for one in cut.regions}
     equivalents = [RegionAgent(one, rules, secrets[one.name]).boundary_equivalent() for one in cut.regions]
     public, days = PublicNetwork(cut.interconnection, equivalents), given.region_days(0, len(given.intervals))
@@ -139,3 +142,23 @@ def test_regions_look_as_far_ahead_as_all_of_them_can(tmp_path: Path) -> None:
     turn, (gas,) = outcomes["east"].planned.turn, outcomes["east"].planned.plan.units
     assert gas.on == (False, True)
     assert 0.99 * turn.cost_micro < turn.bound_micro <= turn.cost_micro
+
+
+def lane_market() -> ScenarioMarket:
+    study = Study(feeder_case(sunny_lane()), hours=2, voltage=True, day_ahead=True)
+    return market_of(study.scenario, study.case, with_plans=False).ahead
+
+
+def test_a_feeder_sells_what_its_voltage_allows_and_keeps_the_rent() -> None:
+    priced = talked(lane_market())["lane"].planned.priced
+    sold_w = {position.name: position.power_w[0] for position in priced.positions}
+    assert sold_w["unit-roof-far"] == pytest.approx(26_512, abs=20), "as in PYPOWER's power flow"
+    worth = worth_of_part(priced.terms, priced.terms.parts[priced.terms.regions.index("lane")], 0)
+    assert worth == pytest.approx(sum(sold_w.values()) * 100e6, rel=1e-3), "the price at the head is 100"
+
+
+def test_a_region_is_left_out_if_its_feeders_have_rows_for_another_day() -> None:
+    def spoil(number: int, region: str, said: bytes) -> bytes:
+        return FeederNews((1,), False).encode() if region == "lane" and said.startswith(FeederNews.MAGIC) else said
+
+    assert "in each of 2 intervals" in talked(lane_market(), spoil)["town"].left_out["lane"]

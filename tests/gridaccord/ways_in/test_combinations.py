@@ -39,7 +39,6 @@ KEYS = {
     Option.LOAD_PROFILE: {"load_profile": {"start": hour(0), "factors": [1]}},
     Option.SERIES: {},
     Option.CARRIERS: {"case": CARRIERS},
-    Option.VOLTAGE: {"voltage": True},
     Option.MESHED_VOLTAGE: {"voltage": True},
     Option.GROUPS: {"groups": 2},
     Option.SECURITY: {"security": "n-1"},
@@ -59,7 +58,6 @@ FLAGS = {
     Option.RELAXED_MINIMUMS: "--relax-minimum",
     Option.SAVED: "--saved",
     Option.MANY_SEGMENTS: f"--segments={STEPS_MAX + 1}",
-    Option.VOLTAGE: "--voltage",
     Option.MESHED_VOLTAGE: "--voltage",
     Option.GROUPS: "--group-size=2",
     Option.SECURITY: "--security=n-1",
@@ -124,7 +122,7 @@ def test_a_command_refuses_a_pair(refusal, options):
 
 
 def test_an_error_names_the_options_that_the_user_gave():
-    with pytest.raises(ga.GridAccordError, match="`voltage` does not work with `day_ahead`"):
-        ga.Study(RING, voltage=True, day_ahead=True).simulate()
+    with pytest.raises(ga.GridAccordError, match="`minimums: kept` does not work with `day_ahead`"):
+        ga.Study(RING, minimums="kept", day_ahead=True).simulate()
     assert "--look-ahead needs --commitment" in gridaccord("clear", RING, "--look-ahead=0").err
     assert Option.MANY_SEGMENTS.endswith(f" {STEPS_MAX}")

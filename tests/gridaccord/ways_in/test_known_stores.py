@@ -206,9 +206,15 @@ class Tripling(ga.Strategy):
 
 
 @pytest.mark.parametrize(
-    "strategies", [[], pytest.param([{"units": ["grid"], "class": Tripling()}], marks=pytest.mark.slow)]
+    "keys",
+    [
+        {},
+        pytest.param({"strategies": [{"units": ["grid"], "class": Tripling()}]}, marks=pytest.mark.slow),
+        pytest.param({"commitment": True}, marks=pytest.mark.slow),
+        pytest.param({"day_ahead": True}, marks=pytest.mark.slow),
+    ],
 )
-def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, strategies):
+def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, keys):
     houses = [f"h{number}" for number in range(1, 13)]
     (tmp_path / "ac").mkdir()
     for name, table in street(houses).items():
@@ -216,7 +222,7 @@ def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, strategies):
         table.to_csv(tmp_path / f"{name}.csv", index=name != "system", index_label=label)
     car = {"power_mw": 0.011, "energy_mwh": 0.06, "used_mwh": 0.055, "arrives": 17, "leaves": 6}
     vehicles = [{"name": house, "bus": house, **car} for house in houses]
-    result = served(tmp_path, voltage=True, vehicles=vehicles, strategies=strategies)
+    result = served(tmp_path, voltage=True, vehicles=vehicles, **keys)
     assert result.prices.max().max() < 500
     assert result.stored.iloc[-2].tolist() == pytest.approx([0.055] * 12, abs=3 * SLACK_MW)
     assert result.voltages.min().min() == pytest.approx(0.95, abs=0.001)

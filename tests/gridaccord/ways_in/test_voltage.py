@@ -70,8 +70,6 @@ def test_perfect_foresight_lets_a_battery_relieve_the_voltage(tmp_path):
     ("grid", "keys", "problem"),
     [
         (sunny_lane(voltage=ReactiveData()), {}, "voltage: no part of the grid hangs on a single bus"),
-        (sunny_lane(), {"commitment": True}, "`voltage`.* the day-ahead stage knows no voltages"),
-        (sunny_lane(), {"day_ahead": True}, "`voltage`.* the day-ahead stage knows no voltages"),
         (
             sunny_lane(buses=tuple(replace(bus, area=bus.id) for bus in sunny_lane().buses)),
             {},
@@ -108,7 +106,7 @@ def test_the_ac_check_of_a_study_finds_what_a_market_without_voltages_causes(tmp
     assert "NOT passed" in gridaccord("clear", case, "--ac").out
 
 
-@pytest.mark.parametrize("keys", [{}])
+@pytest.mark.parametrize("keys", [{}, {"day_ahead": True}])
 def test_a_study_names_the_interval_that_fails_and_keeps_the_earlier_ones(tmp_path, keys):
     case = saved(tmp_path, **{"available__roof-far": [0, 0.001, 0.04, 0]})
     study = ga.Study(case, voltage=True, market={"round_limit": 2, "window_per_mwh": 1000}, **keys)

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache, cached_property, lru_cache
-from itertools import product
+from itertools import compress, product
 from typing import NamedTuple
 
 import numpy as np
@@ -14,6 +14,7 @@ import numpy as np
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.pricing.certificate import TOLERANCE_PRICE
 from coordinator.commitment.pricing.result import Priced
+from coordinator.commitment.rehearsal.feeder_limits import FEEDER_ROW
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.statements.grids import GridChange, changes_at
@@ -66,6 +67,13 @@ class _TrueGrid:
     def _outages(self) -> OutageFactors:
         return OutageFactors.of(self._network)
 
+    @cached_property
+    def _in_feeders(self) -> set[str]:
+        """The buses below the heads of feeders, and the converters at these."""
+        network = self._network
+        is_inside = np.isin(network.bus_ids, [bus for feeder in network.feeders for bus in feeder.bus_ids[1:]])
+        return {*compress(network.site_ids, values_at_sites(network, is_inside.astype(np.float64)))}
+
     def _named(self, name: str) -> _Row | None:
         """Return the limit that has this name in the coupling, if there is one."""
         network, text = self._network, name.removeprefix("branch/")
@@ -100,12 +108,13 @@ class _TrueGrid:
         network, cleared = self._network, results[0].terms.intervals[number]
         stated, price = results[0].terms.networks[cleared.network], np.zeros(len(self._site))
         loss_flows_w = self._loss_flows_w(results, number)
+        limited: set[str] = set()
         for bounds, shadow in [*zip(stated.rows, cleared.row_prices, strict=True)][stated.balances :]:
             if not shadow:
                 continue
-            if network.feeders and bounds.name.startswith("stated/"):
-                yield "day-ahead prices and flows in intervals in which a limit of a feeder has a price"
-                return
+            if network.feeders and bounds.name.startswith(FEEDER_ROW):
+                limited.add(bounds.name.removeprefix(FEEDER_ROW).rpartition("/")[0])
+                continue
             if network.resistance is not None and bounds.name.startswith(LOSS_ROW):
                 slopes = network.resistance * _PER_RESISTANCE * loss_flows_w.get(bounds.name, 0)
                 price += shadow * self._sum(dict(zip(network.branch_ids, slopes, strict=True)))[0]
@@ -121,13 +130,20 @@ class _TrueGrid:
         if unknown := [(name, site, "the grid has no such site") for name, site, _ in given if site not in self._site]:
             yield from unknown
             return
+        unchecked = {
+            self._site[site]: lmp for region, site, lmp in given if region in limited and site in self._in_feeders
+        }
+        if unchecked:
+            yield "day-ahead prices inside feeders, in intervals in which a voltage or a current has a price"
         # The factors of regions have other reference buses, which adds one constant in each AC component.
         rest, energy = np.full(len(price), np.nan), np.zeros(network.bus_count)
         rest[[self._site[site] for _, site, _ in given]] = [own for *_, own in given]
+        rest[[*unchecked]] = np.nan
         rest = (rest - price)[: network.bus_count]
         for component in np.unique(network.components[~np.isnan(rest)]):
             energy[network.components == component] = np.nanmedian(rest[network.components == component])
         price += values_at_sites(network, energy)
+        price[[*unchecked]] = [*unchecked.values()]
         allowed = TOLERANCE_PRICE + _RELATIVE * sum(map(abs, cleared.row_prices))
         for region, site, own in given:
             if not abs(own - (true := price.item(self._site[site]))) <= allowed:

@@ -103,7 +103,6 @@ CONTRACT = {
         ({"intervals": {"fallback": "held"}}, "does not work with `fallback: held`"),
         ({"intervals": {"security": "n-1"}}, "does not work with `security`"),
         ({"day_ahead": {}}, "`groups` does not work with `day_ahead`"),
-        ({"day_ahead": {}, "intervals": {"voltage": True}}, "`intervals.voltage` does not work with `day_ahead`"),
         ({"intervals": {"contracts": [CONTRACT]}}, "regions north and south are in different groups"),
     ],
 )

@@ -1,0 +1,30 @@
+"""Regions couple the intervals of a day in advance, to learn which limits matter and what the lines lose.
+
+This is the market's ordinary coupling, so it covers whatever the market enforces, such as limits after outages.
+
+coupling       the offers of a rehearsal, and its outcome
+feeder_limits  the rows that keep the voltages and currents of feeders
+known_grid     all rows that the rehearsals of a day have found
+"""
+
+from coordinator.commitment.rehearsal.coupling import (
+    Rehearsal,
+    Rehearsed,
+    extreme_rehearsal,
+    planned_outputs,
+    rehearsal,
+    rehearse,
+    step_table,
+)
+from coordinator.commitment.rehearsal.known_grid import KnownGrid
+
+__all__ = [
+    "KnownGrid",
+    "Rehearsal",
+    "Rehearsed",
+    "extreme_rehearsal",
+    "planned_outputs",
+    "rehearsal",
+    "rehearse",
+    "step_table",
+]

@@ -1,0 +1,133 @@
+"""The offers of a rehearsal, and what a region knows after their coupling."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from coordinator.commitment.bands import offers as band_offers
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import MILLION, Output, Plan, Unit
+from coordinator.market.clearing import Clearing
+from coordinator.market.coupling.interval_state import RegionLimits
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.region import RegionAgent
+from coordinator.market.coupling.session import CouplingSession
+from coordinator.market.losses import Losses
+from coordinator.market.offers import MarketRules, Offer, Step, StepTable, build_book, tabulate
+from coordinator.market.voltages import Voltages
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.arrays import FloatArray
+from topology.regions import RegionGrid
+
+
+class Rehearsal(NamedTuple):
+    """A region's request to couple these offers. It has a list for each interval."""
+
+    offers: Sequence[Sequence[Offer]]
+    is_extreme: bool = False
+
+
+@dataclass(frozen=True)
+class Rehearsed:
+    """What a region knows after the coupling of an interval. `loss_w` has an entry for each of its buses."""
+
+    grid: RegionGrid
+    public: PublicNetwork
+    limits: RegionLimits
+    loss_w: FloatArray
+    loss_rows: RegionLimits | None = None
+    losses: Losses | None = None
+    voltages: Voltages | None = None
+
+    @staticmethod
+    def of(grid: RegionGrid, public: PublicNetwork, agent: RegionAgent, clearing: Clearing) -> Rehearsed:
+        loss_rows = None if clearing.losses is None else agent.limits(of_losses=True)
+        loss_w = clearing.loss_w.astype(np.float64)
+        return Rehearsed(grid, public, agent.limits(), loss_w, loss_rows, clearing.losses, clearing.voltages)
+
+
+def planned_outputs(day: RegionDay, plan: Plan) -> dict[str, list[Output]]:
+    """Return what each unit and store offers in each interval under a plan."""
+    units, stores = zip(day.assets.units, plan.units, strict=True), zip(day.assets.stores, plan.stores, strict=True)
+    found = {unit.name: band_offers(unit, planned) for unit, planned in units}
+    return found | {store.name: [*map(Output, power_w)] for store, power_w in stores}
+
+
+def rehearsal(day: RegionDay, plan: Plan | None) -> Rehearsal:
+    """Return a region's offers under a plan.
+
+    Without one, units may run below their minimum, stores are idle, and the look-ahead is rehearsed too.
+    """
+    if plan is None:
+        outputs = {
+            unit.name: [_relaxed(unit, number) for number in range(day.assets.count)] for unit in day.assets.units
+        }
+    else:
+        outputs = planned_outputs(day, plan)
+    offers = [
+        [*others, *(own[number].offer(name, day.site_of[name]) for name, own in outputs.items())]
+        for number, others in enumerate(day.offers)
+    ]
+    return Rehearsal([*offers, *(rehearsal(day.ahead, None).offers if day.ahead and plan is None else ())])
+
+
+def extreme_rehearsal(day: RegionDay, stores: Container[str], price: int) -> Rehearsal:
+    """Return the offers without a plan, in which these stores trade their whole power at one price.
+
+    They charge as far as the grid allows if the price is high, and discharge if it is low.
+    """
+    offers = [list(expected) for expected in rehearsal(day, None).offers]
+    for first, span in ((0, day), (day.assets.count, day.ahead)):
+        for store in span.assets.stores if span else ():
+            for number, (charge_w, discharge_w) in enumerate(
+                zip(store.charge_w, store.discharge_w, strict=True), first
+            ):
+                if store.name in stores and (range_w := charge_w + discharge_w):
+                    offers[number].append(
+                        Offer(store.name, day.site_of[store.name], -charge_w, (Step(range_w, price),))
+                    )
+    return Rehearsal(offers, is_extreme=True)
+
+
+def _relaxed(unit: Unit, number: int) -> Output:
+    """Return an output that starts at zero. No step is cheaper than the unit's average cost at full power."""
+    output = unit.output(number)
+    if output is None or not output.max_w or unit.has_to_run(number):
+        return output or Output(0)
+    average = (
+        output.min_cost_micro_per_h * MILLION + sum(width * price for width, price in output.steps)
+    ) // output.max_w
+    steps = [(output.min_w, average), *((width, max(price, average)) for width, price in output.steps)]
+    return Output(0, tuple(step for step in steps if step[0]))
+
+
+def step_table(offers: Sequence[Offer], grid: RegionGrid, rules: MarketRules) -> StepTable:
+    """Return the steps of a rehearsal. Prices beyond the floor or the cap count as these."""
+    floor, cap = rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh
+    within = [
+        Offer(
+            one.id, one.bus, one.fixed_w, tuple(Step(width, min(max(price, floor), cap)) for width, price in one.steps)
+        )
+        for one in offers
+    ]
+    return tabulate(build_book(within, {}, site_position(grid), rules), rules).steps
+
+
+def rehearse(sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal]) -> list[list[Rehearsed]]:
+    """Couple all regions in one process, and return the intervals of each. `sessions` has one for each interval."""
+    found: list[list[Rehearsed]] = [[] for _ in requests]
+    for number, session in enumerate(sessions[: len(requests[0].offers)]):
+        grids = session.cut.regions
+        steps = [step_table(one.offers[number], grid, session.rules) for one, grid in zip(requests, grids, strict=True)]
+        outcome = session.couple(pb.Interval(start_s=number, duration_s=1), steps)
+        for own, grid, agent, clearing in zip(found, grids, session.regions, outcome.clearings, strict=True):
+            own.append(Rehearsed.of(grid, session.public, agent, clearing))
+    return found
+
+
+def site_position(grid: RegionGrid) -> dict[str, int]:
+    return {site: place for place, site in enumerate(grid.network.site_ids)}
