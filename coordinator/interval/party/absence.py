@@ -14,9 +14,15 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.readings import reading_rules
 
 
+def prices_every_interval(on_hub: HubIntervals, here: RegionIntervals) -> bool:
+    """Return whether a region needs prices even before its first offer, because it trades by the clock."""
+    has_neighbours = on_hub.tree is None and bool(here.ties.owners())
+    return can_suspend(on_hub, here) and not here.parameters.stepper and has_neighbours
+
+
 def can_price_without_offers(on_hub: HubIntervals, here: RegionIntervals) -> bool:
-    """Return whether an interval without offers gets the suspension price. A region without a market waits for one."""
-    return can_suspend(on_hub, here) and here.has_prices()
+    """Return whether an interval without offers gets the suspension price."""
+    return (can_suspend(on_hub, here) and here.has_prices()) or prices_every_interval(on_hub, here)
 
 
 def next_missed(on_hub: HubIntervals, here: RegionIntervals, target: Interval | None) -> Interval | None:
@@ -36,5 +42,20 @@ def sits_out(on_hub: HubIntervals, here: RegionIntervals, gate: Interval) -> boo
 
     Its gateways are then off, or not back yet. Coupled, it would look as if its units and loads were gone.
     """
-    has_offers = any(here.records.items(OFFER_KEY + gate.encode()))
-    return not has_offers and can_price_without_offers(on_hub, here) and silent_power(here, gate) != NOBODY_SILENT
+    if _has_offers(here, gate):
+        return False
+    return can_price_without_offers(on_hub, here) and silent_power(here, gate) != NOBODY_SILENT
+
+
+def waits_for_offers(on_hub: HubIntervals, here: RegionIntervals, gate: Interval) -> bool:
+    """Return whether a region without offers leaves it to another region to begin the coupling.
+
+    A coupling without any offer would find no price, but would still settle day-ahead sales.
+    """
+    if on_hub.running is not None or _has_offers(here, gate) or not prices_every_interval(on_hub, here):
+        return False
+    return all(ready.interval != gate for ready in on_hub.ready().values())
+
+
+def _has_offers(here: RegionIntervals, gate: Interval) -> bool:
+    return any(here.records.items(OFFER_KEY + gate.encode()))

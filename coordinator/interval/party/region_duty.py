@@ -14,7 +14,13 @@ from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals, are_offers_final
 from coordinator.interval.chain.region.books import STATED_KEY
 from coordinator.interval.chain.region.silence import silent_power
-from coordinator.interval.party.absence import can_price_without_offers, next_missed, sits_out
+from coordinator.interval.party.absence import (
+    can_price_without_offers,
+    next_missed,
+    prices_every_interval,
+    sits_out,
+    waits_for_offers,
+)
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import follow_attempt, has_passed
 from coordinator.interval.party.own_grid import OwnGrid
@@ -152,6 +158,7 @@ class RegionDuty:
             self._ties_out,
             here.unoffered(interval),
             silent,
+            is_zero_a_price=prices_every_interval(on_hub, here),
         )
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:
@@ -323,7 +330,7 @@ class RegionDuty:
         is_alone = last is not None and (last.interval, last.attempt) == (topic.interval, ALONE)
         if is_alone or sits_out(on_hub, here, topic.interval):
             return None  # The region can no longer deliver a coupled result, so it must not help to agree on one.
-        return self._party.message(topic)
+        return None if waits_for_offers(on_hub, here, topic.interval) else self._party.message(topic)
 
     def _is_known_commitment(self, on_hub: HubIntervals, topic: Topic, message: bytes) -> bool:
         """Return True if the hub has stored this COMMIT statement for an interval that has not begun."""

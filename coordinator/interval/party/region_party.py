@@ -78,6 +78,7 @@ class RegionParty:
         self._agent: RegionAgent | None = None
         self._messages: dict[Topic, bytes] = {}
         self._awaits: Topic | None = None
+        self._is_zero_a_price = False
         self.fault = ""
         """The reason why this validator has no message, or an empty string."""
 
@@ -102,15 +103,18 @@ class RegionParty:
         ties_out: tuple[str, ...] = (),
         unoffered: Sequence[str] = (),
         silent: SilentPower = NOBODY_SILENT,
+        *,
+        is_zero_a_price: bool = False,
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
         `last_prices` are the prices of the previous interval, by resource. In the first round, the region publishes the
         offers that are near these prices. `ties_out` are the tie-lines that are out of service. `unoffered` are the
-        resources that get only a price.
+        resources that get only a price. With `is_zero_a_price`, they get it even if it is 0 and `offers` is empty.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
+        self._is_zero_a_price = is_zero_a_price
         known = self._known
         try:
             agent = self._agent_without(ties_out)
@@ -256,7 +260,7 @@ class RegionParty:
         others = priced(self._unoffered, self._offered.network, clearing)
         rows = scheduled(self._offered, clearing)
         # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
-        has_price = rows or any(abs(row.price) >> PRICE_BITS for row in others)
+        has_price = rows or self._is_zero_a_price or any(abs(row.price) >> PRICE_BITS for row in others)
         losses = scheduled_losses(clearing, decision.interval.duration_s)
         schedule = Schedule(
             transfer.amount,

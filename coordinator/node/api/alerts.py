@@ -17,6 +17,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import ALONE, Interval
 from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.registry import protocol
+from coordinator.market.offers import MarketRules
 from coordinator.node.api.money import money_of
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
@@ -70,6 +71,7 @@ class Kind(enum.StrEnum):
     OFFERS = "offers"
     PLANNING = "planning"
     MISSED_PLAN = "missed_plan"
+    SHORTAGE = "shortage"
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +181,19 @@ def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[tuple[Kind, s
         yield Kind.BLOCKED, f"has not included a transaction that arrived at height {since:,}: {remedy}"
     if host.genesis.has_module(INTERVALS):
         yield from _of_market(RegionIntervals.of(state.view), now)
+        yield from _of_shortage(RegionIntervals.of(state.view))
         yield from _of_plans(DayAhead.of(state.view).days(), RegionIntervals.of(state.view).gate)
+
+
+def _of_shortage(region: RegionIntervals) -> Iterator[tuple[Kind, str]]:
+    """Yield an alert if the last schedule sheds demand."""
+    last = region.scheduled_topic
+    shed_w = region.shed_w
+    if last is not None and shed_w > MarketRules().tolerance_w:
+        remedy = "offer more supply, restore failed units and lines, or reduce demand"
+        if last.attempt == ALONE:
+            remedy += "; to stay coupled, `intervals.collateral` must cover the imports at the value of lost load"
+        yield Kind.SHORTAGE, f"sheds {shed_w / 1000:,.1f} kW of demand in its last schedule: {remedy}"
 
 
 def _of_plans(days: Collection[Interval], gate: Interval | None) -> Iterator[tuple[Kind, str]]:

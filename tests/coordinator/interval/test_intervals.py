@@ -283,8 +283,9 @@ def test_with_the_rule_held_an_excluded_region_keeps_its_last_exchange() -> None
         check_books(chain.state.tree)
 
 
-def test_energy_of_an_hour_without_any_offer_waits_for_the_next_price() -> None:
+def test_under_version_3_energy_of_an_hour_without_any_offer_waits_for_the_next_price() -> None:
     net, (empty, following) = net_of(2)
+    net = IntervalNet(net.cut, net.resources, net.opens_s, version=3)
     net.run(empty[0])
     books = RegionIntervals.of(net.regions[0].state.view)
     assert (books.scheduled_topic.interval, books.positions(empty[0])) == (empty[0], {})

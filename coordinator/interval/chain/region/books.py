@@ -8,6 +8,7 @@ target                           the interval whose gate the stepper wants to cl
 offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
 for_positions                    ForPositions of the last schedule, if its transfer has such a part
+shed                             the demand that the last schedule sheds, in W (16 bytes); only without a stepper
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 limit_rules                      LimitRules, if schedules give limits to connections
 limits/<interval><name>          LimitOrder of the connection with this first resource; kept like the schedule
@@ -82,6 +83,7 @@ PARAMETERS_KEY, RESOURCE_KEY, GATE_KEY, TARGET_KEY = b"parameters", b"resource/"
 OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
 OWED_KEY, STATED_KEY = b"owed/", b"stated/"
 PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
+SHED_KEY = b"shed"
 SUSPENDED_KEY = b"suspended/"
 _FIRST_NOTED_VERSION = 3
 _FIRST_GATE_KEY = b"version_%d"
@@ -280,6 +282,11 @@ class RegionIntervals:
     def for_positions(self) -> ForPositions | None:
         """The part of the last schedule's transfer that is due to a day-ahead market, or None."""
         return self.records.find(FOR_POSITIONS_KEY, ForPositions)
+
+    @property
+    def shed_w(self) -> int:
+        """The demand that the last schedule sheds. It is 0 with a stepper, and before protocol version 4."""
+        return int.from_bytes(self.records.get(SHED_KEY) or b"")
 
     @property
     def scheduled_topic(self) -> Topic | None:

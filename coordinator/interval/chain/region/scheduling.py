@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.types import NEUTRAL
@@ -17,6 +17,7 @@ from coordinator.interval.chain.region.books import (
     PERIOD_KEY,
     SCHEDULE_KEY,
     SCHEDULED_KEY,
+    SHED_KEY,
     STATED_KEY,
     SUSPENDED_KEY,
     OwnOffer,
@@ -33,6 +34,7 @@ from coordinator.interval.chain.region_records import (
 )
 from coordinator.interval.statements.connection_limits import ScheduledLimits
 from coordinator.interval.statements.schedules import (
+    Curve,
     Dispatch,
     Schedule,
     Scheduled,
@@ -48,6 +50,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
+from coordinator.market.offers import sheddable_w
 
 
 def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
@@ -75,6 +78,7 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         curve = offers[row.resource]
         if not curve.lowest_w <= row.power_w <= curve.highest_w:
             raise Rejected("beyond_offer", f"{row.resource}: {row.power_w} W is outside its offer")
+    _note_shedding(books, schedule.rows, offers)
     prefix = interval.encode()
     scores = books.scores
     for row in schedule.rows:
@@ -104,6 +108,16 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     if schedule.losses is not None:
         keep_loss_surplus(books, interval, schedule.losses.surplus)
     _prune(books, interval)
+
+
+def _note_shedding(books: RegionIntervals, rows: Sequence[Scheduled], offers: Mapping[str, Curve]) -> None:
+    """Store the shed demand for the node's alert. It cannot be derived later, because the offers are deleted."""
+    if books.parameters.stepper or not Rule.SUSPENSION.applies(books.context.view):
+        return
+    firm_w = {name: sheddable_w(curve.fixed_w, curve.steps) for name, curve in offers.items()}
+    shed_w = sum(max(0, firm_w[row.resource] + min(0, row.power_w)) for row in rows)
+    if shed_w != books.shed_w:
+        books.records.put(SHED_KEY, shed_w.to_bytes(16))
 
 
 def _add_unoffered(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled], spread: int) -> None:

@@ -1,0 +1,40 @@
+"""Tests of real scarcity while all computers run."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from coordinator.market.offers import MICRO
+from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, takes
+from tests.coordinator.node.api.test_alerts import alerts
+
+pytestmark = pytest.mark.slow
+
+
+def shortages(valley: Valley, region: str) -> list[str]:
+    return [text for text in alerts(valley.folder, valley.chain(region)) if "sheds" in text]
+
+
+def test_the_neighbour_exports_and_only_the_short_region_alerts(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    valley.offers["square"] = takes(LINE_KW + 300)
+    valley.trade(0, engine=sells(500, 200))
+    valley.trade(1, engine=takes(0))
+    assert not valley.books("town").is_suspended(hour(1))
+    assert (valley.schedule(1, "hydro"), valley.schedule(1, "square")) == ((LINE_KW, 50), (-LINE_KW, 10_000))
+    (alert,) = shortages(valley, "town")
+    assert "sheds 300.0 kW" in alert
+    assert "collateral" not in alert
+    assert shortages(valley, "upland") == []
+    valley.trade(2, engine=sells(500, 200))
+    assert shortages(valley, "town") == []
+
+
+def test_the_alert_names_a_reservation_that_is_too_small_for_scarcity(tmp_path: Path) -> None:
+    valley = Valley(tmp_path, collateral=100 * MICRO)
+    valley.trade(0, square=takes(LINE_KW + 300))
+    assert valley.books("town").is_suspended(hour(0))
+    (alert,) = shortages(valley, "town")
+    assert "`intervals.collateral`" in alert
