@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from coordinator.escrow.protocol.admission import exposure
@@ -99,12 +100,15 @@ def region_covers(view: View) -> list[RegionCover]:
     return covers
 
 
-def account_covers(view: View) -> list[AccountCover]:
-    """Return the cover of each account in a region. The neutral account's debt is what it has failed to pay owners."""
+def account_covers(view: View, spending_micro: Mapping[str, int]) -> list[AccountCover]:
+    """Return the cover of each account in a region, given the `expected_spending_micro` of its owners.
+
+    The neutral account's debt is what it has failed to pay owners.
+    """
     debts = Counter[tuple[str, str]]()
     for (owner, asset), amount in accounts.open_bills(view).items():
         debts[owner if amount < 0 else NEUTRAL.decode(), asset] += abs(amount)
-    needed = _needed_micro(view) if any(view.items(INTERVAL_REGION.prefix)) else {}
+    needed = _needed_micro(view, spending_micro) if any(view.items(INTERVAL_REGION.prefix)) else {}
     covers = []
     for key in sorted({*(account_owner(key) for key, _ in view.items(ACCOUNT)), *debts, *needed}):
         account = accounts.account(view, *key)
@@ -112,19 +116,21 @@ def account_covers(view: View) -> list[AccountCover]:
     return covers
 
 
-def _needed_micro(view: View) -> dict[tuple[str, str], int]:
-    """Return what each paying owner needs for `NOTICE_DAYS` like the last one, and to go on sealing offers."""
-    books = RegionIntervals.of(view)
-    asset = books.parameters.asset
-    bills = recent_bills(books, _DAY_S, _BILLS_MAX)
+def expected_spending_micro(view: View) -> dict[str, int]:
+    """Return what each paying owner spends in `NOTICE_DAYS` like the last one. This reads a day of bills."""
+    bills = recent_bills(RegionIntervals.of(view), _DAY_S, _BILLS_MAX)
     spent = Counter[str]()
     for positions in bills.values():
         for position in positions:
             spent[present_name(view, position.owner)] -= position.credited
     billed_s = sum(interval.duration_s for interval in bills)
-    needed = {
-        (owner, asset): amount * NOTICE_DAYS * _DAY_S // billed_s + cover_micro(books, owner)
-        for owner, amount in (+spent).items()
-    }
+    return {owner: amount * NOTICE_DAYS * _DAY_S // billed_s for owner, amount in (+spent).items()}
+
+
+def _needed_micro(view: View, spending_micro: Mapping[str, int]) -> dict[tuple[str, str], int]:
+    """Return what each paying owner needs for its bills, and to go on sealing offers."""
+    books = RegionIntervals.of(view)
+    asset = books.parameters.asset
+    needed = {(owner, asset): amount + cover_micro(books, owner) for owner, amount in spending_micro.items()}
     needed[NEUTRAL.decode(), asset] = accounts.account(view, NEUTRAL.decode(), asset).credit_limit // 4
     return needed

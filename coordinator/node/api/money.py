@@ -23,9 +23,10 @@ from coordinator.market.offers import MICRO
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.metrics import NodeMetrics
-from coordinator.treasury.cover import NOTICE_DAYS, AccountCover, account_covers, region_covers
+from coordinator.treasury.cover import NOTICE_DAYS, AccountCover, account_covers, expected_spending_micro, region_covers
 from coordinator.treasury.surplus import surplus_micro
 from protos.gridaccord.v1 import service_pb2 as pb
+from topology.series import SECONDS_PER_HOUR
 
 _SOURCES = (ESCROW_HUB.prefix, INTERVAL_HUB.prefix + DEBT_KEY, RECOVERY.prefix, ACCOUNT, OWED)
 _SHORT_ACCOUNTS_MAX = 20
@@ -34,16 +35,20 @@ _REFILL_NEUTRAL = "collect the debts that `gridaccord status` shows, or let the 
 
 
 class Money:
-    """The money on a chain in one state."""
+    """The money on a chain in one state. Spending is estimated once in each hour of the market, since that is slow."""
 
-    def __init__(self, chain: ChainHost | FollowedChain) -> None:
+    def __init__(self, chain: ChainHost | FollowedChain, earlier: Money | None) -> None:
         view = chain.durable_state.view
         self.chain = chain.genesis.name
         self._sources = [view.tree.part(prefix) for prefix in _SOURCES]
         self.surplus_micro = surplus_micro(view)
         self.unsettled_micro = open_micro(RegionIntervals.of(view))
         self.regions = region_covers(view) if chain.genesis.has_module(ESCROW_HUB.name) else []
-        covers = account_covers(view) if chain.genesis.has_module(ESCROW_REGION.name) else []
+        topic = RegionIntervals.of(view).scheduled_topic
+        self._hour: int = 0 if topic is None else topic.interval.start_s // SECONDS_PER_HOUR
+        estimate = earlier._spending_micro if earlier and earlier._hour == self._hour else None
+        self._spending_micro: dict[str, int] = estimate or expected_spending_micro(view)
+        covers = account_covers(view, self._spending_micro) if chain.genesis.has_module(ESCROW_REGION.name) else []
         self.debtors = sorted((cover for cover in covers if cover.debt), key=lambda cover: -cover.debt)
         self.low = [cover for cover in covers if cover.is_low and not cover.debt]
         self._by_owner: dict[str, list[AccountCover]] = {}
@@ -138,5 +143,5 @@ def money_of(chain: ChainHost | FollowedChain) -> Money:
     """Return the money in a chain's durable state. It is computed again only after money has moved."""
     money = _latest.get(chain)
     if money is None or not money.is_current(chain.durable_state.view):
-        _latest[chain] = Money(chain)
+        _latest[chain] = Money(chain, money)
     return _latest[chain]

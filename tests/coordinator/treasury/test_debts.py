@@ -16,7 +16,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine import accounts
 from coordinator.treasury import surplus
 from coordinator.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
-from coordinator.treasury.cover import account_covers
+from coordinator.treasury.cover import account_covers, expected_spending_micro
 from coordinator.treasury.surplus import SURPLUS, Payout, surplus_micro
 from gridaccord.cli.accounts.bills import _rows
 from gridaccord.results.checks.money import MoneyChecks
@@ -48,7 +48,7 @@ def test_money_that_arrives_serves_the_oldest_bill_and_the_rest_is_shown_as_owed
     assert chain.block(transfer("carol", 30 * EUR), signer="bob") == [""]
     view = chain.state.view
     assert [(row.paid, row.owed) for row in _rows(view, "A", "carol", 9)] == [(-40, -10), (-40, -40)]
-    assert [(cover.owner, cover.debt, cover.free) for cover in account_covers(view) if cover.debt] == [
+    assert [(cover.owner, cover.debt, cover.free) for cover in account_covers(view, {}) if cover.debt] == [
         ("carol", 50 * EUR, 0)
     ]
 
@@ -81,7 +81,8 @@ def test_escrow_and_new_collateral_leave_the_money_for_bills() -> None:
 def test_an_owner_is_warned_three_days_ahead(hours: int, is_low: bool) -> None:
     chain = indebted_town().chain
     assert chain.block(transfer("carol", (2 + hours) * 40 * EUR), signer="bob") == [""]
-    assert [cover.owner for cover in account_covers(chain.state.view) if cover.is_low] == ["carol"] * is_low
+    covers = account_covers(chain.state.view, expected_spending_micro(chain.state.view))
+    assert [cover.owner for cover in covers if cover.is_low] == ["carol"] * is_low
 
 
 def town_with_surplus() -> Town:
