@@ -99,10 +99,8 @@ def bills(
         _show(rows)
         for region, amount in owed.items():
             if amount:
-                debtor, creditor = (owner, region) if amount < 0 else (region, owner)
-                echo(
-                    f"{debtor} owes {creditor} {abs(amount) / MICRO:,.2f} in all; this is paid as soon as it has money"
-                )
+                debt = f"{owner} owes region {region}" if amount < 0 else f"region {region} owes {owner}"
+                echo(f"{debt} {abs(amount) / MICRO:,.2f} in all; this is paid as soon as it has money")
         for region, score in scores.items():
             echo(f"score of {owner} in {region}: {score} of {BEST}")
 

@@ -105,7 +105,7 @@ def check_debts_are_shown(town: Path, upland: Path) -> None:
     assert "region town has 20.00 EUR left under its limit of 40.00, and is not coupled without 30.00" in status
     assert "town owes 20.00 EUR, limit 40.00, 0.00 reserved, 20.00 free  LOW" in status
     assert "alpha has 0.00 EUR, owes 5.00 in unpaid bills" in status
-    assert "alpha owes town 5.00" in run("bills", town)
+    assert "alpha owes region town 5.00" in run("bills", town)
     assert "unpaid bills of 5.00 EUR" in run("prove", town, "account", "alpha", "EUR", "--chain", "town")
     settings = yaml.safe_load((town / "node.yaml").read_text())
     outside = json.loads(run("status", upland, "--address", settings["listen"], "--json"))["chains"]
