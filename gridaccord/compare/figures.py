@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -13,6 +14,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
+from gridaccord.report.lines import BINDING_TABLES, congested_intervals
 from gridaccord.results.errors import RunError
 from gridaccord.results.production import production_totals
 from gridaccord.results.tables import FOLDER
@@ -40,7 +42,7 @@ _FIGURES = (
     Figure("demand_mwh", "served demand", "MWh", 1),
     Figure("shed_mwh", "shed demand", "MWh", 1),
     Figure("curtailed_mwh", "curtailed", "MWh", 1),
-    Figure("congested_hours", "time with a full line", "h", 2),
+    Figure("congested_hours", "time with congestion", "h", 2),
     Figure("uncoupled_hours", "time without all regions", "h", 2),
     Figure("lmp_weighted", "price", "EUR/MWh", 2),
 )
@@ -142,7 +144,7 @@ def _figures(folder: Path, name: str) -> RunFigures:
     regions["demand_mwh"] = regions["demand_mw"] * regions["interval"].map(hours)
     dispatch, checks = table("dispatch", "interval", "profit_eur_per_h"), table("checks", "failures")
     profit = dispatch["profit_eur_per_h"] * dispatch["interval"].map(hours)
-    is_full = table("flows", "interval", "binding").groupby("interval")["binding"].any()
+    is_congested = hours.index.isin(_congested(folder))
     is_whole = intervals["coupled"] & (intervals["excluded"].map(len) == 0)
     values: dict[str, float | None] = {
         "hours": float(hours.sum()),
@@ -150,7 +152,7 @@ def _figures(folder: Path, name: str) -> RunFigures:
         "unit_profits_eur": float(profit.sum()) if profit.notna().any() else None,
         "tie_rent_eur": float(table("tie_lines", "rent_eur")["rent_eur"].sum()),
         "demand_mwh": float(regions["demand_mwh"].sum()),
-        "congested_hours": float((hours * is_full).sum()),
+        "congested_hours": float(hours[is_congested].sum()),
         "uncoupled_hours": float(hours[~is_whole].sum()),
         "lmp_weighted": _price(regions),
         **{f"lmp_weighted_{region}": _price(rows) for region, rows in regions.groupby("region", sort=False)},
@@ -165,6 +167,11 @@ def _figures(folder: Path, name: str) -> RunFigures:
     manifest = RunFolder(folder).manifest() if (folder / "manifest.json").is_file() else {}
     made_by = tuple(releases_of(manifest)), str(manifest.get("solver", ""))
     return RunFigures(name, is_verified, values, pd.DataFrame(by_interval, intervals.index), *made_by)
+
+
+def _congested(folder: Path) -> set[datetime]:
+    files = {name: folder / FOLDER / f"{name}.parquet" for name in ("flows", *BINDING_TABLES)}
+    return congested_intervals({name: pq.read_table(file) for name, file in files.items() if file.exists()})
 
 
 def _price(regions: pd.DataFrame) -> float | None:

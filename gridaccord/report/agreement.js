@@ -76,16 +76,16 @@ function showContracts() {
     grid(["event", "customers", "usual kWh", "used kWh", "saved EUR", "premium EUR"], DATA.responses.map((one) => [one.event, number(one.customers), number(1000 * one.baseline_mwh, 1), number(1000 * one.withdrawn_mwh, 1), number(one.saved_eur, 2), number(one.premium_eur, 2)]), "tnnnnn"));
   if (DATA.certificates.length) put("certificates",
     el("h3", {}, "Certificates of origin"),
-    grid(["owner", "kind", "MWh"], DATA.certificates.map((one) => [one.owner, kindName(one.kind), number(one.held_mwh, 3)]), "ttn"));
+    grid(["owner", "kind", ENERGY_UNIT], DATA.certificates.map((one) => [one.owner, kindName(one.kind), scaled(one.held_mwh, 3)]), "ttn"));
 }
 
 // Feeders and tie-lines at which more energy is missing than line losses and normal metering errors can explain.
 function showMisfits() {
   if (!DATA.misfits.length) return;
-  const rows = DATA.misfits.map((one) => [area(one.region), one.place, one.blame ?? "unclear", one.interval_min.slice(0, 16).replace("T", " "), number(one.interval_count), number(one.missing_mwh_sum, 1)]);
+  const rows = DATA.misfits.map((one) => [area(one.region), one.place, one.blame ?? "unclear", one.interval_min.slice(0, 16).replace("T", " "), number(one.interval_count), scaled(one.missing_mwh_sum, 1)]);
   put("misfits",
     el("h3", {}, "Readings that do not fit the grid"),
-    grid(["area", "place", "wrong meters", "since", "intervals", "missing MWh"], rows, "ttttnn"));
+    grid(["area", "place", "wrong meters", "since", "intervals", `missing ${ENERGY_UNIT}`], rows, "ttttnn"));
 }
 
 // Households' meters that show less than the feeder meter of their bus. A row without a device is about all households there.
@@ -93,21 +93,21 @@ function showSuspects() {
   if (!DATA.suspects.length) return;
   const named = (one) => one.device ?? `all households at ${one.bus}`;
   const since = (one) => one.billed_from?.slice(0, 16).replace("T", " ") ?? "not yet";
-  const rows = DATA.suspects.map((one) => [named(one), percent(one.missing_share), number(one.missing_mwh, 1), number(one.missing_eur, 0), since(one)]);
+  const rows = DATA.suspects.map((one) => [named(one), percent(one.missing_share), scaled(one.missing_mwh, 1), number(one.missing_eur, 0), since(one)]);
   put("suspects",
     el("h3", {}, "Meters that show too little"),
     note("The feeder meter of the bus shows more energy than these meters. The last column shows when bills began to include an estimate of the missing energy."),
-    grid(["meter", "missing", "MWh", "EUR", "billed from"], rows, "tnnnt"));
+    grid(["meter", "missing", ENERGY_UNIT, "EUR", "billed from"], rows, "tnnnt"));
 }
 
 // Tie-lines whose meters disagree, and the region whose own meters do not add up.
 function showDisputes() {
   if (!DATA.disputes.length) return;
-  const rows = DATA.disputes.map((one) => [one.branch, one.suspect ? area(one.suspect) : "unclear", one.since.slice(0, 16).replace("T", " "), number(one.mwh, 1), number(one.eur, 0)]);
+  const rows = DATA.disputes.map((one) => [one.branch, one.suspect ? area(one.suspect) : "unclear", one.since.slice(0, 16).replace("T", " "), scaled(one.mwh, 1), number(one.eur, 0)]);
   put("disputes",
     el("h3", {}, "Tie-lines whose meters disagree"),
     note("The meters at the two ends differ by the energy shown. The suspect is the area whose reading contradicts its other meters."),
-    grid(["tie-line", "suspect", "since", "MWh", "EUR"], rows, "tttnn"));
+    grid(["tie-line", "suspect", "since", ENERGY_UNIT, "EUR"], rows, "tttnn"));
 }
 
 // Owners with less than a perfect score. Each owner is followed by the resources that lowered its score.
@@ -127,7 +127,7 @@ function showBills() {
   const settled = (region) => sum((region === null ? DATA.regions : [region]).map((one) => DATA.transfers[one].settled));
   const kinds = inOrder(new Set(DATA.bills.filter((one) => one.injected_mwh || one.withdrawn_mwh).map((one) => one.kind)));
   const scale = moneyScale(kinds.flatMap((kind) => columns.map((region) => total("credit_micro", region, kind))));
-  const rows = kinds.map((kind) => [kindName(kind), number(total("injected_mwh", null, kind) - total("withdrawn_mwh", null, kind)), ...columns.map((region) => scale.cell(total("credit_micro", region, kind)))]);
+  const rows = kinds.map((kind) => [kindName(kind), scaled(total("injected_mwh", null, kind) - total("withdrawn_mwh", null, kind)), ...columns.map((region) => scale.cell(total("credit_micro", region, kind)))]);
   const bills = columns.map((region) => {
     const value = total("credit_micro", region);
     return scale.cell(value, { "data-figure": `credit_micro/${region ?? ""}`, "data-value": value });
@@ -136,7 +136,7 @@ function showBills() {
   const [late, missing] = [total("corrections", null), total("substituted", null)];
   const left = columns.map((region) => scale.cell(settled(region) - total("credit_micro", region)));
   put("bills",
-    grid([scale.unit, "MWh", ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [`remainder: congestion rent${DATA.losses.length ? " and surplus of losses" : ""}`, "", ...left]),
+    grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [`remainder: congestion rent${DATA.losses.length ? " and surplus of losses" : ""}`, "", ...left]),
     note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : "All bills follow from signed meter readings."));
 }
 

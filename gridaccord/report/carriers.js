@@ -49,7 +49,8 @@ function drawFlows(width) {
   const { regions, span } = flowView, within = { interval: (at) => at === chosen, day: (at) => starts[at].slice(0, 10) === starts[chosen].slice(0, 10), run: () => true };
   const amount = (carrier, mwh) => {
     const { unit, mwh_per_unit } = DATA.carriers[carrier], value = mwh / mwh_per_unit / (span === "interval" ? each : 1);
-    return `${number(value, value < 10 ? 1 : 0)} ${span !== "interval" ? unit : unit === "MWh" ? "MW" : `${unit}/h`}`;
+    if (unit === "MWh") return `${scaled(value)} ${span === "interval" ? POWER.unit : ENERGY_UNIT}`;
+    return `${number(value, value < 10 ? 1 : 0)} ${span === "interval" ? `${unit}/h` : unit}`;
   };
   const { nodes, flows } = flowGraph(balances(regions, labels.map((_, at) => at).filter(within[span])), amount);
   document.getElementById("flow-slider").value = chosen;
@@ -72,8 +73,8 @@ function showSavings() {
   const [apart] = DATA.coupling, names = ["nothing", "carriers within each area", "areas, each carrier by itself", "areas and carriers"];
   const isComparable = (one) => known(one.eur) && known(apart.eur) && Math.abs(one.shed_mwh - apart.shed_mwh) < 1e-3;
   const rows = DATA.coupling.map((one, at) => [names[at], figure(`coupling/${at}`, one.eur, number(one.eur)),
-    ...(at && isComparable(one) ? [number(apart.eur - one.eur), percent(apart.eur > 0 ? 1 - one.eur / apart.eur : null)] : ["–", "–"]), number(one.shed_mwh, 1)]);
-  put("savings", grid(["coupled", "cost EUR", "saving EUR", "saving", "not served MWh"], rows, "tnnnn"),
+    ...(at && isComparable(one) ? [number(apart.eur - one.eur), percent(apart.eur > 0 ? 1 - one.eur / apart.eur : null)] : ["–", "–"]), scaled(one.shed_mwh, 1)]);
+  put("savings", grid(["coupled", "cost EUR", "saving EUR", "saving", `not served ${ENERGY_UNIT}`], rows, "tnnnn"),
     DATA.coupling.every(isComparable) ? [] : note("A row shows a saving only if it serves as much demand as the first row."));
 }
 

@@ -46,7 +46,7 @@ function frame(options, low, high) {
   if (options.unit) axis.append(svg("text", { x: 0, y: 12, class: "unit" }, options.unit));
   for (const mark of marks) {
     axis.append(svg("line", { x1: size.left, x2: size.width - size.right, y1: y(mark), y2: y(mark), class: mark === 0 ? "zero" : null }));
-    axis.append(svg("text", { x: size.left - 8, y: y(mark) + 4, "text-anchor": "end" }, short(mark)));
+    axis.append(svg("text", { x: size.left - 8, y: y(mark) + 4, "text-anchor": "end" }, short(Number((mark * (options.factor ?? 1)).toPrecision(12)))));
   }
   if (options.across === "time") timeAxis(axis, size, x, count);
   else durationAxis(axis, size, x, count, options.across);
@@ -78,7 +78,7 @@ function durationAxis(axis, size, x, count, each) {
   for (const mark of ticks(0, count * each, Math.min(8, size.width / 80))) {
     if (mark > count * each + 1e-9) continue;
     axis.append(svg("line", { x1: x(mark / each), x2: x(mark / each), y1: bottom, y2: bottom + 4 }));
-    axis.append(svg("text", { x: x(mark / each), y: bottom + 17, "text-anchor": mark ? "middle" : "start" }, short(mark)));
+    axis.append(svg("text", { x: x(mark / each), y: bottom + 17, "text-anchor": mark ? "middle" : "start" }, short(Number((mark * (options.factor ?? 1)).toPrecision(12)))));
   }
   axis.append(svg("text", { x: size.width - size.right, y: bottom + 32, "text-anchor": "end" }, "hours"));
 }

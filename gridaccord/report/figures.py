@@ -20,7 +20,7 @@ import pyarrow.compute as pc
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from coordinator.node.setup.members import validator_of
-from gridaccord.report.lines import loss_figures, outage_figures
+from gridaccord.report.lines import congested_intervals, limit_counts, loss_figures, outage_figures
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from topology.grid import ELECTRICITY
 
@@ -49,6 +49,7 @@ def figures(tables: Tables) -> Json:
     electric_ties = tables["tie_lines"].filter(
         ~pc.field("from_bus").isin(other_buses) & ~pc.field("to_bus").isin(other_buses)
     )
+    congested = congested_intervals(tables)
     return {
         "regions": regions,
         "intervals": [_interval(row) for row in intervals.to_pylist()],
@@ -65,7 +66,8 @@ def figures(tables: Tables) -> Json:
         "outages": outage_figures(tables),
         "losses": loss_figures(tables),
         "congested": _congested(tables["flows"], place),
-        "binding": _by_interval(tables["flows"].filter(pc.field("binding")).to_pylist(), place, "binding"),
+        "binding": [start in congested for start in place],
+        "limits": limit_counts(tables),
         "transfers": _transfers(tables["settlements"], regions),
         "nettings": _nettings(tables["settlements"]),
         "bills": _bills(tables["bills"]),

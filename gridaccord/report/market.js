@@ -21,7 +21,7 @@ function money(name, key, eur, text) {
 }
 
 function power(name, key, values, text, warn) {
-  const mwh = energy(values), [factor, unit] = [[1e8, 1e6, "TWh"], [1e5, 1e3, "GWh"], [1, 1, "MWh"], [1e-9, 1e-3, "kWh"], [-Infinity, 1, "MWh"]].find(([least]) => mwh >= least).slice(1);
+  const mwh = energy(values), [factor, unit] = [[1e8, 1e6, "TWh"], [1e5, 1e3, "GWh"], [1, 1, "MWh"], [1e-9, 1e-3, "kWh"], [-Infinity, 1, ENERGY_UNIT]].find(([least]) => mwh >= least).slice(1);
   const shown = number(mwh / factor, mwh && mwh / factor < 1000 ? 1 : 0);
   return tile(name, [key, mwh], shown, unit, text, warn && mwh > 0);
 }
@@ -45,6 +45,13 @@ function showWarnings() {
   put("warning-list", DATA.warnings.map((text) => el("li", {}, `${text[0].toUpperCase()}${text.slice(1)}.`)));
 }
 
+function congestionCauses() {
+  const lines = `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit`;
+  const outages = DATA.outages.length ? [`${plural(DATA.outages.length, "outage")} would fill a line`] : [];
+  const limits = Object.entries(DATA.limits).map(([kind, count]) => `${plural(count, `${kind} limit`)} bind${count === 1 ? "s" : ""}`);
+  return [lines, ...outages, ...limits].join("; ");
+}
+
 function showTiles() {
   const column = (name) => DATA.intervals.map((one) => one[name]), areas = Object.values(DATA.areas);
   const electric = DATA.balances.length ? ": electricity" : "";
@@ -60,10 +67,10 @@ function showTiles() {
     money("Cost of accepted bids", "cost_eur", energy(column("objective_eur_per_h")), lacking ? `without ${plural(lacking, "uncoupled interval")}` : "what the market minimizes"),
     tile(`Average price${electric}`, ["lmp_weighted", DATA.lmp_weighted], number(DATA.lmp_weighted, 2), "EUR/MWh", "demand-weighted average LMP"),
     tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", "EUR/MWh", "lowest and highest LMP of all buses"),
-    power(`Demand served${electric}`, "demand_mwh", demand, `peak ${number(Math.max(0, ...demand))} MW`),
+    power(`Demand served${electric}`, "demand_mwh", demand, `peak ${powerText(Math.max(0, ...demand))}`),
     has("curtailed_mw") ? power("Curtailed", "curtailed_mwh", column("curtailed_mw"), "energy that was offered at no cost and not taken") : [],
     has("shed_mw") ? power("Energy not served", "shed_mwh", column("shed_mw"), "demand that could not be supplied", true) : [],
-    tile("Congestion", ["congested_h", sum(tight.map(hours))], number(sum(tight.map(hours)), each % 1 ? 1 : 0), `of ${number(sum(DATA.intervals.map(hours)), each % 1 ? 1 : 0)} h`, `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit${DATA.outages.length ? `, but ${plural(DATA.outages.length, "outage")} would fill a line` : ""}`));
+    tile("Congestion", ["congested_h", sum(tight.map(hours))], number(sum(tight.map(hours)), each % 1 ? 1 : 0), `of ${number(sum(DATA.intervals.map(hours)), each % 1 ? 1 : 0)} h`, congestionCauses()));
 }
 
 // The map: one arrow with the net flow for each pair of areas. The list beside it has their tie-lines.
@@ -153,8 +160,8 @@ function arrow(pair, flow, at, radius) {
     svg("path", { d: `M${start}L${neck}`, stroke: color, "stroke-width": wide }),
     svg("path", { d: `M${tip}L${neck[0] + side[0]} ${neck[1] + side[1]}L${neck[0] - side[0]} ${neck[1] - side[1]}Z`, fill: color }),
   ]);
-  const rows = pair.ties.map((tie) => [`tie-line ${tie.branch}`, `${number(tie.flow_mw[chosen])} MW · ${percent(share(tie, chosen))}`]);
-  drawn.addEventListener("pointermove", (event) => showTip(event, `${area(from)} to ${area(to)}: ${number(Math.abs(flow))} MW`, rows.slice(0, 8)));
+  const rows = pair.ties.map((tie) => [`tie-line ${tie.branch}`, `${powerText(tie.flow_mw[chosen])} · ${percent(share(tie, chosen))}`]);
+  drawn.addEventListener("pointermove", (event) => showTip(event, `${area(from)} to ${area(to)}: ${powerText(Math.abs(flow))}`, rows.slice(0, 8)));
   drawn.addEventListener("pointerleave", hideTip);
   drawn.addEventListener("click", () => openPair(pair));
   return drawn;
@@ -162,7 +169,7 @@ function arrow(pair, flow, at, radius) {
 
 // The largest flows are written next to their arrows if there is room. The list has all of them.
 function flowLabel(pair, flow, at, taken) {
-  const [one, other] = pair.ends.map((region) => at[region]), text = `${number(Math.abs(flow))} MW`, half = text.length * 3.4;
+  const [one, other] = pair.ends.map((region) => at[region]), text = powerText(Math.abs(flow)), half = text.length * 3.4;
   const [dx, dy] = [other[0] - one[0], other[1] - one[1]], far = (Math.hypot(dx, dy) || 1) * (dx < 0 ? -1 : 1);
   const beside = (Math.abs(dy / far) * half + Math.abs(dx / far) * 7 + 5 + (4 * Math.abs(flow)) / strongest) / far, normal = [dy * beside, -dx * beside];
   for (const along of [0.5, 0.42, 0.58, 0.34, 0.66]) {
@@ -201,9 +208,9 @@ function showExchange() {
     const flow = netFlow(pair, chosen), [from, to] = (flow >= 0 ? pair.ends : [...pair.ends].reverse()).map(area);
     const [state, color] = LEVELS[level(pair, chosen)];
     const details = el("details", { "data-number": row }, el("summary", {}, [
-      el("i", { style: `background:${color}`, title: state }), el("span", {}, `${from} → ${to}`), el("b", {}, `${number(Math.abs(flow))} MW`), el("small", {}, plural(pair.ties.length, "line"))]));
-    const ties = pair.ties.map((tie) => [`${tie.branch} (${tie.from_bus}–${tie.to_bus})`, el("span", { "data-tie": tie.branch, "data-flow": tie.flow_mw[chosen] ?? "" }, number(tie.flow_mw[chosen])), number(tie.limit_mw[chosen]), percent(share(tie, chosen)), number(tie.shadow_price_eur_per_mwh[chosen], 2)]);
-    const fill = () => details.append(grid(["tie-line", "MW", "limit", "loading", "EUR/MWh"], ties, "snnnn"));
+      el("i", { style: `background:${color}`, title: state }), el("span", {}, `${from} → ${to}`), el("b", {}, powerText(Math.abs(flow))), el("small", {}, plural(pair.ties.length, "line"))]));
+    const ties = pair.ties.map((tie) => [`${tie.branch} (${tie.from_bus}–${tie.to_bus})`, el("span", { "data-tie": tie.branch, "data-flow": tie.flow_mw[chosen] ?? "" }, scaled(tie.flow_mw[chosen])), scaled(tie.limit_mw[chosen]), percent(share(tie, chosen)), number(tie.shadow_price_eur_per_mwh[chosen], 2)]);
+    const fill = () => details.append(grid(["tie-line", POWER.unit, "limit", "loading", "EUR/MWh"], ties, "snnnn"));
     details.open = opened.has(pair.key);
     if (details.open) fill();
     details.addEventListener("toggle", () => {
@@ -223,14 +230,14 @@ function showInterval() {
     const made = sum(Object.entries(DATA.mix[region] || {}).filter(([kind]) => kind !== "load").map(([, values]) => values[chosen]));
     const out = sum(PAIRS.filter((pair) => pair.ends.includes(region)).map((pair) => (pair.ends[0] === region ? 1 : -1) * netFlow(pair, chosen)));
     const one = DATA.areas[region];
-    return [area(region), number(one.lmp_weighted_eur_per_mwh[chosen], 2), number(one.demand_mw[chosen]), number(made), number(out)];
+    return [area(region), number(one.lmp_weighted_eur_per_mwh[chosen], 2), scaled(one.demand_mw[chosen]), scaled(made), scaled(out)];
   });
-  const lines = DATA.congested[chosen].map((line) => [`${line.branch} (${line.from_bus}–${line.to_bus}) in ${area(line.region)}`, number(Math.abs(line.flow_mw)), number(line.shadow_price_eur_per_mwh, 2)]);
+  const lines = DATA.congested[chosen].map((line) => [`${line.branch} (${line.from_bus}–${line.to_bus}) in ${area(line.region)}`, scaled(Math.abs(line.flow_mw)), number(line.shadow_price_eur_per_mwh, 2)]);
   const without = interval.excluded.length ? `Excluded, with a market of its own: ${interval.excluded.map(area).join(", ")}.` : "";
   put("interval",
-    grid(["area", "EUR/MWh", "demand MW", "supply MW", "export MW"], rows, "snnnn"),
+    grid(["area", "EUR/MWh", `demand ${POWER.unit}`, `supply ${POWER.unit}`, `export ${POWER.unit}`], rows, "snnnn"),
     interval.coupled ? (without ? note(without) : []) : note("Not coupled: every area cleared its own market."),
-    lines.length ? [el("h3", {}, "Congested lines within areas"), grid(["line", "MW", "EUR/MWh"], lines, "tnn")] : []);
+    lines.length ? [el("h3", {}, "Congested lines within areas"), grid(["line", POWER.unit, "EUR/MWh"], lines, "tnn")] : []);
 }
 
 function choose(at) {
@@ -254,7 +261,7 @@ function play() {
 }
 
 function showGrid() {
-  const slider = document.getElementById("slider"), tight = (at) => DATA.ties.filter((tie) => tie.binding[at]).length * 1000 + DATA.congested[at].length;
+  const slider = document.getElementById("slider"), tight = (at) => DATA.ties.filter((tie) => tie.binding[at]).length * 1000 + DATA.congested[at].length + Number(DATA.binding[at]);
   slider.max = Math.max(0, labels.length - 1);
   slider.addEventListener("input", () => choose(Number(slider.value)));
   document.getElementById("play").addEventListener("click", play);
@@ -306,12 +313,12 @@ function showSupply(regions) {
   const kinds = inOrder(allKinds.filter((kind) => kind !== "load" && total(kind).some(Boolean)));
   const layers = kinds.map((kind) => ({ name: kindName(kind), color: kindColor(kind), values: total(kind) }));
   const demand = labels.map((_, at) => sum(regions.map((region) => DATA.areas[region].demand_mw[at])));
-  const line = { name: "demand", values: demand }, megawatts = (value) => `${number(value)} MW`;
-  fit("mix", (width) => stackedBars({ title: "supply by kind of unit, and demand", unit: "MW", layers, line, shade: alone, width, height: 300, format: megawatts }));
+  const line = { name: "demand", values: demand };
+  fit("mix", (width) => stackedBars({ title: "supply by kind of unit, and demand", ...POWER, layers, line, shade: alone, width, height: 300, format: powerText }));
   put("mix-key", legend([...layers.map((layer) => [layer.name, layer.color]), ["demand", "var(--ink)", null], ...shaded]),
-    values(["interval", ...layers.map((layer) => `${layer.name} MW`), "demand MW"], () => labels.map((label, at) => [label, ...[...layers, line].map((one) => number(one.values[at]))])));
+    values(["interval", ...layers.map((layer) => `${layer.name} ${POWER.unit}`), `demand ${POWER.unit}`], () => labels.map((label, at) => [label, ...[...layers, line].map((one) => scaled(one.values[at]))])));
   const series = [{ name: "demand", color: "var(--accent)", values: falling(demand) }];
-  fit("load-duration", (width) => stepLines({ title: "load duration curve", unit: "MW", across: each, series, width, height: 230, format: megawatts }));
+  fit("load-duration", (width) => stepLines({ title: "load duration curve", ...POWER, across: each, series, width, height: 230, format: powerText }));
 }
 
 function showLost() {
@@ -319,7 +326,7 @@ function showLost() {
     .map(([name, color, column]) => ({ name, color, values: DATA.intervals.map((one) => one[column]) }));
   document.getElementById("lost-part").hidden = !layers.some((layer) => layer.values.some(known));
   if (!layers.some((layer) => layer.values.some(Boolean))) return put("lost", note("Nothing was curtailed, and all demand was served."));
-  fit("lost", (width) => stackedBars({ title: "power that was curtailed, and demand that was not served", unit: "MW", width, height: 230, layers, format: (value) => `${powerText(value)} MW` }));
+  fit("lost", (width) => stackedBars({ title: "power that was curtailed, and demand that was not served", ...POWER, width, height: 230, layers, format: powerText }));
   put("lost-key", legend(layers.map((layer) => [layer.name, layer.color])));
 }
 
@@ -345,7 +352,7 @@ function showOutagesAndLosses() {
   if (losses.length) put("losses",
     el("h3", {}, "Losses"),
     note("Units produce the losses of the lines. Prices for marginal losses collect more than the losses cost, and consumers get the difference back."),
-    grid(["area", "losses, MWh", `refund, ${refunds.unit}`], losses.map((one) => [area(one.region), number(one.loss_mwh, 1), refunds.cell(one.refund_micro)]), "tnn"));
+    grid(["area", `losses, ${ENERGY_UNIT}`, `refund, ${refunds.unit}`], losses.map((one) => [area(one.region), scaled(one.loss_mwh, 1), refunds.cell(one.refund_micro)]), "tnn"));
 }
 
 function showLines() {

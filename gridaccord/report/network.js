@@ -6,7 +6,6 @@ const MOST_NAMED = 150, WORST_LISTED = 8;
 const lowest = (values) => values.filter(known).reduce((one, other) => Math.min(one, other), Infinity);
 const highest = (values) => values.filter(known).reduce((one, other) => Math.max(one, other), -Infinity);
 const branchName = (line) => `${line.branch} (${line.from_bus}–${line.to_bus})`;
-const powerText = (value) => number(value, Math.abs(value) < 10 ? 3 : Math.abs(value) < 1000 ? 1 : 0);
 
 const MARKET_VIEW = {
   name: "Market", unit: "EUR/MWh at a bus", digits: 2, worst: "at or above its limit",
@@ -50,8 +49,8 @@ function drawBranches(view, at, radius) {
       d: `M${one}Q${one[0] + dx / 2 - dy * bend} ${one[1] + dy / 2 + dx * bend} ${other}`, fill: "none", stroke: LEVELS[level][1], "data-branch": line.branch,
       "stroke-width": radius * (0.25 + (0.6 * Math.abs(view.power(line) || 0)) / most), "stroke-dasharray": view.power(line) ? null : "4 4",
     }), `line ${branchName(line)}`, () => [
-      ["market", `${powerText(line.flow_mw[chosen])} MW · ${percent(share(line, chosen))}`],
-      ...(line.ac ? [["AC", `${powerText(AC_VIEW.power(line))} MVA · ${percent(AC_VIEW.loading(line))}`]] : [])]);
+      ["market", `${powerText(line.flow_mw[chosen], 1)} · ${percent(share(line, chosen))}`],
+      ...(line.ac ? [["AC", `${scaled(AC_VIEW.power(line), 1)} ${POWER.unit.replace("W", "VA")} · ${percent(AC_VIEW.loading(line))}`]] : [])]);
   });
 }
 

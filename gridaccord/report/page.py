@@ -11,6 +11,7 @@ from gridaccord.report.figures import Json
 _PARTS = (
     "style.css",
     "values.js",
+    "power.js",
     "charts.js",
     "sankey.js",
     "market.js",

@@ -20,8 +20,8 @@ function showStore(store) {
 function showStores() {
   if (!DATA.stores) return dropSection("stores");
   const { count, drawn } = DATA.stores;
-  const total = (name) => el("data", { "data-figure": name, "data-value": DATA.stores[name] }, number(DATA.stores[name], DATA.stores[name] % 1 ? 3 : 0));
-  put("store-note", `${plural(count, "store")} spilled `, total("spilled_mwh"), " MWh and lacked ", total("missing_mwh"), " MWh.",
+  const total = (name) => el("data", { "data-figure": name, "data-value": DATA.stores[name] }, scaled(DATA.stores[name]));
+  put("store-note", `${plural(count, "store")} spilled `, total("spilled_mwh"), ` ${ENERGY_UNIT} and lacked `, total("missing_mwh"), ` ${ENERGY_UNIT}.`,
     count > drawn.length ? ` These ${drawn.length} lacked or held most. The table of stores has all.` : "");
   choices("store-choice", drawn.map((store) => [store.name, () => showStore(store)]));
 }

@@ -49,7 +49,7 @@ function worded(eur) {
 function moneyScale(sums) {
   const most = Math.max(0, ...sums.map(Math.abs)) / MICRO;
   const [, factor, unit] = [[1e9, 1e6, "million EUR"], [1e7, 1e3, "thousand EUR"]].find(([least]) => most >= least) || [0, 1, "EUR"];
-  const text = (micro) => number(micro / MICRO / factor);
+  const text = (micro) => number(micro / MICRO / factor, most > 0 && most < 100 ? 2 : 0);
   return { unit, text, cell: (micro, more) => el("span", { ...more, class: text(micro).startsWith("−") ? "minus" : null }, text(micro)) };
 }
 

@@ -39,3 +39,7 @@ def test_the_report_draws_each_bus_and_names_who_was_curtailed(noon, tmp_path):
     assert shown_mwh > 0.05
     assert "<td>unit-roof-farm-4</td><td>farm-4</td>" in text
     assert "<td>unit-roof-church" not in text
+    assert re.search(r"peak [1-9][\d.]* kW<", text)
+    assert not re.search(r"\d MW<", text)
+    assert 'data-figure="congested_h" data-value="1"' in text
+    assert re.search(r"\d voltage limits? bind", text)
