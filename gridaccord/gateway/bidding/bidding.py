@@ -47,10 +47,13 @@ class Bidding:
         self._alerts = alerts
         kinds = {name: resource.kind for name, resource in ledger.resources().items()}
         duration_s = ledger.parameters.duration_s
+        # An organization has one seal. A gateway that is asked for no offer leaves it to another program.
+        seals = any(device.asks_for_offers for device in devices.values())
+        self._unasked = {name for name, device in devices.items() if not device.asks_for_offers}
         self._bidders = {
             name: ResourceBidder(name, devices[name], kinds.get(name, ""), folder, duration_s, alerts)
             for name in sorted(devices, key=str.encode)
-            if devices[name].bids
+            if seals and devices[name].bids
         }
         self.strategic = {name: bidder.strategy for name, bidder in self._bidders.items() if bidder.strategy}
         self._followed: dict[Interval, dict[str, Scheduled]] = {}
@@ -110,7 +113,8 @@ class Bidding:
         """Return the valid offers. One invalid offer would make the chain refuse them all."""
         curves = []
         earlier = dict(sealed.curves if sealed else ())
-        for name in self._bidders:
+        left_out = self._offered_by_others(market)
+        for name in (name for name in self._bidders if name not in left_out):
             try:
                 if curve := await self._valid_offer(name, market, earlier.get(name)):
                     curves.append((name, curve))
@@ -121,6 +125,16 @@ class Bidding:
                 )
             await asyncio.sleep(0)  # Many offers must not hold up the control of devices.
         return Offers(market.interval, tuple(curves))
+
+    def _offered_by_others(self, market: Market) -> set[str]:
+        """Return the resources with only a `control` that have an open offer already, or another agent."""
+        resources = {name: market.region.resource(name) for name in self._unasked & self._bidders.keys()}
+        offered = market.region.offers(market.interval) if resources else {}
+        return {
+            name
+            for name, resource in resources.items()
+            if name in offered or (resource and resource.agent not in ("", self._organization))
+        }
 
     async def _valid_offer(self, name: str, market: Market, sealed: Curve | None) -> Curve | None:
         resource = market.region.resource(name)

@@ -116,8 +116,13 @@ class BiddingSettings(Strict):
 
     @property
     def bids(self) -> bool:
-        """Whether the gateway makes the offers. A `control` is enough for that, unless `offer` is null."""
+        """Whether the gateway may make the offers. A `control` is enough for that, unless `offer` is null."""
         return bool(self.offer if "offer" in self.model_fields_set else self.control or self.store)
+
+    @property
+    def asks_for_offers(self) -> bool:
+        """Whether a key besides `control` says that the gateway makes the offers."""
+        return bool(self.offer or self.store or self.in_service)
 
     @model_validator(mode="after")
     def _check_bidding(self) -> Self:

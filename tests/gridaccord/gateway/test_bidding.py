@@ -283,3 +283,12 @@ def test_a_failed_strategy_is_an_alert_and_its_unit_offers_at_cost(town, monkeyp
         town.clear()
         assert town.price == 50
         assert reason in town.alerts["unit-hydro"]
+
+
+def test_a_control_alone_leaves_the_offers_to_another_program(planned):
+    control = {"csv": {"file": "battery.csv"}, "lowest_w": -300_000, "highest_w": 300_000, "safe_w": 0}
+    battery = {"storage-bat": {"control": control}}
+    planned.start(battery)
+    assert not planned.offers()
+    planned.start(DEVICES | battery)
+    assert "storage-bat" in planned.offers()
