@@ -8,6 +8,9 @@ from threading import Lock
 from gridaccord.gateway.adapters.adapter import Adapter
 from gridaccord.gateway.adapters.connections import Control
 
+REACTIVE = " (reactive)"
+"""A resource's reactive power is controlled like another device, whose name has this suffix. Its powers are in var."""
+
 
 @dataclass(slots=True)
 class Controlled:

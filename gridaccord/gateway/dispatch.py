@@ -23,15 +23,17 @@ from coordinator.interval.chain.region import DISPATCH_EVENT
 from coordinator.interval.chain.region.books import LIMITS_EVENT
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.connection_limits import ConnectionLimit, LimitOrder
-from coordinator.interval.statements.schedules import Schedule
+from coordinator.interval.statements.schedules import Schedule, Setpoint
 from coordinator.interval.statements.signed import Statement
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import event_proof
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.adapter import REPEAT_S, problem_of
-from gridaccord.gateway.controlled import Controlled
+from gridaccord.gateway.alerts import Alerts
+from gridaccord.gateway.controlled import REACTIVE, Controlled
 from gridaccord.gateway.ledger import interval_at
 from gridaccord.gateway.limiting import Site, limited_w
 from gridaccord.gateway.store import Store
@@ -71,6 +73,14 @@ def _proven(proof: pb.ReceiptProof, kind: str) -> tuple[bytes, tuple[bytes, ...]
     return event_proof(proof, event), tuple(proof.finality.boundaries)
 
 
+def _unit(device: str) -> str:
+    return "var" if device.endswith(REACTIVE) else "W"
+
+
+def _logged(device: str, power: int) -> dict[str, object]:
+    return {"resource": device, "reactive_var" if device.endswith(REACTIVE) else "power_w": power}
+
+
 class Dispatching:
     """The controlled devices of a gateway, by resource. `sites` are the connections that its configuration lists."""
 
@@ -81,7 +91,9 @@ class Dispatching:
         genesis: Genesis,
         store: Store,
         sites: Mapping[str, Site] | None = None,
+        alerts: Alerts | None = None,
     ) -> None:
+        self._alerts = alerts or Alerts()
         self._scheduled = devices
         self._parameters = parameters
         self._genesis = genesis
@@ -95,7 +107,7 @@ class Dispatching:
     @property
     def resources(self) -> Collection[str]:
         """The resources whose devices are controlled, and those that name a connection."""
-        return dict.fromkeys([*self._scheduled, *self._sites]).keys()
+        return dict.fromkeys(name.removesuffix(REACTIVE) for name in (*self._scheduled, *self._sites)).keys()
 
     def accept_limits(self, order: DispatchOrder, log: Log) -> None:
         """Verify and save the limits of connections, as `accept` does with instructions."""
@@ -115,15 +127,33 @@ class Dispatching:
         """Verify an order's proof against the chain's genesis, and save the order's instructions."""
         try:
             dispatch = verified_dispatch(order, self._genesis, Ed25519Scheme())
-            proven = {one.resource: verified_setpoint(one, dispatch).power_w for one in order.instructions}
+            setpoints = [verified_setpoint(instruction, dispatch) for instruction in order.instructions]
         except InstructionRefused as error:
             log.error("instructions refused", reason=f"{error.reason}: {error}")
             return
+        proven = {setpoint.resource: setpoint.power_w for setpoint in setpoints} | self._reactive_var(setpoints)
         for name in (proven.keys() & self._scheduled.keys()) - self._within_limits(proven).keys():
             control = self._devices[name].control
-            limits = f"the limits are {control.lowest_w} to {control.highest_w} W"
-            log.warning("instruction refused", resource=name, power_w=proven[name], reason=limits)
+            limits = f"the limits are {control.lowest_w} to {control.highest_w} {_unit(name)}"
+            log.warning("instruction refused", **_logged(name, proven[name]), reason=limits)
         self._store.add_instructions(dispatch.interval, proven)
+
+    def _reactive_var(self, setpoints: Collection[Setpoint]) -> dict[str, int]:
+        """Return the reactive set points by device. The voltages count on them, so report any that no device takes."""
+        wanted_var = {
+            point.resource + REACTIVE: point.reactive_var for point in setpoints if point.reactive_var is not None
+        }
+        taken = self._within_limits(wanted_var)
+        for setpoint in setpoints:
+            device = setpoint.resource + REACTIVE
+            if setpoint.reactive_var and device not in taken:
+                problem = f"{setpoint.resource} cannot be set to the {setpoint.reactive_var:,} var of its schedule"
+                self._alerts.report(
+                    Kind.UNIT, device, problem, "give it `reactive`, with the range in the region's grid"
+                )
+            else:
+                self._alerts.clear(Kind.UNIT, device)
+        return wanted_var
 
     def _within_limits(self, instructions: Mapping[str, int]) -> dict[str, int]:
         """Return the instructions that are within the currently configured limits."""
@@ -201,9 +231,9 @@ class Dispatching:
         except Exception as error:
             problem = problem_of(error)
             if device.problem != problem:
-                log.warning("device not set", resource=resource, power_w=power_w, reason=problem)
+                log.warning("device not set", **_logged(resource, power_w), reason=problem)
             device.problem = problem
             return
         device.power_w, device.written_s, device.problem = power_w, time.monotonic(), ""
         if is_new:
-            log.info("device set", resource=resource, power_w=power_w, is_safe_state=is_safe_state)
+            log.info("device set", **_logged(resource, power_w), is_safe_state=is_safe_state)

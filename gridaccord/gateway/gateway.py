@@ -25,7 +25,7 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.connections import MeterConnection
 from gridaccord.gateway.alerts import Alerts
-from gridaccord.gateway.controlled import Controlled
+from gridaccord.gateway.controlled import REACTIVE, Controlled
 from gridaccord.gateway.day_planning import DayPlanning
 from gridaccord.gateway.dispatch import Dispatching, limits_of, order_of
 from gridaccord.gateway.ledger import RegionLedger
@@ -46,7 +46,11 @@ def controlled_devices(
     """Connect the controls of resources and the listed connections. `plan` refuses connections without `rules`."""
     controls = {name: device.control for name, device in settings.devices.items() if device.control}
     sites = {name: Site(name, own, rules, folder) for name, own in settings.connections.items()} if rules else {}
-    return {name: Controlled(one, one.connect(folder)) for name, one in controls.items()}, sites
+    controlled = {name: Controlled(control, control.connect(folder)) for name, control in controls.items()}
+    for name, device in settings.devices.items():
+        if device.reactive:
+            controlled[name + REACTIVE] = Controlled(device.reactive.control, device.reactive.connect(folder))
+    return controlled, sites
 
 
 class Gateway:
@@ -88,7 +92,7 @@ class Gateway:
         self._offering = Offering(devices, folder, self._ledger, self._store, self._calls, self._alerts)
         self._bidding = self._offering.bidding
         controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
-        self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store, sites)
+        self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store, sites, self._alerts)
         self._planning = settings.plan and DayPlanning(
             settings.plan, folder, Home(home), self._calls, self._alerts, self._bidding
         )

@@ -44,7 +44,7 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
     offered = {} if is_start else asyncio.run(_trial(settings, folder, ledger, home, alerts))
     for name, device in settings.devices.items():
         found = [_describe_meter(register, connection, interval) for register, connection in device.meters.items()]
-        if device.control or device.bids:
+        if device.control or device.reactive or device.bids:
             resource = own_resource(name, resources, home.settings.organization)
             _check_limits(name, device, resource)
             if device.offer and not (is_start and device.offer.forecast):
@@ -171,3 +171,6 @@ def _describe(device: DeviceSettings, resource: Resource) -> Iterator[str]:
     if control is not None:
         limits = f"from {control.lowest_w:,} to {control.highest_w:,} W"
         yield f"obeys instructions {limits}; runs at {control.safe_w:,} W without a valid one"
+    if reactive := device.reactive:
+        limits = f"from {reactive.lowest_var:,} to {reactive.highest_var:,} var"
+        yield f"obeys reactive set points {limits}; gives {reactive.safe_var:,} var without a valid one"

@@ -9,7 +9,7 @@ from pydantic import Field, field_validator, model_validator
 from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from coordinator.interval.statements.connection_limits import LIMIT_MAX_W
 from coordinator.node.setup.home import ChainName, File, Name, Strict
-from gridaccord.gateway.adapters.connections import Connection, Control, MeterConnection
+from gridaccord.gateway.adapters.connections import Connection, Control, MeterConnection, ReactiveControl
 from gridaccord.gateway.adapters.sunspec import SunSpecSettings
 from gridaccord.gateway.bidding.keys import BiddingSettings
 from gridaccord.planning.timetable import PlanSettings
@@ -19,6 +19,17 @@ class DeviceSettings(BiddingSettings):
     """The settings of one resource. The keys of `meters` are register names, such as `injected` or `withdrawn.h17`."""
 
     meters: dict[Name, MeterConnection] = Field(default_factory=dict)
+    reactive: ReactiveControl | None = None
+
+    @model_validator(mode="after")
+    def _check_receivers(self) -> Self:
+        if self.control and self.reactive:
+            files = [output.csv.file for output in (self.control, self.reactive) if output.csv]
+            topics = [output.mqtt for output in (self.control, self.reactive) if output.mqtt]
+            places = [*files, *((topic.broker.address, topic.topic, *topic.field) for topic in topics)]
+            if len(set(places)) < len(places):
+                raise ValueError("the device could not tell W from var; give `reactive` its own file, topic or field")
+        return self
 
     @field_validator("meters")
     @classmethod

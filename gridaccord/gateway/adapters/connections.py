@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Literal, Self
 
 from pydantic import Field, model_validator
 
 from coordinator.node.setup.home import Key, Strict
 from gridaccord.gateway.adapters.adapter import Adapter, MessageSource
-from gridaccord.gateway.adapters.csv_file import CsvSettings
+from gridaccord.gateway.adapters.csv_file import CsvFile, CsvSettings
 from gridaccord.gateway.adapters.mqtt import MqttSettings
-from gridaccord.gateway.adapters.sunspec import Inverter, SunSpecSettings
+from gridaccord.gateway.adapters.sunspec import Inverter, ReactiveInverter, SunSpecSettings
 
 
 class Connection(Strict):
@@ -85,3 +85,45 @@ class Control(Connection):
         if self.sunspec is not None:
             return Inverter(self.sunspec, self.safe_w, absorbs=self.lowest_w < 0)
         return super().connect(folder) if self.mqtt is None else self.mqtt.connect(folder, listens=False)
+
+
+class ReactiveControl(Connection):
+    """How to set a device's reactive power. Injection is positive, and raises the voltage."""
+
+    lowest_var: int
+    highest_var: int
+    safe_var: int = 0
+    positive: Literal["injection", "absorption"] | None = None
+    """The direction that a SunSpec device counts as positive."""
+
+    @model_validator(mode="after")
+    def _check_limits(self) -> Self:
+        if not self.lowest_var <= self.safe_var <= self.highest_var:
+            raise ValueError("safe_var must be between lowest_var and highest_var")
+        if self.mqtt is not None and len(self.mqtt.field) > 1:
+            raise ValueError("a set point is one number; give one field")
+        if self.sunspec is not None and self.positive is None:
+            raise ValueError("makers differ in the sign of reactive power; give `positive: injection` or `absorption`")
+        if self.sunspec is None and self.positive is not None:
+            raise ValueError("files and topics get injection as a positive number; leave out `positive`")
+        return self
+
+    @property
+    def control(self) -> Control:
+        """The receiver as a device whose power is the reactive power."""
+        return Control(
+            csv=self.csv,
+            mqtt=self.mqtt,
+            sunspec=self.sunspec,
+            lowest_w=self.lowest_var,
+            highest_w=self.highest_var,
+            safe_w=self.safe_var,
+        )
+
+    def connect(self, folder: Path) -> Adapter:
+        """Return an adapter that writes var. Raises ConfigurationError if its library is missing."""
+        if self.sunspec is not None:
+            return ReactiveInverter(self.sunspec, self.safe_var, 1 if self.positive == "injection" else -1)
+        if self.csv is not None:
+            return CsvFile(self.csv, folder / self.csv.file, "reactive_var")
+        return self.control.connect(folder)

@@ -43,9 +43,10 @@ class CsvSettings(Strict):
 
 
 class CsvFile:
-    """Reads the newest row of a file, or adds a line with the time and the power."""
+    """Reads the newest row of a file, or adds a line with the time and a power, whose column is `written`."""
 
-    def __init__(self, settings: CsvSettings, path: Path) -> None:
+    def __init__(self, settings: CsvSettings, path: Path, written: str = "power_w") -> None:
+        self._written = written
         self._settings = settings
         self._path = path
         options = settings.model_dump(exclude={"file", "valid_s", "meter"})
@@ -85,7 +86,7 @@ class CsvFile:
         try:
             with self._path.open("a", encoding="utf-8") as stream:
                 if not stream.tell():
-                    stream.write("time_s,power_w\n")
+                    stream.write(f"time_s,{self._written}\n")
                 stream.write(f"{int(time.time())},{power_w}\n")
         except OSError as error:
             raise DeviceError(f"{self._path}: {error.strerror}") from None

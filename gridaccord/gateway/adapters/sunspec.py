@@ -50,6 +50,12 @@ class _Function:
 _LIMIT_123 = _Function("WMaxLimPct", "WMaxLim_Ena", "WMaxLimPct_RvrtTms")
 _LIMIT_704 = _Function("WMaxLimPct", "WMaxLimPctEna", "WMaxLimPctRvrtTms", "WMaxLimPctRvrt", "WMaxLimPctEnaRvrt")
 _SET_POINT_704 = _Function("WSet", "WSetEna", "WSetRvrtTms", "WSetRvrt", "WSetEnaRvrt")
+_VAR_704 = _Function("VarSet", "VarSetEna", "VarSetRvrtTms", "VarSetRvrt", "VarSetEnaRvrt")
+_VAR_PERCENT_704 = _Function("VarSetPct", "VarSetEna", "VarSetRvrtTms", "VarSetPctRvrt", "VarSetEnaRvrt")
+_VAR_PERCENT_123 = _Function("VArWMaxPct", "VArPct_Ena", "VArPct_RvrtTms")
+_IN_VARS_704 = 4
+_OF_FULL_POWER_704 = 0
+_OF_FULL_POWER_123 = 1
 
 
 class SunSpecSettings(Strict):
@@ -228,3 +234,32 @@ class Inverter:
         finally:  # A device that refuses the timer must still get its power.
             controls.set(function.value, value)
             controls.set(function.switch, _ENABLED)
+
+
+class ReactiveInverter(Inverter):
+    """Sets reactive power, so it writes var instead of W. `sign` is -1 if the device counts absorption as positive."""
+
+    def __init__(self, settings: SunSpecSettings, safe_var: int, sign: int) -> None:
+        super().__init__(settings)
+        self._safe_var = safe_var
+        self._sign = sign
+
+    def _write(self, registers: Registers, power_var: int) -> None:
+        controls, function = self._reactive_controls(registers)
+        per_var = self._sign if function is _VAR_704 else 100 * self._sign / self._full_power_w(registers, controls)
+        self._apply(
+            controls, function, power_var * per_var, self._safe_var * per_var, is_release_safe=not self._safe_var
+        )
+
+    def _reactive_controls(self, registers: Registers) -> tuple[Model, _Function]:
+        """Put the device into the first mode that it supports."""
+        for number, scale_factor, mode_point, mode, function in (
+            (704, "VarSet_SF", "VarSetMod", _IN_VARS_704, _VAR_704),
+            (704, "VarSetPct_SF", "VarSetMod", _OF_FULL_POWER_704, _VAR_PERCENT_704),
+            (123, "VArPct_SF", "VArPct_Mod", _OF_FULL_POWER_123, _VAR_PERCENT_123),
+        ):
+            controls = self._model(registers, number)
+            if controls is not None and controls.has(scale_factor, function.value):
+                controls.ensure(mode_point, mode)
+                return controls, function
+        raise self._lacks("VarSet or VarSetPct in model 704, nor VArWMaxPct in model 123")

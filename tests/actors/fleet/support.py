@@ -59,7 +59,9 @@ class Region:
         modules = (CORE, ESCROW_REGION, INTERVAL_REGION)
         self.chain = IntervalChain(real=True, modules=modules, name=name, sections=sections)
 
-    def schedule(self, fleets: list[Fleet], powers_w: dict[str, int], price: int = 0) -> DispatchOrder:
+    def schedule(
+        self, fleets: list[Fleet], powers_w: dict[str, int], price: int = 0, reactive_var=None
+    ) -> DispatchOrder:
         """Schedule the next interval and return the order to all fleets.
 
         Resources without a power here get their fixed one.
@@ -71,6 +73,7 @@ class Region:
         self.state(Topic(interval, Step.GATE), b"")
         offered = RegionIntervals.of(self.chain.state.view).offers(interval)
         rows = [Scheduled(name, powers_w.get(name, curve.fixed_w), price) for name, curve in offered.items()]
+        rows = [replace(row, reactive_var=(reactive_var or {}).get(row.resource)) for row in rows]
         self.state(Topic(interval, Step.SCHEDULE, 0, 1), Schedule(0, tuple(rows)).encode())
         proof = event_proof(self.chain, DISPATCH_EVENT)
         return make_order(proof, (), interval, rows, offered, self.chain.genesis.secret)

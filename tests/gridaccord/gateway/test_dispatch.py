@@ -18,7 +18,10 @@ from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.adapter import DeviceError
 from gridaccord.gateway.adapters.connections import Control
 from gridaccord.gateway.adapters.csv_file import CsvSettings
+from gridaccord.gateway.alerts import Alerts
 from gridaccord.gateway.dispatch import Controlled, Dispatching
+from gridaccord.gateway.gateway import controlled_devices
+from gridaccord.gateway.settings import DeviceSettings, GatewaySettings
 from gridaccord.gateway.store import Store
 from tests.actors.fleet.support import Region, plan
 
@@ -131,3 +134,45 @@ def test_the_safe_state_comes_last_if_the_gateway_stops_during_a_write(site, mon
     site.device.write = slow_and_unreliable
     asyncio.run(interrupt())
     assert site.device.set_w == [0, POWER_W, 0]
+
+
+ACTIVE = {"csv": {"file": "p.csv"}, "lowest_w": 0, "highest_w": POWER_W, "safe_w": 0}
+REACTIVE = {"csv": {"file": "q.csv"}, "lowest_var": -900, "highest_var": 900}
+
+
+@pytest.mark.parametrize(
+    ("reactive", "written", "alerted"),
+    [
+        (REACTIVE, ["reactive_var", "0", "-700", "0"], 0),
+        (REACTIVE | {"lowest_var": -600}, ["reactive_var", "0"], 1),
+        (None, [], 1),
+    ],
+)
+def test_a_reactive_set_point_is_passed_on_or_raises_an_alert(site, monkeypatch, tmp_path, reactive, written, alerted):
+    settings = GatewaySettings(home="home", chain="town", devices={UNIT: {"control": ACTIVE, "reactive": reactive}})
+    controlled, _ = controlled_devices(settings, tmp_path, None)
+    alerts = Alerts()
+    store = Store(tmp_path / "other.sqlite")
+    site.dispatching = Dispatching(controlled, site.parameters, site.region.chain.genesis, store, alerts=alerts)
+    assert list(site.dispatching.resources) == [UNIT]
+    site.dispatching.accept(
+        site.region.schedule([site.fleet], {UNIT: POWER_W}, reactive_var={UNIT: -700}), Log(site.log)
+    )
+    for interval in (-1, 0, 1):
+        site.control(monkeypatch, interval)
+    columns = {file.name: [line.split(",")[1] for line in file.read_text().split()] for file in tmp_path.glob("*.csv")}
+    assert columns["p.csv"] == ["power_w", "0", str(POWER_W), "0"]
+    assert columns.get("q.csv", []) == written
+    assert sum("-700 var" in alert.text for alert in alerts.current) == alerted
+
+
+@pytest.mark.parametrize(
+    ("change", "remedy"),
+    [
+        ({"csv": ACTIVE["csv"]}, "its own file"),
+        ({"csv": None, "sunspec": {"address": "127.0.0.1:502"}}, "give `positive"),
+    ],
+)
+def test_a_reactive_set_point_that_could_be_misread_is_refused(change, remedy):
+    with pytest.raises(ValueError, match=remedy):
+        DeviceSettings(control=ACTIVE, reactive=REACTIVE | change)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gridaccord.gateway.adapters.adapter import DeviceError
-from gridaccord.gateway.adapters.connections import Control
+from gridaccord.gateway.adapters.connections import Control, ReactiveControl
 from gridaccord.gateway.settings import DeviceSettings
 from tests.gridaccord.gateway.sunspec_device import device
 
@@ -131,6 +131,26 @@ def test_model_704_falls_back_to_the_safe_state_by_itself(name, lowest_w, power_
     with device({"ID": 702, "WMaxRtg": 10, "W_SF": 3}, controls) as server:
         control(server, 1000, lowest_w).write(power_w)
         assert server.points(704, *points, "WSetMod") == [*values, 1, 1, 120, int(name == "WSet")]
+
+
+@pytest.mark.parametrize(("positive", "sign"), [("injection", 1), ("absorption", -1)])
+@pytest.mark.parametrize(
+    ("model", "scale_factor", "points", "value", "mode"),
+    [
+        (704, "VarSet_SF", ("VarSet", "VarSetMod", "VarSetEna", "VarSetRvrtTms"), -3000, 4),
+        (704, "VarSetPct_SF", ("VarSetPct", "VarSetMod", "VarSetEna", "VarSetRvrtTms"), -30, 0),
+        (123, "VArPct_SF", ("VArWMaxPct", "VArPct_Mod", "VArPct_Ena", "VArPct_RvrtTms"), -30, 1),
+    ],
+)
+def test_reactive_power_arrives_with_the_sign_of_the_maker(
+    tmp_path, positive, sign, model, scale_factor, points, value, mode
+):
+    with device(TEN_KW, {"ID": model, scale_factor: -1, **dict.fromkeys(points, 2)}) as server:
+        settings = ReactiveControl(
+            sunspec={"address": server.address}, positive=positive, lowest_var=-4000, highest_var=0
+        )
+        settings.connect(tmp_path).write(-3000)
+        assert server.points(model, *points) == [sign * value, mode, 1, 120]
 
 
 def test_the_safe_state_arrives_although_the_device_closes_the_connection():
