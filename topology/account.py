@@ -17,6 +17,8 @@ from topology.errors import GridError, counted
 ALLOW = "give --allow-unread, or set allow_unread to true"
 _POWER = re.compile(r"(^|[\W_])([mk]w|p|x|in_service|status)($|[\W_])", re.IGNORECASE)
 _SHOWN = 5
+_BESIDE_MODEL = ("autoTap*", "COD", "MODSW", "automatic control", "EV??", "cq?_*")
+"""Voltages are true without these parts: control that stays at its saved position, emergency limits, and costs."""
 
 
 class Use(StrEnum):
@@ -112,6 +114,21 @@ def reported(entries: Iterable[Entry], uses: Container[Use] = (Use.UNUSED, Use.C
                 f"ignored{', although it changes active power:' * (entry.use is Use.CHANGES_POWER)} {entry.text}"
             )
     return [*lines, *(counted(f"ignored columns in {kind}", names) for kind, names in columns.items())]
+
+
+def unmodelled(entries: Iterable[Entry]) -> list[str]:
+    """Return a line for everything that is not used, and makes the voltages of the grid differ from the model's."""
+    changing = (entry for entry in entries if not _is_beside_model(entry))
+    return reported(changing, (Use.AC_ONLY, Use.CHANGES_POWER))
+
+
+def beside_model(entries: Iterable[Entry]) -> list[str]:
+    """Return a line for all other data about voltages that is not used."""
+    return reported(filter(_is_beside_model, entries), (Use.AC_ONLY,))
+
+
+def _is_beside_model(entry: Entry) -> bool:
+    return any(fnmatchcase(entry.part, pattern) for pattern in _BESIDE_MODEL)
 
 
 def check_account(entries: Iterable[Entry], source: str) -> None:

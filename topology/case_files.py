@@ -45,20 +45,22 @@ def read_case(
     allow_unread: bool = False,
     as_before: bool = False,
     as_early_release: bool = False,
+    is_before_0_5: bool = False,
 ) -> Case:
     """Read a case in any format. A format without time series may have a `series.csv` beside it.
 
     With `plan`, the stores and commitment of a PyPSA network follow PyPSA's results (see `topology.pypsa.plan`).
     With `allow_unread`, a file is read even if something that changes active power cannot be.
     `as_before` gives a stored run the case that releases up to format 4 read. With `as_early_release`, MATPOWER's DC
-    lines also have neither losses nor costs, and names in CSV files are not trimmed.
+    lines also have neither losses nor costs, and names in CSV files are not trimmed. `is_before_0_5` gives the case
+    of release 0.4, which lacks the stores, controllers and options of pandapower, and the taps of PyPSA.
     Raise GridError with the name of the file.
     """
     as_before |= as_early_release
     if not as_before:
         _check_sizes(path)
     try:
-        case = _read_case(path, plan, as_before, as_early_release)
+        case = _read_case(path, plan, as_before, as_early_release, is_before_0_5 or as_before)
     except MemoryError:
         raise GridError(str(path), "", "does not fit into the memory", "free some, or reduce the case") from None
     return accepted(case, str(path), allow_unread=allow_unread or as_before)
@@ -79,7 +81,7 @@ def _check_sizes(path: Path) -> None:
             raise GridError(str(file), "", problem, "save a smaller part of the grid, or a shorter time")
 
 
-def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool) -> Case:
+def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool, is_before_0_5: bool) -> Case:
     def completed(case: Case, folder: Path, *, with_own_series: bool = False) -> Case:
         case = replace(_as_before(case), commitment=Commitment()) if as_before else case
         case = with_actual(case if with_own_series else with_series(case, folder), folder)
@@ -88,7 +90,7 @@ def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool) 
     readers: dict[str, Callable[[Path], Case]] = {
         ".m": partial(read_matpower, ideal_dc_lines=as_early_release),
         ".raw": read_raw_as_before if as_before else read_psse,
-        ".json": partial(read_pandapower, as_before=as_before),
+        ".json": partial(read_pandapower, as_before=as_before, is_before_0_5=is_before_0_5),
         **dict.fromkeys((".zip", ".xml"), partial(read_cgmes, as_before=as_before)),
     }
     if is_pglib_uc(path):
@@ -97,7 +99,7 @@ def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool) 
         return completed(read(path), path.parent)
     if is_pypsa(path):
         folder = path if path.is_dir() else path.parent
-        case = with_actual(with_reactive(read_pypsa(path, plan=plan), folder), folder)
+        case = with_actual(with_reactive(read_pypsa(path, plan=plan, is_before_0_5=is_before_0_5), folder), folder)
         return _as_before(case, has_resistances=False) if as_before else case
     if not path.is_dir():
         problem = "has an unknown format" if path.exists() else "does not exist"

@@ -106,6 +106,8 @@ def with_single_circuits(case: Case) -> Case:
     taken, branches = {line.id for line in case.grid.branches}, list[Branch]()
     columns = dict(case.table.columns)
     charging_pu, conductance_pu = dict(case.reactive.charging_pu), dict(case.reactive.conductance_pu)
+    taps = dict(case.reactive.taps)
+    ratios = dict(case.reactive.ratios)
     for line in case.grid.branches:
         count = line.circuits
         for number in range(1, count + 1):
@@ -117,6 +119,10 @@ def with_single_circuits(case: Case) -> Case:
             for own, whole in (charging_pu, case.reactive.charging_pu), (conductance_pu, case.reactive.conductance_pu):
                 if line.id in whole:
                     own[name] = whole[line.id] / count
+            if line.id in taps:
+                taps[name] = taps[line.id]
+            if line.id in ratios:
+                ratios[name] = ratios[line.id]
             for quantity, power in _POWER_OF_CIRCUITS.items():
                 if (quantity, line.id) in columns:
                     columns[quantity, name] = case.table.columns[quantity, line.id] * count**power
@@ -124,7 +130,9 @@ def with_single_circuits(case: Case) -> Case:
         case,
         grid=replace(case.grid, branches=tuple(branches)),
         series=Series(case.table.times, columns),
-        reactive=replace(case.reactive, charging_pu=charging_pu, conductance_pu=conductance_pu),
+        reactive=replace(
+            case.reactive, charging_pu=charging_pu, conductance_pu=conductance_pu, taps=taps, ratios=ratios
+        ),
     )
 
 

@@ -563,7 +563,7 @@ class ReactiveCurve(NamedTuple):
 class DemandPart(NamedTuple):
     """A battery or a roof with a fixed power, which is included in the demand of its bus.
 
-    A market that keeps voltages treats it as a unit (see `topology.composites.with_parts_apart`).
+    A market that keeps voltages treats it as a unit (see `topology.ac.demand_parts`).
     """
 
     bus: str
@@ -594,10 +594,28 @@ class ReactiveData:
     curves: dict[str, ReactiveCurve] = field(default_factory=dict)
     """A curve replaces the fixed Mvar in `units`. An inverter with a curve has no range."""
     parts: dict[str, DemandPart] = field(default_factory=dict)
+    part_series: Series = field(default_factory=Series)
+    """The `demand` and `demand_mvar` of the `parts` whose buses have such series."""
+    ratios: dict[str, float] = field(default_factory=dict)
+    """A turns ratio that the impedance of a branch includes as a factor, as in PyPSA's linear model."""
+    without_curves: set[str] = field(default_factory=set, compare=False)
+    """The inverters that follow a curve which their file lacks."""
     store_buses: dict[str, str] = field(default_factory=dict, compare=False)
     """The bus of each store among the `units`, because a `Grid` has no stores."""
     unmodelled: tuple[str, ...] = ()
     """A line for each thing in the file that changes voltages, and that the model lacks. Any forbids a verdict."""
+
+    def ac_branch(self, branch: Branch) -> Branch:
+        """Return a branch with its true turns ratio and impedance."""
+        ratio = self.ratios.get(branch.id)
+        if ratio is None:
+            return branch
+        return replace(
+            branch,
+            tap=branch.tap * ratio,
+            resistance_pu=branch.resistance_pu / ratio,
+            reactance_pu=branch.reactance_pu / ratio,
+        )
 
     def shunt_pu(self, branch: str) -> complex:
         """Return the admittance of a branch to the ground. Each end has half of it."""
@@ -633,6 +651,7 @@ class ReactiveData:
                 ],
             }
         )
+        yield from self.unmodelled
 
     def assumptions(self, grid: Grid) -> Iterator[str]:
         """Yield the `guesses`, and a line for each kind of data that may be missing on purpose."""
@@ -670,6 +689,8 @@ class Case:
     account: tuple[Entry, ...] = field(default=(), compare=False)
     """What became of each kind of record in the file, and of each column."""
     actual: Actual | None = field(default=None, compare=False)
+    stores_by_id: bool = False
+    """Whether studies name the `stores` by their ids, like units. A battery of pandapower may be either."""
 
     @property
     def has_costs(self) -> bool:

@@ -14,6 +14,7 @@ from itertools import compress
 import numpy as np
 
 from gridaccord_base.text import printable
+from topology.account import beside_model
 from topology.dc import DcNetwork, selected_outages, splitting_branches, splitting_sets
 from topology.errors import GridError
 from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, Grid
@@ -54,6 +55,16 @@ def check_plausibility(case: Case, source: str) -> Case:
         *series_warnings(case.table),
     ]
     return replace(case, costs=tuple(costs), warnings=tuple(map(printable, (*case.warnings, *warnings))))
+
+
+def voltage_warnings(case: Case) -> Iterator[str]:
+    """Yield the data about voltages that the market does not use. This depends on whether it keeps voltages."""
+    data = case.reactive
+    if case.grid.voltage is not None:
+        yield from (printable(f"true voltages may differ from the stated ones: {line}") for line in data.unmodelled)
+        yield from map(printable, (*beside_model(case.account), *data.warnings))
+    elif controlled := [*data.taps, *data.curves]:
+        yield printable(counted("controllers that act only with `voltage` and in the AC check", controlled))
 
 
 def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:

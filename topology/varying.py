@@ -113,6 +113,8 @@ def check_series(case: Case, source: str) -> None:
         if element in COSTS and name in piecewise:
             problem = f"{element} of {name} varies, but the unit has a piecewise cost"
             raise GridError(source, "", problem, "give it a polynomial cost, or declare a unit for each piece")
+        if element in (UNIT_MVAR, SET_POINT) and not case.reactive.error:
+            _check_reactive_series(case.reactive, element, name, source)
     for link in case.grid.links:
         low, high = (series.columns.get((name, link.id)) for name in ("link_min", "link_max"))
         if link.in_service and link.to_bus not in case.grid.link_ends:
@@ -124,6 +126,16 @@ def check_series(case: Case, source: str) -> None:
     for late in np.flatnonzero((starts_s + series.durations_s)[:-1] > starts_s[1:]):
         problem = f"the interval at {series.times[late]} lasts beyond the start of the next one"
         raise GridError(source, "", problem, "shorten its duration; use `weight` to make it count for more hours")
+
+
+def _check_reactive_series(data: ReactiveData, quantity: str, unit: str, source: str) -> None:
+    regulates = unit in data.units and data.units[unit].regulates
+    if quantity == SET_POINT and not regulates:
+        problem = f"{quantity} of {unit} varies, but the unit holds no voltage"
+        raise GridError(source, "", problem, "give it a voltage_pu in ac/units.csv")
+    if quantity == UNIT_MVAR and (regulates or unit in data.curves or unit in data.ranges):
+        problem = f"{quantity} of {unit} varies, but the unit holds a voltage, or has a curve or a range"
+        raise GridError(source, "", problem, "remove one of the two")
 
 
 def series_warnings(series: Series) -> Iterator[str]:

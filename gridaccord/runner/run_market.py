@@ -40,10 +40,12 @@ def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
 def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
     """Read the case of a run in the same way as the release that began the run. Raises GridError."""
     path = scenario.case
-    if (file := folder.path / _FILE).exists():
-        stored_choices(folder)  # Refuses a damaged file.
+    if (choices := stored_choices(folder)) is not None:
+        file = folder.path / _FILE
         number = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file)
-        return read_case(path, allow_unread=scenario.allow_unread, as_before=number < 2)
+        return read_case(
+            path, allow_unread=scenario.allow_unread, as_before=number < 2, is_before_0_5=choices.is_before_0_5
+        )
     return read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
 
 

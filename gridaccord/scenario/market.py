@@ -62,6 +62,7 @@ from gridaccord.scenario.scenario import (
 from gridaccord.scenario.stores import CaseStore, Store, doubts_about, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
 from gridaccord_base.combinations import Option, check_combination
+from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, feeder_warnings, market_network, with_reactive_of
 from topology.arrays import FloatArray
 from topology.case_files import choose_regions
@@ -69,7 +70,7 @@ from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
 from topology.errors import suggestion
 from topology.grid import Case, Convention, Grid
-from topology.plausibility import convention_warnings, outage_warnings, warnings_with_stores
+from topology.plausibility import convention_warnings, outage_warnings, voltage_warnings, warnings_with_stores
 from topology.regions import RegionCut, check_feeders, cut_network
 from topology.validation import counted
 from topology.varying import Emissions, Values, varied_grid, with_feeder_values
@@ -391,6 +392,8 @@ def market_of(
     chooses. Raises ConfigurationError, GridError, OfferError, FleetError.
     """
     _check_keys(scenario, on_chains)
+    if scenario.voltage and not intervals:  # Given intervals have the demand of the case as it is.
+        case = with_parts_apart(case)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses, scenario.voltage)
     of_intervals = partial(_market, on_chains=on_chains, choices=choices)
@@ -534,6 +537,7 @@ def _notes(
     yield from warnings_with_stores(case, added_w / MILLION)
     yield from (*convention_warnings(case.grid), *outage_warnings(case.grid, network))
     yield from feeder_warnings(case.grid, network)
+    yield from voltage_warnings(case)
     if case.stores and scenario.idle_stores and not scenario.commitment:
         problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
         yield counted(problem, [store.id for store in case.stores])

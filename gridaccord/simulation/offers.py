@@ -29,7 +29,7 @@ from gridaccord.simulation.book import Book
 from topology.arrays import FloatArray, IntArray
 from topology.grid import LINK_LOSSES, CostRow, Resource, load_name
 from topology.units import W_PER_MW
-from topology.varying import CO2, QUANTITIES
+from topology.varying import CO2, QUANTITIES, SET_POINT, UNIT_MVAR
 
 _MOST = 1 << 60
 _Whole = IntArray | int
@@ -76,7 +76,7 @@ class OfferTables:
         planned, names = parameters.planned_in(first), case.grid.resource_names
         self._series: dict[str, set[str]] = {}
         for element, owner in {key for one in market.intervals for key in one.changes}:
-            if QUANTITIES[element].owner == "unit" and element != CO2:
+            if QUANTITIES[element].owner == "unit" and element not in (CO2, SET_POINT, UNIT_MVAR):
                 self._series.setdefault(owner, set()).add(element)
         self._demand_mw, self._available_mw, self._must_take_mw = (
             Row.columns([*map(attrgetter(name), market.intervals)])

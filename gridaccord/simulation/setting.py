@@ -12,7 +12,7 @@ from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
-from gridaccord.scenario.day_ahead.inputs import committed_units
+from gridaccord.scenario.day_ahead.inputs import committed_units, store_name
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
 from gridaccord.scenario.groups import tree_of
 from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
@@ -108,6 +108,9 @@ class Setting:
         names, stores = self.tables.names, [site.store for site in market.parameters.stores]
         taken = set(names)
         ids = {name: unit for unit, name in self.units.items() if unit not in taken}
+        if market.case.stores_by_id:
+            taken.update(self.units)
+            ids |= {store_name(store): store.id for store in market.case.stores if store.id not in taken}
         self.resources = tuple(ids.get(name, name) for name in names)
         self.site = self.tables.site
         self.is_unit = np.isin(names, list(self.units.values()))

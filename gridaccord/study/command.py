@@ -24,6 +24,7 @@ from gridaccord.study.summary import summarize
 from gridaccord.terminal import echo
 from gridaccord_base.combinations import Option, check_combination
 from topology.ac.check import summary_lines
+from topology.ac.demand_parts import with_parts_apart
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
@@ -225,6 +226,7 @@ def clear(
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
+    content = with_parts_apart(content) if settings.voltage else content
     intervals = market_intervals(content, str(case))
     interval = interval_at(intervals, time, str(case))
     if settings.commitment:
@@ -334,6 +336,7 @@ def _run_scenario(
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
     plan = _plans(plan, settings)
     case = read_case(folder, plan=plan, allow_unread=allow_unread)
+    case = with_parts_apart(case) if settings.voltage else case
     intervals = run_intervals(case, str(folder), hours, time)
 
     def show_line(line: str) -> None:

@@ -1,8 +1,10 @@
 """The AC power flow, for the AC check and for the market's limits of voltages and currents.
 
 reactive      reads the data that only an AC power flow needs, apart from a case
+demand_parts  takes batteries and roofs out of the demand of their buses
 circuit       the admittances of a connected part of a grid
 newton        solves a circuit, and gives the slopes of its voltages and currents
+controllers   the steady state of tap changers and of Q(U) curves
 power_flow    the voltages and flows of a grid at a dispatch
 check         the AC check of dispatches, and its verdict
 feeders       finds the parts of a grid whose limits the market can keep, and models them in integers

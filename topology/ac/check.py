@@ -8,13 +8,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
 from gridaccord_base.errors import GridAccordError
 from topology.ac.newton import NoSolutionError
 from topology.ac.power_flow import AcFlow, Dispatch, ac_flow
-from topology.account import Use, reported
+from topology.account import beside_model
 from topology.grid import Case, Grid, ReactiveData
 from topology.units import W_PER_MW
 from topology.varying import Values, is_off, varied_grid, varied_reactive
@@ -22,9 +21,7 @@ from topology.varying import Values, is_off, varied_grid, varied_reactive
 _TOLERANCE, _CURRENT_TOLERANCE = 1e-4, 1e-3
 """A voltage and a loading may exceed their limits by this much, per unit."""
 _NO_VERDICT = "no verdict, because data is missing"
-_METHOD = "ratings limit the current, taps stay fixed, and the slack or the units that hold a voltage supply the losses"
-_BESIDE_METHOD = ("autoTap*", "COD", "MODSW", "EV??", "cq?_*")
-"""Ignoring these columns is no guess: the automatic control of taps and shunts, emergency limits, and costs."""
+_METHOD = "ratings limit the current, {taps}, and the slack or the units that hold a voltage supply the losses"
 
 
 class _BusRow(NamedTuple):
@@ -133,10 +130,9 @@ def summary(
 
 def _assumptions(case: Case, data: ReactiveData) -> dict[str, bool]:
     """Return what the case leaves open, and whether each line is a guess."""
-    ignored = [entry for entry in case.account if entry.use is Use.AC_ONLY]
-    harmless = [entry for entry in ignored if any(fnmatchcase(entry.part, pattern) for pattern in _BESIDE_METHOD)]
-    guesses = [*data.guesses(case.grid), *reported([one for one in ignored if one not in harmless], (Use.AC_ONLY,))]
-    others = [*data.assumptions(case.grid), *reported(harmless, (Use.AC_ONLY,)), _METHOD]
+    guesses = [*data.guesses(case.grid)]
+    method = _METHOD.format(taps="only taps with a controller move" if data.taps else "taps stay fixed")
+    others = [*data.assumptions(case.grid), *beside_model(case.account), method]
     return {line: line in guesses for line in (*guesses, *others)}
 
 

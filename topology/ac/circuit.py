@@ -42,6 +42,7 @@ class Circuit:
     @staticmethod
     def of(buses: Sequence[Bus], branches: Sequence[Branch], data: ReactiveData, base_mva: float) -> Circuit:
         """Return the circuit of these buses and branches. A bus's `shunt_mw` is left out: it counts as demand."""
+        branches = [*map(data.ac_branch, branches)]
         position = {bus.id: place for place, bus in enumerate(buses)}
         impedance_pu = np.array([complex(one.resistance_pu, one.reactance_pu) for one in branches], dtype=complex)
         is_coupler = impedance_pu == 0

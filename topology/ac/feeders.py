@@ -56,7 +56,8 @@ def with_reactive_of(network: DcNetwork, grid: Grid) -> DcNetwork:
         fixed_var, var_per_w = _reactive(
             grid, data, joined, [grid.buses[grid.bus_position[bus]] for bus in one.bus_ids]
         )
-        feeders.append(replace(one, fixed_var=fixed_var, var_per_w=var_per_w))
+        held_pu = round(joined[one.bus_ids[0]].voltage_pu * (1 << PU_BITS))
+        feeders.append(replace(one, held_pu=held_pu, fixed_var=fixed_var, var_per_w=var_per_w))
     return replace(network, feeders=tuple(feeders))
 
 

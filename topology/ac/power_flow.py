@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
 from topology.ac.circuit import Circuit
-from topology.ac.newton import NoSolutionError, solve
-from topology.grid import ELECTRICITY, POWER_FACTOR, Branch, Bus, Grid, ReactiveData, Resource, UnitData
+from topology.ac.controllers import settle_curves, settle_taps
+from topology.ac.newton import NoSolutionError, Solution, solve
+from topology.grid import ELECTRICITY, POWER_FACTOR, Branch, Bus, Grid, ReactiveCurve, ReactiveData, Resource, UnitData
 
 _MVAR_PER_MW = math.tan(math.acos(POWER_FACTOR))
 _TRANSMISSION_KV = 100
@@ -19,11 +21,17 @@ _INVERTERS = ("solar", "pv", "wind")
 
 
 class Dispatch(NamedTuple):
-    """The net injection of each bus, and two of its parts: the demand of each bus, and the power of each unit."""
+    """The net injection of each bus, and two of its parts: the demand of each bus, and the power of each unit.
+
+    Stores count as units. The market may also have set the reactive power of inverters, and found the positions of
+    tap changers. The controllers begin there.
+    """
 
     injection_mw: Mapping[str, float]
     demand_mw: Mapping[str, float]
     unit_mw: Mapping[str, float]
+    unit_mvar: Mapping[str, float] = {}
+    tap_positions: Mapping[str, float] = {}
 
 
 class Node(NamedTuple):
@@ -33,6 +41,7 @@ class Node(NamedTuple):
     load_mva: complex
     shunt_mvar: float
     control: UnitData | None
+    voltage_curves: tuple[ReactiveCurve, ...] = ()
 
 
 class AcFlow(NamedTuple):
@@ -51,27 +60,40 @@ def ac_flow(
     `on_guess` gets a line for each guess about who holds a voltage.
     """
     whole = AcFlow({}, {}, {})
+    data = _at_dispatch(data, dispatch)
     for island in grid.islands:
         buses = [bus for bus in grid.buses if bus.id in island and bus.carrier == ELECTRICITY]
         branches = [one for one in grid.branches if one.in_service and one.from_bus in island]
         if branches and any(dispatch.injection_mw.get(bus.id) or dispatch.demand_mw.get(bus.id) for bus in buses):
             units = [unit for unit in grid.resources if unit.bus in island and _runs(unit, dispatch)]
-            flow = solve_island(_nodes(buses, units, data, dispatch, on_guess), branches, grid.base_mva, data)
+            nodes = _nodes(buses, units, data, dispatch, on_guess)
+            flow = solve_island(nodes, branches, grid.base_mva, data, dispatch.tap_positions)
             whole.voltage_pu.update(flow.voltage_pu)
             whole.supplied_mvar.update(flow.supplied_mvar)
             whole.entering_mva.update(flow.entering_mva)
     return whole
 
 
+def _at_dispatch(data: ReactiveData, dispatch: Dispatch) -> ReactiveData:
+    """Return the data in which inverters have their set points, or the Mvar that their active power gives."""
+    power_mvar = {name: set_mvar for name, set_mvar in dispatch.unit_mvar.items() if name in data.ranges}
+    for name, curve in data.curves.items():
+        power_mvar[name] = curve.mvar(1.0, dispatch.unit_mw.get(name, 0.0)) if curve.follows == "power" else 0.0
+    return replace(data, units=data.units | {name: UnitData.fixed(mvar) for name, mvar in power_mvar.items()})
+
+
 def solve_island(
-    nodes: Mapping[str, Node], branches: Sequence[Branch], base_mva: float, data: ReactiveData | None = None
+    nodes: Mapping[str, Node],
+    branches: Sequence[Branch],
+    base_mva: float,
+    data: ReactiveData | None = None,
+    tap_positions: Mapping[str, float] | None = None,
 ) -> AcFlow:
-    """Solve an island. `data` gives the admittances of its branches to the ground. Raises NoSolutionError."""
-    of_branches = data or ReactiveData()
-    shunts = ReactiveData({}, {}, of_branches.charging_pu, conductance_pu=of_branches.conductance_pu)
+    """Solve an island. `data` gives the shunts and the tap changers of its branches. Raises NoSolutionError."""
+    data = replace(data or ReactiveData(), buses={}, without_limits=set())
     for name, node in nodes.items():
-        shunts.add(name, shunt_mvar=node.shunt_mvar)
-    circuit = Circuit.of([*map(Bus, nodes)], branches, shunts, base_mva)
+        data.add(name, shunt_mvar=node.shunt_mvar)
+    circuit = Circuit.of([*map(Bus, nodes)], branches, data, base_mva)
     units = [node.control or UnitData.fixed(0.0) for node in nodes.values()]
     holds = {place: unit for place, unit in enumerate(units) if unit.regulates}
     if not holds:
@@ -79,11 +101,19 @@ def solve_island(
     fixed_mvar = np.array([0.0 if unit.regulates else unit.min_mvar for unit in units])
     supply_mw = np.array([node.supply_mw for node in nodes.values()])
     power_mva = supply_mw + 1j * fixed_mvar - np.array([node.load_mva for node in nodes.values()])
-    flow = solve(circuit, power_mva, holds, supply_mw)
+    curves = [(place, curve) for place, node in enumerate(nodes.values()) for curve in node.voltage_curves]
+
+    def on_curves(tapped: Circuit) -> Solution:
+        return settle_curves(curves, len(nodes), lambda mvar: solve(tapped, power_mva + 1j * mvar, holds, supply_mw))
+
+    flow = settle_taps(circuit, data.taps, tap_positions or {}, on_curves)
+    supplied_mvar = fixed_mvar + flow.held_mvar
+    for place, curve in curves:
+        supplied_mvar[place] += curve.mvar(abs(flow.voltage_pu[place]), 0.0)
     entering_mva = flow.voltage_pu[circuit.ends] * flow.current_mva.conj()
     return AcFlow(
         dict(zip(nodes, flow.voltage_pu.tolist(), strict=True)),
-        dict(zip(nodes, (fixed_mvar + flow.held_mvar).tolist(), strict=True)),
+        dict(zip(nodes, supplied_mvar.tolist(), strict=True)),
         {one.id: (near, far) for one, near, far in zip(branches, *entering_mva.tolist(), strict=True)},
     )
 
@@ -97,10 +127,9 @@ def demand_mvar(bus: Bus, data: ReactiveData, demand_mw: float) -> float:
 
 
 def controls(grid: Grid, data: ReactiveData) -> dict[str, UnitData]:
-    """Return the units with data at each bus, joined into one. If that does not regulate, its Mvar are fixed."""
-    return _joined(
-        (unit.bus, data.units[unit.id]) for unit in grid.resources if unit.in_service and unit.id in data.units
-    )
+    """Return the units and stores with data at each bus, joined into one. Unless it regulates, its Mvar are fixed."""
+    bus_of = {unit.id: unit.bus for unit in grid.resources if unit.in_service} | data.store_buses
+    return _joined((bus, data.units[name]) for name, bus in bus_of.items() if name in data.units)
 
 
 def _joined(units: Iterable[tuple[str, UnitData]]) -> dict[str, UnitData]:
@@ -136,7 +165,8 @@ def _nodes(
     unknown = [unit for unit in units if unit.id not in data.units]
     guessed = [unit for unit in unknown if power_mw[unit.id] > 0 and _is_power_station(unit, bus_of[unit.bus])]
     known |= dict.fromkeys(guessed, UnitData())
-    held = _joined((unit.bus, one) for unit, one in known.items())
+    stores = ((bus, data.units[store]) for store, bus in data.store_buses.items())
+    held = _joined([*((unit.bus, one) for unit, one in known.items()), *stores])
     if holding := [unit for unit, one in known.items() if one.regulates]:
         supply_mw = _shares_of_losses(holding, [unit for unit in units if unit.slack], power_mw)
     else:
@@ -148,6 +178,9 @@ def _nodes(
         load_mw = supply_mw.get(bus.id, 0.0) - dispatch.injection_mw.get(bus.id, 0.0)
         load_mva = complex(load_mw, demand_mvar(bus, data, dispatch.demand_mw.get(bus.id, 0.0)))
         nodes[bus.id] = Node(supply_mw.get(bus.id, 0.0), load_mva, data.bus(bus.id).shunt_mvar, held.get(bus.id))
+    for name, site in ({unit.id: unit.bus for unit in units} | data.store_buses).items():
+        if site in nodes and (curve := data.curves.get(name)) and curve.follows == "voltage":
+            nodes[site] = nodes[site]._replace(voltage_curves=(*nodes[site].voltage_curves, curve))
     return nodes
 
 

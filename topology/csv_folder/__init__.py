@@ -6,7 +6,8 @@ series      time series, with a row for each value or a column for each element
 costs       piecewise and polynomial costs
 reserves    the reserves of the day-ahead market, and their offers
 commitment  the subfolder with the data of the day-ahead stage
-reactive    the subfolder with the data of the AC check
+equipment   tap changers, inverters and parts of demand
+reactive    the subfolder with the data of voltages
 reading     builds the case
 writing     writes a case
 """

@@ -7,18 +7,19 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from topology.account import Account, Use
+from topology.account import Account, Use, unmodelled
+from topology.csv_folder.equipment import EQUIPMENT_LAYOUTS, Cells, by_id, equipment_rows, optional_rows, with_equipment
 from topology.csv_folder.layout import Layout
-from topology.csv_folder.rows import Folder, Row, rows_of
+from topology.csv_folder.rows import Folder, Row
 from topology.errors import GridError
-from topology.grid import BusData, Case, Grid, ReactiveData, UnitData
+from topology.grid import BusData, Case, Grid, ReactiveData, StoreRow, UnitData
 from topology.tables.text import Notation
 
 FOLDER = "ac"
 _COLUMNS = {
     "buses.csv": BusData._fields,
     "units.csv": UnitData._fields,
-    "branches.csv": ("charging_pu", "conductance_pu"),
+    "branches.csv": ("charging_pu", "conductance_pu", "ratio"),
 }
 _LIMITS = frozenset({"min_voltage_pu", "max_voltage_pu"})
 
@@ -26,7 +27,7 @@ _LIMITS = frozenset({"min_voltage_pu", "max_voltage_pu"})
 def with_reactive(case: Case, path: Path) -> Case:
     """Return the case with the data in the subfolder of `path`. The market needs none, so a fault is a warning."""
     try:
-        return replace(case, reactive=overlaid(case.reactive, case.grid, path))
+        return replace(case, reactive=overlaid(case.reactive, case.grid, path, case.stores))
     except GridError as error:
         return without_reactive(case, error)
 
@@ -38,10 +39,14 @@ def without_reactive(case: Case, error: GridError) -> Case:
 
 
 def with_usable_reactive(case: Case) -> Case:
-    """Return the case without impossible reactive data. Files for DC studies often hold placeholders."""
+    """Return the case without impossible reactive data, and with the list of what its model lacks.
+
+    Files for DC studies often hold placeholders.
+    """
     data, account = case.reactive, Account()
     buses = {name: one for name, one in data.buses.items() if name in case.grid.bus_position}
-    units = {name: one for name, one in data.units.items() if name in case.grid.resource_names}
+    store_buses = {store.id: store.bus for store in case.stores if store.id not in case.grid.resource_names}
+    units = {name: one for name, one in data.units.items() if name in case.grid.resource_names or name in store_buses}
     for name in [name for name, one in buses.items() if one.problem()]:
         account.add(Use.AC_ONLY, "impossible limits of voltage", "", [name])
         buses[name] = BusData(*buses[name][:2])
@@ -52,15 +57,27 @@ def with_usable_reactive(case: Case) -> Case:
         {one.id: given[one.id] for one in case.grid.branches if one.id in given}
         for given in (data.charging_pu, data.conductance_pu)
     )
-    usable = replace(data, buses=buses, units=units, charging_pu=charging_pu, conductance_pu=conductance_pu)
+    lost_curves = sorted(data.without_curves - data.curves.keys() - data.ranges.keys())
+    account.add(Use.AC_ONLY, "curves that pandapower does not save (give them in ac/curves.csv)", "", lost_curves)
+    usable = replace(
+        data,
+        buses=buses,
+        units=units,
+        charging_pu=charging_pu,
+        conductance_pu=conductance_pu,
+        taps={branch.id: data.taps[branch.id] for branch in case.grid.branches if branch.id in data.taps},
+        store_buses={store: bus for store, bus in store_buses.items() if store in units},
+        unmodelled=tuple(dict.fromkeys([*data.unmodelled, *unmodelled([*case.account, *account.entries])])),
+    )
     return replace(case, reactive=usable).with_account(account.entries)
 
 
-def overlaid(given: ReactiveData, grid: Grid, path: Path) -> ReactiveData:
+def overlaid(given: ReactiveData, grid: Grid, path: Path, stores: Sequence[StoreRow] = ()) -> ReactiveData:
     """Return the data with the rows in the subfolder of `path`. Each replaces that of its element. Raises GridError."""
     folder = Folder(path / FOLDER, Notation())
-    if unknown := folder.files.keys() - _COLUMNS.keys():
-        raise GridError(str(folder.files[min(unknown)]), "", "this file is unknown", f"use {', '.join(_COLUMNS)}")
+    files = [*_COLUMNS, *EQUIPMENT_LAYOUTS]
+    if unknown := folder.files.keys() - files:
+        raise GridError(str(folder.files[min(unknown)]), "", "this file is unknown", f"use {', '.join(files)}")
     buses, units, without_limits = dict(given.buses), dict(given.units), set(given.without_limits)
     charging_pu, conductance_pu = dict(given.charging_pu), dict(given.conductance_pu)
     for name, row in _rows(folder, "buses.csv", grid.bus_position):
@@ -68,31 +85,41 @@ def overlaid(given: ReactiveData, grid: Grid, path: Path) -> ReactiveData:
         (without_limits.discard if numbers.keys() >= _LIMITS else without_limits.add)(name)
         if problem := buses[name].problem():
             raise row.error(*problem)
-    for name, row in _rows(folder, "units.csv", grid.resource_names):
+    ratios = dict(given.ratios)
+    ranges = dict(given.ranges)
+    curves = dict(given.curves)
+    for name, row in _rows(folder, "units.csv", {*grid.resource_names, *(store.id for store in stores)}):
+        ranges.pop(name, None)
+        curves.pop(name, None)
         units[name] = UnitData(**_numbers(row))
         if problem := units[name].problem():
             raise row.error(*problem)
+        if units[name].regulates and name not in grid.resource_names:
+            raise row.error(f"store {name} cannot hold a voltage", "give it equal min_mvar and max_mvar")
     for name, row in _rows(folder, "branches.csv", {branch.id for branch in grid.branches}):
         charging_pu[name] = row.number("charging_pu")
         conductance_pu[name] = row.number("conductance_pu", 0.0)
-    warnings, conductance_pu = (
-        [*given.warnings, *folder.warnings],
-        {name: pu for name, pu in conductance_pu.items() if pu},
+        if (ratio := row.optional("ratio")) is not None:
+            if ratio <= 0:
+                raise row.error(f"ratio {ratio:g} is not positive", "give the turns ratio, 1 if nominal")
+            ratios[name] = ratio
+    data = replace(
+        given,
+        buses=buses,
+        units=units,
+        charging_pu=charging_pu,
+        conductance_pu={name: pu for name, pu in conductance_pu.items() if pu},
+        without_limits=without_limits,
+        ratios=ratios,
+        ranges=ranges,
+        curves=curves,
     )
-    return ReactiveData(buses, units, charging_pu, warnings, given.error, conductance_pu, without_limits=without_limits)
+    data = with_equipment(data, grid, stores, folder)
+    return replace(data, warnings=[*given.warnings, *folder.warnings])
 
 
 def _rows(folder: Folder, file: str, known: Container[str]) -> Iterator[tuple[str, Row]]:
-    if file not in folder.files:
-        return
-    layout = Layout(("id", *_COLUMNS[file]), frozenset({"id"}))
-    table = folder.table(file, layout.columns)
-    seen: set[str] = set()
-    for row in rows_of(table, folder.columns(table, layout)):
-        if (name := row.known("id", known)) in seen:
-            raise row.error(f"id {name!r} is given twice", "keep one of the two")
-        seen.add(name)
-        yield name, row
+    return by_id(optional_rows(folder, file, Layout(("id", *_COLUMNS[file]), frozenset({"id"}), ("ratio",))), known)
 
 
 def _numbers(row: Row) -> dict[str, float]:
@@ -108,9 +135,17 @@ def reactive_tables(data: ReactiveData) -> Mapping[str, tuple[Sequence[str], Ite
         pairs = zip(one[2:], usual[2:], strict=True)
         return *one[:2], *(None if name in data.without_limits and pu == default else pu for pu, default in pairs)
 
-    rows: dict[str, Iterable[Sequence[str | float | None]]] = {
+    rows: dict[str, Sequence[Cells]] = {
         "buses.csv": [(name, *of_bus(name, one)) for name, one in data.buses.items()],
         "units.csv": [(name, *(None if math.isinf(v) else v for v in one)) for name, one in data.units.items()],
-        "branches.csv": [(name, pu, data.conductance_pu.get(name)) for name, pu in data.charging_pu.items()],
+        "branches.csv": [
+            (name, pu, data.conductance_pu.get(name), data.ratios.get(name)) for name, pu in data.charging_pu.items()
+        ],
     }
-    return {name: (("id", *columns), rows[name]) for name, columns in _COLUMNS.items()}
+    tables = {name: (("id", *columns), rows[name]) for name, columns in _COLUMNS.items()}
+    if not data.ratios:
+        tables["branches.csv"] = ("id", *_COLUMNS["branches.csv"][:-1]), [row[:-1] for row in rows["branches.csv"]]
+    return {
+        **tables,
+        **{name: (EQUIPMENT_LAYOUTS[name].columns, cells) for name, cells in equipment_rows(data).items()},
+    }

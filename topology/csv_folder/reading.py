@@ -52,7 +52,18 @@ _PIPE_REACTANCE_PU = 0.1
 """Pipes form no loops, so the flows do not depend on this value."""
 _NOWHERE = Bus("")
 """A placeholder for an unknown bus. Validation reports the error later."""
-_KEYS = ("base_mva", "name", "convention", "time_zone", "date_order", "decimal", "encoding", "converters", "costs")
+_KEYS = (
+    "base_mva",
+    "name",
+    "convention",
+    "time_zone",
+    "date_order",
+    "decimal",
+    "encoding",
+    "converters",
+    "costs",
+    "store_names",
+)
 _READ_APART = ("system.csv", "carriers.csv", SERIES)
 _Key = TypeVar("_Key")
 
@@ -110,7 +121,9 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     unknown = (file.name for name, file in folder.files.items() if name not in (*LAYOUTS, ACTUAL))
     unread.add(Use.UNUSED, "files in the folder", "", unknown)
     assumed = _choice(system, "costs", ("given", "assumed")) == "assumed"
-    case = folder.entered(Case(grid, costs, series, stores=stores, costs_assumed=assumed).with_account(unread.entries))
+    by_id = _choice(system, "store_names", ("prefixed", "ids")) == "ids"
+    case = Case(grid, costs, series, stores=stores, costs_assumed=assumed, stores_by_id=by_id)
+    case = folder.entered(case.with_account(unread.entries))
     case = with_actual(replace(case, warnings=(*case.warnings, *problems)), path, folder.notation)
     return with_reactive(with_commitment(case, path, folder.notation), path)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from topology.composites import with_single_circuits
 from topology.csv_folder import reactive
 from topology.csv_folder.commitment import FOLDER, commitment_tables
+from topology.csv_folder.equipment import EQUIPMENT_LAYOUTS
 from topology.csv_folder.layout import (
     ACTUAL,
     BORDERS,
@@ -63,8 +64,9 @@ def write_csv_folder(case: Case, path: Path) -> None:
     convention = [] if grid.convention == "pglib" else [("convention", grid.convention)]
     converters = [("converters", "any")] if has_unusual_converter(grid) else []
     costs = [("costs", "assumed")] if case.costs_assumed else []
+    names = [("store_names", "ids")] if case.stores_by_id else []
     tables: dict[str, Iterable[Sequence[_Cell]]] = {
-        "system.csv": [("base_mva", grid.base_mva), ("name", grid.name), *convention, *converters, *costs],
+        "system.csv": [("base_mva", grid.base_mva), ("name", grid.name), *convention, *converters, *costs, *names],
         "buses.csv": [_BUS_CELLS(bus) for bus in grid.buses if bus.carrier != INSIDE],
         "branches.csv": [_branch_cells(b) for b in grid.branches if b.id not in ties],
         "tie_lines.csv": [_branch_cells(b) for b in grid.branches if b.id in ties],
@@ -97,7 +99,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
         if is_needed or folder.is_dir():
             folder.mkdir(exist_ok=True)
             for name, (columns, rows) in own.items():
-                if rows or name not in RESERVE_LAYOUTS or (folder / name).exists():
+                if rows or name not in (*RESERVE_LAYOUTS, *EQUIPMENT_LAYOUTS) or (folder / name).exists():
                     _write(folder / name, columns, rows)
 
 

@@ -6,7 +6,10 @@ cim_objects              the objects in CGMES files, also those that pypowsybl p
 cgmes                    CGMES models
 pandapower_tables        the tables in pandapower's JSON files
 pandapower_transformers  pandapower's model of transformers
-pandapower_columns       what is known about these tables and their columns
+pandapower_columns       what is known about these tables, their columns and the options
+pandapower_controllers   tap changers and curves of reactive power
+pandapower_stores        controllable batteries
+slack_angles             the saved power of several slacks in one island
 simbench                 the profiles of SimBench
 pandapower               pandapower networks
 pglib_uc                 instances of PGLib-UC

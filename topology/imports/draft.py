@@ -35,9 +35,11 @@ class Draft:
     """A case that is being read. Impedances are per unit on `BASE_MVA`, and taps and phase shifts count.
 
     With `as_before`, a reader gives the market what it gave up to format 4, for the stored runs of those releases.
+    `is_before_0_5` does the same for release 0.4.
     """
 
-    def __init__(self, path: Path, *, as_before: bool = False) -> None:
+    def __init__(self, path: Path, *, as_before: bool = False, is_before_0_5: bool = False) -> None:
+        self.is_before_0_5 = is_before_0_5 or as_before
         self.path, self.as_before = path, as_before
         self.account, self.reactive = Account(), ReactiveData()
         self.buses: dict[str, Bus] = {}

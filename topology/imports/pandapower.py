@@ -16,26 +16,42 @@ from topology.composites import circuits_of
 from topology.csv_folder.layout import SERIES
 from topology.csv_folder.rows import csv_files
 from topology.errors import GridError
-from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Ratings, Resource, UnitData
+from topology.grid import (
+    Branch,
+    Bus,
+    Case,
+    ControllableLink,
+    CostRow,
+    DemandPart,
+    Ratings,
+    ReactiveRange,
+    Resource,
+    UnitData,
+)
 from topology.imports.draft import BASE_MVA, Draft
-from topology.imports.pandapower_columns import OTHERS, TABLES
-from topology.imports.pandapower_tables import Element, read_elements, unwrapped
+from topology.imports.pandapower_columns import OTHERS, SWITCH_RX_RATIO, account_for_tables, is_coupler
+from topology.imports.pandapower_controllers import Controllers
+from topology.imports.pandapower_stores import is_store, store_limits_mw, with_stores
+from topology.imports.pandapower_tables import SIGNS, Element, read_elements, unwrapped
 from topology.imports.pandapower_transformers import SIDES, at_its_tap, three_windings, two_windings
 from topology.imports.simbench import Profiles
+from topology.imports.slack_angles import with_slack_angles
 from topology.series import Key, Series
 from topology.varying import REACTIVE_DEMAND
 
-_SIGNS = {"ext_grid": 1, "gen": 1, "sgen": 1, "load": -1, "storage": -1}
-"""Turns the power of each kind of element into an injection."""
+_HOLDING = ("gen", "ext_grid")
+_NO_LIMIT_MVAR = 1e6
 _SWITCHED = {"l": "line", "t": "trafo", "t3": "trafo3w"}
-_SWITCH_ANGLE = math.atan2(2, 1)
-"""`rundcopp` gives a switch twice as much reactance as resistance."""
+_SWITCH_ANGLE = math.atan2(1, SWITCH_RX_RATIO)
+_RATED_CELSIUS = 20
+_USUAL_ALPHA = 0.004
+"""The rise of a line's resistance for each kelvin, if the file has no column for it."""
 
 
-def read_pandapower(path: Path, *, as_before: bool = False) -> Case:
+def read_pandapower(path: Path, *, as_before: bool = False, is_before_0_5: bool = False) -> Case:
     """Read a JSON file. Buses are named by their index, other elements like `line_3`. Raises GridError."""
     try:
-        return _Net(Draft(path, as_before=as_before)).case()
+        return _Net(Draft(path, as_before=as_before, is_before_0_5=is_before_0_5)).case()
     except GridError:
         raise
     except (ArithmeticError, ValueError) as error:
@@ -48,6 +64,10 @@ class _Net:
         is_replaced = draft.as_before or SERIES in csv_files(draft.path.parent)
         self._profiles = Profiles(str(draft.path), {} if is_replaced else self._tables.others.get("profiles") or {})
         self._series: dict[Key, FloatArray] = {}
+        self._has_temperatures = bool(self._tables.options.get("consider_line_temperature")) and not draft.is_before_0_5
+        self._parts: dict[str, DemandPart] = {}
+        self._part_series: dict[Key, FloatArray] = {}
+        self._buses_with_loads: set[str] = set()
         self._all_buses = {row.index for row in self._rows("bus")}
         self._open = {
             (f"{_SWITCHED.get(row.text('et'))}_{row.text('element')}", row.text("bus"))
@@ -76,19 +96,50 @@ class _Net:
                 self._draft.add_reactive(closed[0], shunt_mvar=shunt_pu.imag * BASE_MVA)
                 if shunt_pu.real:
                     self._draft.account.add(Use.AC_ONLY, "losses of a branch that is open at one end", "", [row.id])
+        if not self._draft.is_before_0_5:
+            self._add_dead_ends()
         self._add_links()
         self._draft.limit_units()
         self._add_costs()
+        Controllers(self._tables, self._draft).add_all()
         case = replace(self._draft.case(), costs_assumed=not self._cost_rows())
-        return replace(case, series=self._all_series()) if self._series else case
+        case = replace(case, series=self._all_series()) if self._series else case
+        if self._draft.is_before_0_5:
+            return case
+        if batteries := [row for row in self._rows("storage") if row.id in self._draft.units]:
+            case = with_stores(case, batteries, self._draft.path.parent)
+        angles_deg = {row.id: row.number("va_degree", 0) for row in self._rows("ext_grid", "gen")}
+        return with_slack_angles(self._with_parts(case), angles_deg)
+
+    def _with_parts(self, case: Case) -> Case:
+        """Return the case with the batteries and roofs that share the demand of a bus with a load."""
+        parts = {name: part for name, part in self._parts.items() if part.bus in self._buses_with_loads}
+        columns = {
+            ("demand", name): np.full(len(self._profiles.times), part.demand_mw)
+            for name, part in parts.items()
+            if ("demand", part.bus) in self._series
+        }
+        columns |= {key: values for key, values in self._part_series.items() if key[1] in parts}
+        series = Series(self._profiles.times, columns) if columns else Series()
+        return replace(case, reactive=replace(case.reactive, parts=parts, part_series=series))
+
+    def _add_dead_ends(self) -> None:
+        """Add the charging of cables that lead to a bus out of service."""
+        for row in self._rows("line"):
+            live = [bus for end in ("from_bus", "to_bus") if (bus := self._bus(row, end))]
+            if row.in_service and len(live) == 1 and (row.id, live[0].id) not in self._open:
+                self._draft.add_reactive(live[0].id, shunt_mvar=self._shunt_pu(row, live[0]).imag * BASE_MVA)
+
+    def _heating(self, line: Element) -> float:
+        """Return the factor on the resistance of a line at its temperature."""
+        if not self._has_temperatures:
+            return 1.0
+        alpha = line.number("alpha", 0 if "alpha" in line.columns else _USUAL_ALPHA)
+        return 1 + alpha * (line.number("temperature_degree_celsius", _RATED_CELSIUS) - _RATED_CELSIUS)
 
     def _account_for_tables(self) -> None:
         account = self._draft.account
-        for kind, rows in self._tables.items():
-            if kind not in TABLES and (use := OTHERS.use_of(kind)):
-                account.add(use, kind, "", (row.id for row in rows if row.in_service))
-            else:
-                account.add_rows(kind, {row.id: row.cells for row in rows}, TABLES.get(kind))
+        account_for_tables(account, self._tables, has_temperatures=self._has_temperatures)
         for key, value in self._tables.others.items():
             if key == "profiles" and self._profiles.times:
                 account.add(Use.USED, key, "", value)
@@ -132,12 +183,16 @@ class _Net:
                 yield row, first, second
 
     def _add_units(self) -> None:
-        for row, bus in self._at_buses(*_SIGNS):
-            sign, scaling, factors = _SIGNS[row.kind], row.number("scaling", 1), self._profiles.factors(row)
+        for row, bus in self._at_buses(*SIGNS):
+            sign, scaling, factors = SIGNS[row.kind], row.number("scaling", 1), self._profiles.factors(row)
             saved_mw = sign * row.number("p_mw") * scaling if "p_mw" in row.cells else None
             if self._keeps_set_point(row):
                 low_mw = high_mw = row.number("p_mw") * scaling
                 self._draft.note("generators without limits and costs, which keep their p_mw", row.id)
+            elif self._profiles.times and is_store(row) and not self._draft.is_before_0_5:
+                high_mw, discharge_mw = store_limits_mw(row)
+                low_mw = -discharge_mw
+                factors = None
             elif row.kind == "ext_grid" or row.cells.get("controllable", row.kind == "gen"):
                 low_mw, high_mw = row.number("min_p_mw", -math.inf), row.number("max_p_mw", math.inf)
             else:
@@ -151,10 +206,38 @@ class _Net:
             unit = Resource(row.id, bus.id, *limits_mw, kind=row.kind, saved_mw=saved_mw, slack=is_slack)
             self._draft.add_unit(unit if factors is None else self._with_profile(unit, factors))
             self._draft.reactive.units[row.id] = _control(row)
+            if row.kind not in _HOLDING and not self._draft.is_before_0_5:
+                self._add_reactive_range(row)
+
+    def _add_reactive_range(self, row: Element) -> None:
+        """Offer the range of a controllable inverter. Its q_mvar stands in for a missing limit."""
+        is_offered = row.cells.get("controllable")
+        if not (is_offered or self._tables.options.get("enforce_q_lims")):
+            return
+        data = self._draft.reactive
+        limits = ReactiveRange(row.number("min_q_mvar", -math.inf), row.number("max_q_mvar", math.inf))
+        if limits.min_mvar > limits.max_mvar:
+            self._draft.account.add(Use.AC_ONLY, "impossible limits of reactive power", "", [row.id])
+            return
+        sign = SIGNS[row.kind]
+        usual_mvar = limits.nearest_mvar(sign * data.units[row.id].min_mvar)
+        data.units[row.id] = UnitData.fixed(sign * usual_mvar)
+        low_mvar, high_mvar = sorted(sign * (limit if abs(limit) < _NO_LIMIT_MVAR else usual_mvar) for limit in limits)
+        if is_offered and low_mvar < high_mvar:
+            data.ranges[row.id] = ReactiveRange(low_mvar, high_mvar)
 
     def _add_load(self, row: Element, bus: Bus, load_mva: complex, factors: FloatArray | None) -> None:
         self._draft.add_demand(bus.id, load_mva.real)
         self._draft.add_reactive(bus.id, load_mva.imag)
+        is_part = row.kind in ("storage", "asymmetric_sgen") or load_mva.real < 0
+        if is_part:
+            self._parts[row.id] = DemandPart(bus.id, load_mva.real, load_mva.imag, row.kind)
+        elif load_mva.real:
+            self._buses_with_loads.add(bus.id)
+        if factors is not None and is_part:
+            self._part_series["demand", row.id] = load_mva.real * factors
+            if load_mva.imag:
+                self._part_series[REACTIVE_DEMAND, row.id] = load_mva.imag * self._profiles.reactive_factors(row)
         if factors is not None:
             changes = load_mva.real * (factors - 1), load_mva.imag * (self._profiles.reactive_factors(row) - 1)
             for quantity, change in zip(("demand", REACTIVE_DEMAND), changes, strict=True):
@@ -163,7 +246,7 @@ class _Net:
 
     def _with_profile(self, unit: Resource, factors: FloatArray) -> Resource:
         """A fixed unit follows its profile. A controllable producer can give up to that much."""
-        if unit.saved_mw is None or (unit.min_mw < unit.max_mw and _SIGNS[unit.kind] < 0):
+        if unit.saved_mw is None or (unit.min_mw < unit.max_mw and SIGNS[unit.kind] < 0):
             self._draft.account.add(Use.CHANGES_POWER, f"profile of a controllable {unit.kind}", "", [unit.id])
             return unit
         power_mw = self._series["available", unit.id] = unit.saved_mw * factors
@@ -177,6 +260,7 @@ class _Net:
         return row.kind == "gen" and not (has_costs or row.cells.get("slack") or "max_p_mw" in row.cells)
 
     def _add_other_demand(self) -> None:
+        self._buses_with_loads.update(bus.id for _, bus in self._at_buses("ward", "xward", "motor"))
         for row, bus in self._at_buses("ward", "xward"):
             self._draft.add_demand(bus.id, row.number("ps_mw"), row.number("pz_mw"))
             self._draft.add_reactive(bus.id, row.number("qs_mvar", 0), -row.number("qz_mvar", 0))
@@ -187,8 +271,9 @@ class _Net:
                 self._draft.add_reactive(bus.id, power_mw * math.tan(math.acos(power_factor)))
         for row, bus in self._at_buses("asymmetric_load", "asymmetric_sgen"):
             scale = row.number("scaling", 1) * (1 if row.kind == "asymmetric_load" else -1)
-            self._draft.add_demand(bus.id, sum(row.number(f"p_{phase}_mw") for phase in "abc") * scale)
-            self._draft.add_reactive(bus.id, sum(row.number(f"q_{phase}_mvar", 0) for phase in "abc") * scale)
+            power_mw = sum(row.number(f"p_{phase}_mw") for phase in "abc") * scale
+            power_mvar = sum(row.number(f"q_{phase}_mvar", 0) for phase in "abc") * scale
+            self._add_load(row, bus, complex(power_mw, power_mvar), None)
         for row, bus in self._at_buses("shunt"):
             if row.cells.get("step_dependency_table"):
                 self._draft.note("shunts whose table of steps is not read", row.id)
@@ -201,7 +286,7 @@ class _Net:
     def _lines(self) -> Iterator[tuple[Element, Branch, complex]]:
         for row, tail, head in self._between(self._rows("line"), "from_bus", "to_bus"):
             scale = row.number("length_km") / row.positive("parallel", 1) * BASE_MVA / tail.base_kv**2
-            impedance = row.number("r_ohm_per_km") * scale, row.number("x_ohm_per_km") * scale
+            impedance = row.number("r_ohm_per_km") * scale * self._heating(row), row.number("x_ohm_per_km") * scale
             ratings = Ratings(row.rating_mw(math.sqrt(3) * tail.base_kv * row.number("max_i_ka", 0)))
             if "max_loading_percent" not in row.cells:
                 self._draft.note("lines whose max_i_ka is no limit, because they lack max_loading_percent", row.id)
@@ -210,7 +295,7 @@ class _Net:
             scale = BASE_MVA / row.positive("sn_mva")
             impedance = row.number("rft_pu") * scale, row.number("xft_pu") * scale
             yield row, Branch(row.id, tail.id, head.id, *impedance, ratings=Ratings(row.number("sn_mva"))), 0j
-        couplers = [row for row in self._rows("switch") if row.text("et") == "b" and row.cells.get("closed", True)]
+        couplers = [*filter(is_coupler, self._rows("switch"))]
         for row, tail, head in self._between(couplers, "bus", "element"):
             size_pu = row.number("z_ohm", 0) * BASE_MVA / tail.base_kv**2
             impedance = size_pu * math.cos(_SWITCH_ANGLE), size_pu * math.sin(_SWITCH_ANGLE)
@@ -249,19 +334,19 @@ class _Net:
         priced = units.keys() - {row.id for row in self._rows("sgen") if not row.cells.get("controllable")}
         if not rows:
             self._draft.warnings.append("the network has no costs; as in pandapower, generation costs 1 per MWh")
-            costs = {name: CostRow(name, (0.0, 1.0)) for name in priced if units[name].kind in _SIGNS}
+            costs = {name: CostRow(name, (0.0, 1.0)) for name in priced if units[name].kind in SIGNS}
         for row in rows:
             kind = row.text("et")
             name = f"{kind}_{row.text('element')}{':losses' if kind == 'dcline' else ''}"
             if name in priced:
-                costs[name] = _cost(row, units[name], _SIGNS.get(kind, 1))
+                costs[name] = _cost(row, units[name], SIGNS.get(kind, 1))
         costs |= {name: CostRow(name, (0.0,)) for name in units.keys() - priced}
         self._draft.costs = [costs[name] for name in units if name in costs]
 
 
 def _control(row: Element) -> UnitData:
-    if row.kind not in ("gen", "ext_grid"):
-        return UnitData.fixed(_SIGNS[row.kind] * row.number("q_mvar", 0) * row.number("scaling", 1))
+    if row.kind not in _HOLDING:
+        return UnitData.fixed(SIGNS[row.kind] * row.number("q_mvar", 0) * row.number("scaling", 1))
     return UnitData(row.number("vm_pu", 1), row.number("min_q_mvar", -math.inf), row.number("max_q_mvar", math.inf))
 
 

@@ -9,6 +9,7 @@ import json
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,8 @@ from topology.errors import GridError
 from topology.tables.text import Notation, encoding_of, read_bytes
 
 SAVE_AGAIN = "save the network with to_json of pandapower 2 or later"
+SIGNS = {"ext_grid": 1, "gen": 1, "sgen": 1, "load": -1, "storage": -1}
+"""Turns the power of each kind of element into an injection."""
 
 
 @dataclass(frozen=True)
@@ -70,6 +73,12 @@ class Tables(dict[str, list[Element]]):
 
     others: Mapping[str, Any]
 
+    @cached_property
+    def options(self) -> Mapping[str, Any]:
+        """The options that the network sets for its power flows."""
+        options = plain(self.others.get("user_pf_options"))
+        return options if isinstance(options, dict) else {}
+
 
 def read_elements(path: Path) -> Tables:
     """Return the rows of each table, except for results. Raises GridError."""
@@ -98,6 +107,21 @@ def unwrapped(wrapper: Any) -> Any:
     """Return the JSON value that pandapower has wrapped, with the name of its class."""
     inner = wrapper.get("_object", wrapper)
     return json.loads(inner) if isinstance(inner, str) else inner
+
+
+def plain(value: Any) -> Any:
+    """Return a JSON value without any of pandapower's wrappers. A pandas Series becomes a list."""
+    if isinstance(value, list):
+        return [*map(plain, value)]
+    if not isinstance(value, dict):
+        return value
+    if "_object" not in value:
+        return {key: plain(inner) for key, inner in value.items()}
+    try:
+        inner = unwrapped(value)
+    except ValueError:
+        return value["_object"]
+    return plain(inner["data"] if value.get("typ") == "series" and "data" in inner else inner)
 
 
 def _elements(source: str, kind: str, table: Any) -> list[Element]:

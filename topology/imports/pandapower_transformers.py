@@ -10,7 +10,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from topology.grid import Branch, Bus, Ratings
+from topology.grid import Branch, Bus, Ratings, TapChanger
 from topology.imports.draft import BASE_MVA
 from topology.imports.pandapower_tables import Element
 
@@ -58,6 +58,23 @@ def three_windings(row: Element, buses: Mapping[str, Bus], star: Bus) -> Iterato
         branch = _branch(f"{row.id}:{side}", ends, voltages, impedance, row.number(f"shift_{side}_degree", 0))
         core_pu = core_mva / BASE_MVA * abs(ends[1].base_kv / voltages[1]) ** 2
         yield replace(branch, ratings=Ratings(row.rating_mw(rated_mva[side])), outage_group=row.id), core_pu
+
+
+def tap_changer(row: Element, held_side: str, low_pu: float, high_pu: float) -> tuple[str, TapChanger]:
+    """Return the id of the tapped branch, and its changer. Raises ValueError unless it has equal steps of the ratio."""
+    side = row.text("tap_side")
+    is_indirect = row.kind == "trafo3w" and (row.cells.get("tap_at_star_point") or side not in ("hv", held_side))
+    if side not in SIDES or is_indirect or row.cells.get("tap_dependency_table"):
+        raise ValueError("the tap changer is no ideal transformer at a bus")
+    position = row.number("tap_pos", row.number("tap_neutral"))
+    step = _changer(replace(row, cells={**row.cells, "tap_pos": position + 1}), "tap") / _changer(row, "tap") - 1
+    if not cmath.isclose(step, step.real):
+        raise ValueError("the tap changer shifts the phase")
+    limits = row.number("tap_min"), row.number("tap_max")
+    changer = TapChanger(
+        row.text(f"{held_side}_bus"), low_pu, high_pu, round(step.real, 12), *limits, position, side != "hv"
+    )
+    return row.id if row.kind == "trafo" else f"{row.id}:{side}", changer
 
 
 def _short_circuit(row: Element, side: str) -> complex:

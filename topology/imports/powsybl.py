@@ -190,6 +190,10 @@ class _Conversion:
         self._draft.add_branch(line, base_ohm * (row["b"] if "b" in row else row["b1"] + row["b2"]))
 
     def add_transformers(self) -> None:
+        changers = self._network.get_ratio_tap_changers()
+        self._draft.account.add(
+            Use.AC_ONLY, "tap changers", "automatic control", changers.index[changers["regulating"]]
+        )
         for row, (tail, head) in self._connected("2_windings_transformers", "bus1_id", "bus2_id"):
             self._add_winding(row, "", tail, head, self._ratings(row, {"ONE": tail, "TWO": head}))
         for row in rows(self._network, "3_windings_transformers"):

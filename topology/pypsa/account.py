@@ -14,10 +14,9 @@ _ATTRIBUTES = Known(
     "efficiency* rate* delay* committable maint* start_up_cost shut_down_cost stand_by_cost spill_cost *_time* "
     "ramp_limit_* build_year lifetime e_initial* *cyclic* state_of_charge_* standing_loss inflow max_hours control "
     "v_mag_pu_* x y r b type length num_parallel phase_shift* tap_side tap_position v_ang_max area country "
-    "co2_emissions investment_period carrier_attribute sense constant",
+    "g tap_ratio co2_emissions investment_period carrier_attribute sense constant",
     no_effect="?_nom_m?? capital_cost overnight_cost discount_rate fom_cost terrain_factor weight unit location "
     "color nice_name max_*growth model v_ang_min",
-    ac_only="g tap_ratio",
 )
 _OF_SHUNTS = Known("bus b sign active", unused="g")
 _WITHOUT_EFFECT = ("line_types", "transformer_types", "shapes", "sub_networks")

@@ -40,7 +40,7 @@ from topology.pypsa.commitment import CommitmentReader, has_rules
 from topology.pypsa.elements import BRANCHES, CONVERTERS, DISPATCHED, STORES, Element, Elements, compact
 from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.plan import COMMITMENT, RAMPS, STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
-from topology.pypsa.reactive import reactive_of
+from topology.pypsa.reactive import ReactiveReader
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores
 from topology.validation import counted, store_remedy, validate
@@ -72,9 +72,9 @@ def pypsa_library(source: str) -> Any:
     return library
 
 
-def read_pypsa(path: Path, *, plan: bool = False) -> Case:
+def read_pypsa(path: Path, *, plan: bool = False, is_before_0_5: bool = False) -> Case:
     """Read the network at `path`. For `plan`, see `case_of_network`."""
-    return case_of_network(load_network(path), str(path), plan=plan)
+    return case_of_network(load_network(path), str(path), plan=plan, is_before_0_5=is_before_0_5)
 
 
 def load_network(path: Path) -> Any:
@@ -87,14 +87,15 @@ def load_network(path: Path) -> Any:
         raise GridError(str(path), "", problem, "give a network that PyPSA wrote") from None
 
 
-def case_of_network(network: Any, source: str, *, plan: bool = False) -> Case:
+def case_of_network(network: Any, source: str, *, plan: bool = False, is_before_0_5: bool = False) -> Case:
     """Return the case of a `pypsa.Network`. `source` is its name in errors.
 
     With `plan`, the decisions that link snapshots are fixed in the case (see `topology.pypsa.plan`). This solves the
     network if it has such decisions and no results. Without `plan`, stores stay free, and warnings name the rest.
+    `is_before_0_5` gives the stored runs of release 0.4 their case.
     """
     entries = account_of(network, source).entries
-    return _Reader(Elements(source, network), plan).case(Path(source).stem).with_account(entries)
+    return _Reader(Elements(source, network), plan).case(Path(source).stem, is_before_0_5).with_account(entries)
 
 
 class _Reader:
@@ -123,10 +124,11 @@ class _Reader:
         self._converters: list[Converter] = []
         self._costs: list[CostRow] = []
         self._at_buses: dict[str, Element] = {}
+        self._bidding: dict[str, Element] = {}
         self._carriers = {one.name: one for one in elements.of("carriers")}
         self._commitment = CommitmentReader(self._snapshots)
 
-    def case(self, name: str) -> Case:
+    def case(self, name: str, is_before_0_5: bool) -> Case:
         """Return the case, with its warnings."""
         for one in self._elements.of("generators"):
             unit = self._add_at_bus(one, self._operation(one), "generator")
@@ -150,9 +152,12 @@ class _Reader:
         )
         found, stores = validate(grid, any_converter=True), self._bidding_stores(bidding, grid)
         warnings = (*self._snapshots.notes, *self._warnings, *(counted(*one) for one in self._named.items()), *found)
-        reactive = reactive_of(self._elements, self._snapshots, self._at_buses, branches, BASE_MVA)
+        reader = ReactiveReader(self._elements, self._snapshots, is_before_0_5=is_before_0_5)
+        reactive = reader.read(self._at_buses, self._bidding, branches, BASE_MVA)
+        grid = grid if is_before_0_5 else _with_first_slacks(grid)
         series = self._snapshots.series()
-        return Case(grid, tuple(self._costs), series, warnings, stores, self._commitment.found, reactive)
+        case = Case(grid, tuple(self._costs), series, warnings, stores, self._commitment.found, reactive)
+        return case.with_account(reader.account.entries)
 
     def _demand_mw(self) -> dict[str, FloatArray]:
         demand_mw: dict[str, FloatArray] = {}
@@ -320,6 +325,7 @@ class _Reader:
                 self._named[f"stores left out ({remedy})"].append(row.id)
                 continue
             rows[row.id] = row
+            self._bidding[row.id] = store
             self._co2_t_per_mwh(store, bids=True)
             for field, values in fields.items():
                 self._snapshots.vary(field, row.id, values)
@@ -347,6 +353,14 @@ class _Reader:
             transformer=is_transformer,
             circuits=circuits_of(element.row["num_parallel"]),
         )
+
+
+def _with_first_slacks(grid: Grid) -> Grid:
+    """Return the grid with one slack in each island. PyPSA's power flows take the first."""
+    slacks = [unit for unit in grid.resources if unit.slack]
+    further = {name for island in grid.islands for name in [unit.id for unit in slacks if unit.bus in island][1:]}
+    units = tuple(replace(unit, slack=False) if unit.id in further else unit for unit in grid.resources)
+    return replace(grid, resources=units) if further else grid
 
 
 def _saved_mw(element: Element, factor: FloatArray) -> float | None:

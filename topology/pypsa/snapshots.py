@@ -50,6 +50,14 @@ class Snapshots:
             self.add(element, name, values)
         return float(values.max())
 
+    def apart(self, columns: dict[Key, FloatArray]) -> Series:
+        """Return series that are not among those of the case."""
+        if not (self.times and columns):
+            return Series()
+        order = sorted(range(len(self.times)), key=self.times.__getitem__)
+        times = tuple(self.times[place].isoformat() for place in order)
+        return Series(times, {key: np.resize(values, len(order))[order] for key, values in columns.items()})
+
     def series(self) -> Series:
         """Return all series in order of time. Lengths and weights are stated unless they follow from the times."""
         if not self.times:

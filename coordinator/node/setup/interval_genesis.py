@@ -78,6 +78,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET, File, Name, Strict
 from coordinator.node.setup.interval_files import SECRET_BYTES
 from coordinator.node.setup.roles import Blocks, Micro, Sections
+from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, market_network
 from topology.case_files import choose_regions, read_case, regions_file
 from topology.dc import Convention
@@ -389,6 +390,7 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     """
     try:
         case = read_case(base / settings.grid, allow_unread=settings.allow_unread)
+        case = with_parts_apart(case) if settings.voltage else case
         case = case.operated_with(settings.security, settings.losses, settings.voltage)
         network = market_network(case.grid, settings.convention)
         if settings.connection_limits:

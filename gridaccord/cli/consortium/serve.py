@@ -78,14 +78,21 @@ def _unused_parts(intervals: IntervalSettings, base: Path) -> list[str]:
     from gridaccord.scenario.market import pricing_warnings
     from topology.case_files import case_files, read_case
     from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
+    from topology.plausibility import voltage_warnings
     from topology.validation import counted
 
     case = read_case(base / intervals.grid, allow_unread=intervals.allow_unread)
+    case = case.operated_with(intervals.security, intervals.losses, intervals.voltage)
     for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})
     listed = {one.name for one in intervals.resources}
     stores = [f"{store_name(one)} at bus {one.bus}" for one in case.stores if store_name(one) not in listed]
     problem = "stores that the chains lack, because `intervals.resources` does not list them"
-    return [*case.warnings, *pricing_warnings(for_zones), *([printable(counted(problem, stores))] if stores else ())]
+    return [
+        *case.warnings,
+        *voltage_warnings(case),
+        *pricing_warnings(for_zones),
+        *([printable(counted(problem, stores))] if stores else ()),
+    ]
 
 
 def serve(

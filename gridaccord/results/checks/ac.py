@@ -20,6 +20,7 @@ from gridaccord.scenario.cases import MarketInterval, market_intervals
 from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import read_scenario
 from topology.ac.check import AcCheck
+from topology.ac.demand_parts import with_parts_apart
 from topology.ac.power_flow import Dispatch
 from topology.case_files import read_case
 from topology.grid import Case, Grid
@@ -66,7 +67,8 @@ def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:
     if not file.is_file():
         raise RunError(f"{run}: the AC check needs scenario.yaml and its case; give the folder of a run")
     scenario = read_scenario(file)
-    case = without_series(stored_case(folder, scenario), scenario.ignore_series)
+    case = stored_case(folder, scenario)
+    case = without_series(with_parts_apart(case) if scenario.voltage else case, scenario.ignore_series)
     grid = case.grid
     if record.folder.hub.is_format_2:
         closed = {one.id for one in grid.branches if one.in_service}

@@ -2,6 +2,7 @@
 
 import numpy as np
 
+from topology.ac.power_flow import Dispatch, ac_flow
 from topology.dc import PowerTransferFactors, build_dc_network
 
 
@@ -27,3 +28,14 @@ def powsybl_flows_mw(network, grid):
     for name, row in network.get_3_windings_transformers().iterrows():
         theirs |= {f"{name.strip()}:{leg}": row[f"p{leg}"] for leg in (1, 2, 3)}
     return ours, {name.strip(): flow_mw for name, flow_mw in theirs.items() if not np.isnan(flow_mw)}
+
+
+def ac_voltages_pu(case, **settings):
+    """Return the voltage of each bus at the saved point."""
+    unit_mw = {unit.id: unit.saved_mw or 0.0 for unit in case.grid.resources}
+    demand_mw = {bus.id: bus.demand_mw for bus in case.grid.buses}
+    injection_mw = {bus: -power_mw for bus, power_mw in demand_mw.items()}
+    for unit in case.grid.resources:
+        injection_mw[unit.bus] += unit_mw[unit.id]
+    flow = ac_flow(case.grid, case.reactive, Dispatch(injection_mw, demand_mw, unit_mw, **settings))
+    return {bus: abs(phasor) for bus, phasor in flow.voltage_pu.items()}

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pandapower as pp
 import pandas as pd
+from pandapower import control
+from pandapower.control.controller.DERController import QModels
 
 
 def two_buses():
@@ -81,11 +83,73 @@ def feeder():
     return net
 
 
+def lanes(count):
+    """Return lanes of two houses, each behind its own transformer. Lane n has the buses 3 n + 1 to 3 n + 3."""
+    net = pp.create_empty_network()
+    pp.create_buses(net, 1 + 3 * count, [20] + [0.4] * 3 * count, min_vm_pu=0.9, max_vm_pu=1.1)
+    pp.create_ext_grid(net, 0, 1.03)
+    for head in range(1, 3 * count, 3):
+        houses = [head + 1, head + 2]
+        pp.create_transformer(net, 0, head, "0.25 MVA 20/0.4 kV")
+        pp.create_lines(net, [head, head + 1], houses, 0.25, "NAYY 4x150 SE")
+        pp.create_loads(net, houses, 0.004, 0.001)
+        pp.create_sgens(net, houses, 0.04, sn_mva=0.05)
+    return net
+
+
+def controlled():
+    """Return a lane for each kind of controller, with warm cables, a cable to a dead bus, and a third winding."""
+    net = lanes(7)
+    net.trafo.loc[1, ["tap_side", "tap_pos", "parallel"]] = "lv", 1, 2
+    control.DiscreteTapControl(net, [0, 1], 0.97, 1.0)
+    control.ContinuousTapControl(net, 2, 1.0, tol=1e-6)
+    droop = control.Characteristic(net, [1.0, 1.1], [0, -0.02])
+    control.CharacteristicControl(net, "sgen", "q_mvar", [6, 7], "res_bus", "vm_pu", [11, 12], droop.index, tol=1e-7)
+    slope = control.Characteristic(net, [0.02, 0.05], [0, -0.02])
+    control.CharacteristicControl(net, "sgen", "q_mvar", 8, "sgen", "p_mw", 8, slope.index)
+    models = (
+        QModels.QModelConstQ(-0.2),
+        QModels.QModelCosphiP(-0.9),
+        QModels.QModelCosphiPQ(0.95),
+        QModels.QModelQVCurve({"vm_points_pu": [1.03, 1.07], "q_points_pu": [0, -0.4]}),
+        QModels.QModelCosphiPCurve({"p_points_pu": [0.5, 1], "cosphi_points": [1, -0.9]}),
+    )
+    for roof, model in enumerate(models, start=9):
+        control.DERController(net, roof, q_model=model)
+    medium, low, dead = pp.create_buses(
+        net, 3, [10, 0.4, 10], in_service=[True, True, False], min_vm_pu=0.9, max_vm_pu=1.1
+    )
+    changer = {"tap_side": "mv", "tap_neutral": 0, "tap_min": -4, "tap_max": 4, "tap_step_percent": 1.5}
+    nameplate = (20, 10, 0.4, 2, 2, 1, 6, 6, 6, 1, 1, 1, 2, 0.2)
+    pp.create_transformer3w_from_parameters(
+        net, 0, medium, low, *nameplate, tap_pos=0, tap_changer_type="Ratio", **changer
+    )
+    control.DiscreteTapControl(net, 0, 0.98, 1.0, side="mv", element="trafo3w")
+    pp.create_loads(net, [medium, low], 0.5, 0.1)
+    pp.create_line_from_parameters(net, medium, dead, 5, 0.2, 0.1, 400, 0.3)
+    net.line = net.line.assign(temperature_degree_celsius=80.0, alpha=0.00403)
+    pp.set_user_pf_options(net, consider_line_temperature=True)
+    return net
+
+
+def two_slacks():
+    net = meshed()
+    pp.create_ext_grid(net, 2, va_degree=-5)
+    net.dcline[["loss_percent", "loss_mw"]] = 0.0
+    return net
+
+
 if __name__ == "__main__":
-    for build in (two_buses, meshed, feeder):
+    for build in (two_buses, meshed, feeder, controlled, two_slacks):
         net = build()
         if build is feeder:
             pp.runpp(net, calculate_voltage_angles=True, init="dc", numba=False)
+        elif build is controlled:
+            settled = build()  # The file keeps the taps and the reactive power from before the controllers act.
+            pp.runpp(settled, run_control=True, numba=False)
+            net.res_bus = settled.res_bus
+        elif build is two_slacks:
+            pp.rundcpp(net, switch_rx_ratio=0.5)
         else:
             pp.rundcopp(net)
             net["optimal_cost"] = float(net.res_cost)

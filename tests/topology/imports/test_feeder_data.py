@@ -1,0 +1,214 @@
+"""Whatever changes voltages in a pandapower network is used or named, and survives `convert`."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+import gridaccord as ga
+from tests.gridaccord.support import gridaccord
+from tests.topology.imports.flows import ac_voltages_pu
+from tests.topology.imports.test_account import frame, pandapower, saved
+from tests.topology.imports.test_pandapower import column
+from topology.ac.demand_parts import with_parts_apart
+from topology.case_files import read_case
+from topology.csv_folder import write_csv_folder
+from topology.grid import ReactiveRange, StoreRow, UnitData
+
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+HERE = Path(__file__).parent
+SMALL = HERE / "small"
+TIMES = ["01.07.2016 12:00", "01.07.2016 13:00", "01.07.2016 14:00"]
+PROFILES = {
+    "load": frame(time=TIMES, H0_pload=[0.5, 1, 0], H0_qload=[1, 2, 0]),
+    "storage": frame(time=TIMES, home=[1, -0.5, 0]),
+}
+LOST_CURVES = """id,voltage_pu,power_mw,power_mvar,power_factor
+sgen_12,1.03,,0,
+sgen_12,1.07,,-0.02,
+sgen_13,,0.025,,1
+sgen_13,,0.05,,-0.9
+"""
+
+
+def result_of(path, table, name):
+    return column(table, name, json.loads(path.read_text())["_object"])
+
+
+def converted(case, folder):
+    write_csv_folder(case, folder / "converted")
+    return read_case(folder / "converted")
+
+
+def one_row(**cells):
+    return frame(**{name: [cell] for name, cell in cells.items()})
+
+
+def test_controllers_give_the_voltages_of_runpp(tmp_path):
+    path = Path(shutil.copy(HERE / "controlled.json", tmp_path))
+    (lost,) = read_case(path).reactive.unmodelled
+    assert lost.endswith("ac/curves.csv): 2 (sgen_12, sgen_13)")
+    (tmp_path / "ac").mkdir()
+    saved(tmp_path / "ac" / "curves.csv", LOST_CURVES)
+    case = read_case(path)
+    expected_pu = result_of(path, "res_bus", "vm_pu")[:-1]
+    assert [*ac_voltages_pu(case).values()][:-1] == pytest.approx(expected_pu, abs=5e-5)
+    assert not case.reactive.unmodelled
+    assert converted(case, tmp_path).reactive == case.reactive
+
+
+def test_an_earlier_release_names_what_it_does_not_read():
+    case = read_case(HERE / "controlled.json", is_before_0_5=True)
+    assert not (case.reactive.taps)
+    assert not (case.reactive.curves)
+    assert case.grid.branches[0].resistance_pu == pytest.approx(0.208 * 0.25 * 100 / 0.4**2)
+    assert all(name in str(case.reactive.unmodelled) for name in ("DiscreteTapControl", "consider_line_temperature"))
+    assert not read_case(SMALL / "endless_battery.json", is_before_0_5=True).stores
+    assert read_case(SMALL / "two_slacks.json", is_before_0_5=True).grid.resources[0].saved_mw is None
+
+
+def test_a_warm_cable_carries_less():
+    """With this much less demand, `runpp` finds the limit of 0.95 pu."""
+    result = ga.Study(SMALL / "warm_cable.json", voltage=True).simulate()
+    assert result.totals["shed_mwh"] == pytest.approx(0.02935, abs=1e-4)
+
+
+def test_unequal_phases_get_a_warning_and_no_verdict(tmp_path):
+    case = converted(read_case(SMALL / "one_phase.json"), tmp_path)
+    with pytest.warns(UserWarning, match="true voltages may differ .* unequal phases"):
+        check = ga.Study(case, voltage=True).simulate(ac=True).ac
+    assert (check.within_limits, check.verdict) == (False, "no verdict, because data is missing")
+    assert "phases" not in str(case.warnings)
+
+
+def test_the_angles_of_two_slacks_show_an_overload():
+    """`rundcpp` finds 119.0 MW."""
+    overloads = gridaccord("clear", SMALL / "two_slacks.json", "--saved", "--json").json["saved"]["overloads"]
+    assert [(row["branch"], round(row["flow_mw"], 1)) for row in overloads if not row["outage"]] == [("line_2", 119.0)]
+
+
+def test_slacks_have_the_power_of_rundcpp():
+    path = HERE / "two_slacks.json"
+    saved_mw = [unit.saved_mw for unit in read_case(path).grid.resources if unit.slack]
+    assert saved_mw == pytest.approx(result_of(path, "res_ext_grid", "p_mw"), abs=1e-3)
+
+
+def test_an_empty_battery_gives_no_more_than_it_takes():
+    power_mw = ga.Study(SMALL / "endless_battery.json", voltage=True).simulate().dispatch["storage_0"]
+    stored_mwh = -power_mw.cumsum()
+    assert stored_mwh.min() >= -1e-5
+    assert 0.0199 < stored_mwh.max() <= 0.02
+
+
+def test_a_battery_of_simbench_can_be_made_controllable(tmp_path):
+    cells = {"self-discharge_percent_per_day": 24, "efficiency_percent": 0.95, "soc_percent": 25, "profile": "home"}
+    storage = one_row(
+        bus=1,
+        p_mw=-4,
+        sn_mva=4,
+        min_p_mw=-4,
+        max_p_mw=0,
+        max_e_mwh=8,
+        controllable=True,
+        min_q_mvar=-1,
+        max_q_mvar=2,
+        **cells,
+    )
+    case = read_case(pandapower(tmp_path, storage=storage, profiles=PROFILES))
+    for form in (case, converted(case, tmp_path)):
+        assert form.stores == (StoreRow("storage_0", "1", 8, 4, 4, 0.95, 0.95, 0.01, 2),)
+        assert form.reactive.ranges == {"storage_0": ReactiveRange(-2, 1)}
+        assert form.stores_by_id
+        assert form.reactive.store_buses == {"storage_0": "1"}
+
+
+@pytest.mark.parametrize(
+    ("series", "is_store"),
+    [("", False), ("demand:1", True), ("charge_mw:storage_0", True), ("available:storage_0", False)],
+)
+def test_a_battery_is_a_store_or_gets_a_warning(tmp_path, series, is_store):
+    if series:
+        saved(tmp_path / "series.csv", f"time,{series}\n2030-01-01T00:00Z,3\n")
+    storage = one_row(bus=1, p_mw=0, min_p_mw=-4, max_p_mw=4, max_e_mwh=8, controllable=True)
+    case = read_case(pandapower(tmp_path, storage=storage))
+    assert bool(case.stores) == is_store
+    assert ("storage_0" in case.grid.resource_names) != is_store
+    assert ("never get full or empty" in str(case.warnings)) != is_store
+
+
+def with_fixed_battery(folder):
+    storage = one_row(bus=1, p_mw=-30, q_mvar=2, profile="home")
+    costs = one_row(element=0, et="ext_grid", cp1_eur_per_mw=50)
+    return pandapower(folder, storage=storage, profiles=PROFILES, poly_cost=costs)
+
+
+def test_a_fixed_battery_is_apart_from_its_load_only_with_voltage(tmp_path):
+    case = converted(read_case(with_fixed_battery(tmp_path)), tmp_path)
+    assert {key: values.tolist() for key, values in with_parts_apart(case).table.columns.items()} == {
+        ("demand", "1"): [30, 60, 0],
+        ("demand_mvar", "1"): [9, 18, 0],
+        ("available", "storage_0"): [30, -15, 0],
+        ("must_take", "storage_0"): [30, -15, 0],
+        ("unit_mvar", "storage_0"): [-2, 1, 0],
+    }
+    merged, apart = (ga.Study(case, voltage=voltage).simulate().dispatch for voltage in (False, True))
+    assert "storage_0" not in merged
+    assert apart["storage_0"].tolist() == [30, -15, 0]
+    assert apart["ext_grid_0"].tolist() == merged["ext_grid_0"].tolist() == [0, 75, 0]
+    cleared = gridaccord("clear", tmp_path / "net.json", "--voltage", "--time", "2016-07-01T11:00Z", "--json")
+    assert cleared.json["objective"] == pytest.approx(75 * 50)
+
+
+def test_a_series_for_the_whole_bus_keeps_its_battery(tmp_path):
+    saved(tmp_path / "series.csv", "time,demand:1\n2030-01-01T00:00Z,3\n")
+    case = with_parts_apart(read_case(with_fixed_battery(tmp_path)))
+    assert [row[1:] for row in case.series] == [("demand", "1", 3)]
+    assert "stay in the demand" in case.warnings[-1]
+
+
+def test_only_a_controllable_inverter_offers_its_range(tmp_path):
+    sgen = frame(
+        bus=[1] * 3,
+        p_mw=[5] * 3,
+        q_mvar=[3] * 3,
+        controllable=[True, False, True],
+        min_q_mvar=[-2, -2, None],
+        max_q_mvar=[2, 2, None],
+    )
+    data = read_case(pandapower(tmp_path, sgen=sgen)).reactive
+    assert data.ranges == {"sgen_0": ReactiveRange(-2, 2)}
+    assert [data.units[f"sgen_{index}"] for index in range(3)] == [*map(UnitData.fixed, (2, 3, 3))]
+
+
+IMPEDANCE = {"from_bus": 0, "to_bus": 1, "sn_mva": 50, "rft_pu": 0.1, "rtf_pu": 0.1, "xft_pu": 0.2}
+NAMED = {
+    "tdpf": {"user_pf_options": {"tdpf": True}},
+    "trafo_model": {"user_pf_options": {"trafo_model": "pi"}},
+    "new_option": {"user_pf_options": {"new_option": 3}},
+    "const_z_p_percent": {"load": one_row(bus=1, p_mw=5, const_z_p_percent=40)},
+    "step_dependency_table": {"shunt": one_row(bus=1, q_mvar=5, step_dependency_table=True)},
+    "svc": {"svc": one_row(bus=1)},
+    "switch_rx_ratio": {"switch": one_row(bus=0, element=1, et="b", z_ohm=3)},
+    "direction": {"impedance": one_row(xtf_pu=0.3, **IMPEDANCE)},
+    "several slacks": {"ext_grid": frame(bus=[0, 1])},
+    "ShuntController": {"controller": one_row(object={"_class": "ShuntController", "_object": "{}"})},
+    "DiscreteTapControl": {"controller": one_row(object={"_class": "DiscreteTapControl", "_object": "{"})},
+}
+
+
+@pytest.mark.parametrize("name", NAMED)
+def test_what_the_model_lacks_is_named(tmp_path, name):
+    (line,) = read_case(pandapower(tmp_path, **NAMED[name])).reactive.unmodelled
+    assert name in line
+
+
+def test_what_agrees_with_the_model_is_not_named(tmp_path):
+    path = pandapower(
+        tmp_path,
+        user_pf_options={"tdpf": False, "trafo_model": "t", "init": "dc", "voltage_depend_loads": False},
+        asymmetric_load=one_row(bus=1, p_a_mw=1, p_b_mw=1, p_c_mw=1),
+        impedance=one_row(xtf_pu=0.2, **IMPEDANCE),
+        **NAMED["const_z_p_percent"],
+    )
+    assert not read_case(path).reactive.unmodelled

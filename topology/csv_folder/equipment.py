@@ -1,0 +1,147 @@
+"""The files in the subfolder `ac` for tap changers, inverters, parts of demand, and what the model lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from topology.composites import power_factor_curve
+from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
+from topology.csv_folder.rows import Folder, Row, rows_of
+from topology.csv_folder.series import series_of
+from topology.grid import DemandPart, Grid, ReactiveCurve, ReactiveData, ReactiveRange, StoreRow, TapChanger, UnitData
+from topology.varying import REACTIVE_DEMAND
+
+Cells = Sequence[str | float | None]
+_PART_SERIES = "part_series.csv"
+EQUIPMENT_LAYOUTS = {
+    "taps.csv": Layout(("id", *TapChanger._fields), frozenset({"id"})),
+    "ranges.csv": Layout(("id", *ReactiveRange._fields), frozenset({"id"})),
+    "curves.csv": Layout(("id", "voltage_pu", "power_mw", "power_mvar", "power_factor"), frozenset({"id"})),
+    "parts.csv": Layout(("id", *DemandPart._fields), frozenset({"id"})),
+    _PART_SERIES: LAYOUTS[SERIES],
+    "unmodelled.csv": Layout(("id", "name"), frozenset({"name"})),
+}
+_LEAST_POWER_FACTOR = 0.1
+
+
+def optional_rows(folder: Folder, file: str, layout: Layout) -> list[Row]:
+    """Return the rows of a file that may be missing."""
+    if file not in folder.files:
+        return []
+    table = folder.table(file, layout.columns)
+    return rows_of(table, folder.columns(table, layout))
+
+
+def by_id(rows: Sequence[Row], known: Container[str] | None) -> Iterator[tuple[str, Row]]:
+    """Yield each row with its id. Raises GridError if that is repeated, or not among the `known` ones."""
+    seen: set[str] = set()
+    for row in rows:
+        name = row.text("id") if known is None else row.known("id", known)
+        if name in seen:
+            raise row.error(f"id {name!r} is given twice", "keep one of the two")
+        seen.add(name)
+        yield name, row
+
+
+def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], folder: Folder) -> ReactiveData:
+    """Return the data with the rows of these files. Each replaces that of its element. Raises GridError."""
+    rows = {
+        file: optional_rows(folder, file, layout) for file, layout in EQUIPMENT_LAYOUTS.items() if file != _PART_SERIES
+    }
+    max_mw = {store.id: store.discharge_mw for store in stores} | {unit.id: unit.max_mw for unit in grid.resources}
+    to_bus = {branch.id: branch.to_bus for branch in grid.branches}
+    taps = {name: _tap_changer(row, grid, to_bus[name]) for name, row in by_id(rows["taps.csv"], to_bus)}
+    parts = {name: _part(row, grid, max_mw) for name, row in by_id(rows["parts.csv"], None)}
+    series = series_of(folder, dict.fromkeys(("demand", REACTIVE_DEMAND), frozenset(parts)), (), _PART_SERIES)
+    return replace(
+        _with_inverters(data, rows["ranges.csv"], rows["curves.csv"], max_mw),
+        taps=data.taps | taps,
+        parts=parts or data.parts,
+        part_series=series.completed(str(folder.path), _PART_SERIES) if parts else data.part_series,
+        unmodelled=(*data.unmodelled, *(row.text("name") for row in rows["unmodelled.csv"])),
+    )
+
+
+def _with_inverters(
+    data: ReactiveData, range_rows: Sequence[Row], curve_rows: Sequence[Row], max_mw: Mapping[str, float]
+) -> ReactiveData:
+    data = replace(data, units=dict(data.units), ranges=dict(data.ranges), curves=dict(data.curves))
+    for row in (*range_rows, *curve_rows):
+        name = row.known("id", max_mw)
+        if data.units.setdefault(name, UnitData.fixed(0.0)).regulates:
+            raise row.error(f"{name} holds a voltage", "give it equal min_mvar and max_mvar in ac/units.csv")
+    points: dict[str, list[Row]] = {}
+    for row in curve_rows:
+        points.setdefault(row.text("id"), []).append(row)
+    for name, rows in points.items():
+        data.curves[name] = _curve(rows, max_mw[name])
+        data.units[name] = UnitData.fixed(0.0)
+        data.ranges.pop(name, None)
+    for name, row in by_id(range_rows, max_mw):
+        offered = ReactiveRange(row.number("min_mvar"), row.number("max_mvar"))
+        if offered.min_mvar > offered.max_mvar:
+            raise row.error("min_mvar is above max_mvar", "correct one of them")
+        if name in points:
+            raise row.error(f"{name} also has a curve", "keep either the range or the curve")
+        data.ranges[name] = offered
+        data.units[name] = UnitData.fixed(offered.nearest_mvar(data.units[name].min_mvar))
+        data.curves.pop(name, None)
+    return data
+
+
+def _curve(rows: Sequence[Row], max_mw: float) -> ReactiveCurve:
+    forms = (("voltage_pu", "power_mvar"), ("power_mw", "power_mvar"), ("power_mw", "power_factor"))
+    filled = [tuple(column for column, cell in row.cells.items() if cell and column != "id") for row in rows]
+    for row, columns in zip(rows, filled, strict=True):
+        if columns not in forms or columns != filled[0]:
+            remedy = f"fill the same two columns in each of its rows: {', or '.join(map(' and '.join, forms))}"
+            raise row.error(f"the curve of {row.text('id')} is not valid", remedy)
+        if not _LEAST_POWER_FACTOR <= abs(row.number("power_factor", 1.0)) <= 1:
+            raise row.error("power_factor is not valid", "give a value such as 0.95, or -0.95 to take reactive power")
+    argument, value = filled[0]
+    points = tuple(sorted((row.number(argument), row.number(value)) for row in rows))
+    curve = ReactiveCurve("voltage" if argument == "voltage_pu" else "power", points)
+    if problem := curve.problem():
+        raise rows[0].error(*problem)
+    return power_factor_curve(points, max_mw) if value == "power_factor" else curve
+
+
+def _tap_changer(row: Row, grid: Grid, to_bus: str) -> TapChanger:
+    changer = TapChanger(
+        bus=row.known("bus", grid.bus_position) if row.text("bus", "") else to_bus,
+        min_voltage_pu=row.number("min_voltage_pu"),
+        max_voltage_pu=row.number("max_voltage_pu"),
+        step=row.number("step"),
+        min_position=row.number("min_position"),
+        max_position=row.number("max_position"),
+        position=row.number("position", 0.0),
+        at_to_bus=row.flag("at_to_bus", False),
+        continuous=row.flag("continuous", False),
+    )
+    if problem := changer.problem():
+        raise row.error(*problem)
+    return changer
+
+
+def _part(row: Row, grid: Grid, taken: Container[str]) -> DemandPart:
+    if row.text("id") in taken:
+        raise row.error(f"a unit or a store has the id {row.text('id')!r}", "give the part its own id")
+    bus = row.known("bus", grid.bus_position)
+    return DemandPart(bus, row.number("demand_mw"), row.number("demand_mvar", 0.0), row.text("kind", "storage"))
+
+
+def equipment_rows(data: ReactiveData) -> dict[str, Sequence[Cells]]:
+    """Return the rows of each file."""
+    return {
+        "taps.csv": [(name, *changer) for name, changer in data.taps.items()],
+        "ranges.csv": [(name, *offered) for name, offered in data.ranges.items()],
+        "curves.csv": [
+            (name, *((value, None) if curve.follows == "voltage" else (None, value)), power_mvar, None)
+            for name, curve in data.curves.items()
+            for value, power_mvar in curve.points
+        ],
+        "parts.csv": [(name, *part) for name, part in data.parts.items()],
+        _PART_SERIES: data.part_series,
+        "unmodelled.csv": [(str(number), line) for number, line in enumerate(data.unmodelled, start=1)],
+    }

@@ -1,0 +1,86 @@
+"""Turns pandapower's controllable batteries into stores. For a single moment they stay units, as in `rundcopp`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from topology.account import Account, Use
+from topology.csv_folder.series import with_series
+from topology.errors import counted
+from topology.grid import Case, StoreRow
+from topology.imports.pandapower_tables import Element
+from topology.validation import store_remedy
+from topology.varying import QUANTITIES
+
+_HOURS_PER_DAY = 24
+
+
+def is_store(row: Element) -> bool:
+    """Return whether an element is a controllable battery that has a capacity, and that may stand idle."""
+    if row.kind != "storage" or not row.cells.get("controllable"):
+        return False
+    return 0 < row.number("max_e_mwh", 0) < float("inf") and row.number("min_p_mw", 0) <= 0 <= row.number("max_p_mw", 0)
+
+
+def with_stores(case: Case, batteries: Sequence[Element], folder: Path) -> Case:
+    """Return the case with stores instead of the units of these batteries. Raises GridError.
+
+    A battery stays a unit if the `series.csv` in the folder describes it as one.
+    """
+    rows = {row.id: row for row in batteries if is_store(row)}
+    stores = {name: _store(row) for name, row in rows.items()}
+    series = with_series(replace(case, stores=(*stores.values(),)), folder).table
+    described = {name for quantity, name in series.columns if QUANTITIES[quantity].owner == "unit"}
+    stores = {name: store for name, store in stores.items() if series and name not in described}
+    for name, store in stores.items():
+        if remedy := store_remedy(store, case.grid):
+            raise rows[name].error("it is no valid store", remedy)
+    notes = {
+        "batteries that never get full or empty (a store needs series in the case, and max_e_mwh)": [
+            row.id for row in batteries if row.id not in stores
+        ],
+        "stores that charge at their rated power, although max_p_mw is 0": [
+            name for name, store in stores.items() if store.charge_mw and rows[name].cells.get("max_p_mw") == 0
+        ],
+    }
+    account = Account()
+    priced = (cost.resource for cost in case.costs if cost.points or any(cost.polynomial))
+    account.add(Use.UNUSED, "costs of stores", "", (name for name in priced if name in stores and case.has_costs))
+    account.add(Use.UNUSED, "profiles of stores that bid", "", (name for name in stores if rows[name].text("profile")))
+    return replace(
+        case,
+        grid=replace(case.grid, resources=tuple(unit for unit in case.grid.resources if unit.id not in stores)),
+        costs=tuple(cost for cost in case.costs if cost.resource not in stores),
+        stores=(*stores.values(),),
+        stores_by_id=bool(stores),
+        warnings=(*case.warnings, *(counted(problem, names) for problem, names in notes.items() if names)),
+    ).with_account(account.entries)
+
+
+def store_limits_mw(row: Element) -> tuple[float, float]:
+    """Return the most power with which a store charges, and that with which it discharges."""
+    rated_mw = row.number("sn_mva", 0) or abs(row.number("p_mw", 0)) or row.number("max_e_mwh")
+    charge_mw = row.number("max_p_mw", rated_mw)
+    # SimBench gives every battery a max_p_mw of 0, although its profile charges it.
+    return rated_mw if row.text("profile") and not charge_mw else charge_mw, abs(row.number("min_p_mw", rated_mw))
+
+
+def _store(row: Element) -> StoreRow:
+    # SimBench writes a share into the column efficiency_percent.
+    efficiency = row.number("efficiency_percent", 1)
+    efficiency /= 100 if efficiency > 1 else 1
+    max_mwh = row.number("max_e_mwh")
+    min_mwh = row.number("min_e_mwh", 0)
+    return StoreRow(
+        row.id,
+        row.text("bus"),
+        max_mwh,
+        *store_limits_mw(row),
+        charge_efficiency=efficiency,
+        discharge_efficiency=efficiency,
+        loss_per_h=row.number("self-discharge_percent_per_day", 0) / 100 / _HOURS_PER_DAY,
+        initial_mwh=max(min_mwh, row.number("soc_percent", 0) / 100 * max_mwh),
+        min_mwh=min_mwh,
+    )
