@@ -691,6 +691,8 @@ class Case:
     actual: Actual | None = field(default=None, compare=False)
     stores_by_id: bool = False
     """Whether studies name the `stores` by their ids, like units. A battery of pandapower may be either."""
+    former_parts: frozenset[str] = frozenset()
+    """The units that were taken out of the demand of their buses (see `DemandPart`)."""
 
     @property
     def has_costs(self) -> bool:

@@ -31,7 +31,7 @@ from gridaccord.scenario.case_plan import (
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
-from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days, store_name
+from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days, store_name, stores_known_by_id
 from gridaccord.scenario.day_ahead.look_ahead import hours_after, look_ahead_hours, looking_ahead
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
@@ -577,6 +577,7 @@ def _check_strategies(scenario: Scenario, case: Case) -> None:
     """Raise ConfigurationError if a strategy names an unknown unit, or if a unit has two strategies."""
     known, seen = [unit.id for unit in case.grid.resources if unit.in_service], set[str]()
     known += [store.resource for store in stores_of(scenario, case)]
+    known += stores_known_by_id(case)
     for number, strategy in enumerate(scenario.strategies):
         for unit in strategy.units:
             key = f"strategies[{number}].units"
@@ -623,6 +624,7 @@ def fleet_parameters(
         for kind in (FaultKind.LYING_METERS, FaultKind.SLOW_METERS, FaultKind.LATE_READINGS)
     )
     strategies = {unit: given.class_for(unit) for given in scenario.strategies for unit in given.units}
+    strategies |= {name: strategies[store] for store, name in stores_known_by_id(case).items() if store in strategies}
     of_units = {unit.id: strategies.pop(unit.id) for unit in case.grid.resources if unit.id in strategies}
     devices = stores_of(scenario, case, intervals)
     stores = [(one.bus, planned_at(network, one, case_intervals(intervals))) for one in devices]

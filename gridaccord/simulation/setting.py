@@ -12,7 +12,7 @@ from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
-from gridaccord.scenario.day_ahead.inputs import committed_units, store_name
+from gridaccord.scenario.day_ahead.inputs import committed_units, stores_known_by_id
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
 from gridaccord.scenario.groups import tree_of
 from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
@@ -69,7 +69,8 @@ class Setting:
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
-        market = market.reshaped(tuple(reshapes)).with_price_takers(strategic)
+        by_id = stores_known_by_id(case)
+        market = market.reshaped(tuple(reshapes)).with_price_takers([by_id.get(name, name) for name in strategic])
         used = {Option.DAY_AHEAD: scenario.day_ahead, Option.OTHER_PRICING: self.rule is not nodal}
         check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(self.rule)}`"})
         if self.groups is not None:
@@ -78,13 +79,14 @@ class Setting:
             )
         grid, stores = market.case.grid, [site.store for site in market.parameters.stores]
         self.units = {unit.id: grid.resource_names[unit.id] for unit in grid.resources if unit.in_service}
-        self.bidding = self.units | {store.name: store.name for store in stores}
+        id_of = {name: store for store, name in by_id.items()}
+        self.bidding = self.units | {id_of.get(store.name, store.name): store.name for store in stores}
         for unit in strategic:
             if unit not in self.bidding:
                 problem = f"there is no unit in service or store {unit}{suggestion(unit, self.bidding)}"
                 raise ConfigurationError(f"strategies: {problem}")
         planned = (*market.parameters.strategies, *(store.strategy for store in stores if store.strategy))
-        self.strategies = {one.unit: one for one in planned}
+        self.strategies = {id_of.get(one.unit, one.unit): one for one in planned}
         self._strategic = [*self.strategies, *strategic]
         # Strategies, forecasts and plans see quadratic costs before any clearing has refined their steps.
         if self._strategic or stores or is_steered or scenario.commitment:
@@ -107,10 +109,7 @@ class Setting:
     def _name_resources(self, market: ScenarioMarket) -> None:
         names, stores = self.tables.names, [site.store for site in market.parameters.stores]
         taken = set(names)
-        ids = {name: unit for unit, name in self.units.items() if unit not in taken}
-        if market.case.stores_by_id:
-            taken.update(self.units)
-            ids |= {store_name(store): store.id for store in market.case.stores if store.id not in taken}
+        ids = {name: unit for unit, name in self.bidding.items() if unit not in taken}
         self.resources = tuple(ids.get(name, name) for name in names)
         self.site = self.tables.site
         self.is_unit = np.isin(names, list(self.units.values()))

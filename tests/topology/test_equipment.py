@@ -7,6 +7,7 @@ from tests.topology.imports.test_account import frame, pandapower, saved
 from topology.ac.newton import NoSolutionError
 from topology.case_files import read_case
 from topology.errors import GridError
+from topology.plausibility import voltage_warnings
 
 TAPS = "id,min_voltage_pu,max_voltage_pu,step,min_position,max_position\n"
 DROOP = "id,voltage_pu,power_mvar\n"
@@ -71,3 +72,9 @@ def test_a_series_that_contradicts_its_unit_is_refused(tmp_path, series):
     saved(tmp_path / "series.csv", f"time,{series}\n2030-01-01T00:00Z,1\n")
     with pytest.raises(GridError, match="varies, but the unit holds"):
         case_with(tmp_path)
+
+
+@pytest.mark.parametrize(("limit", "warns"), [(20, False), (20_000, True)])
+def test_a_range_in_kvar_gets_a_warning(tmp_path, limit, warns):
+    case = case_with(tmp_path, ranges=f"{RANGES}sgen_0,-{limit},{limit}")
+    assert ("in kvar" in str([*voltage_warnings(case.operated_with((), False, True))])) == warns

@@ -56,6 +56,7 @@ def with_parts_apart(case: Case) -> Case:
         series=Series(series.times, columns),
         warnings=(*case.warnings, counted(problem, merged)) if merged else case.warnings,
         reactive=apart,
+        former_parts=frozenset(unit.id for unit in units),
     )
 
 

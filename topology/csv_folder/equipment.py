@@ -9,6 +9,7 @@ from topology.composites import power_factor_curve
 from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
 from topology.csv_folder.rows import Folder, Row, rows_of
 from topology.csv_folder.series import series_of
+from topology.errors import counted
 from topology.grid import DemandPart, Grid, ReactiveCurve, ReactiveData, ReactiveRange, StoreRow, TapChanger, UnitData
 from topology.varying import REACTIVE_DEMAND
 
@@ -23,6 +24,7 @@ EQUIPMENT_LAYOUTS = {
     "unmodelled.csv": Layout(("id", "name"), frozenset({"name"})),
 }
 _LEAST_POWER_FACTOR = 0.1
+_FAR = 10
 
 
 def optional_rows(folder: Folder, file: str, layout: Layout) -> list[Row]:
@@ -53,6 +55,10 @@ def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], f
     to_bus = {branch.id: branch.to_bus for branch in grid.branches}
     taps = {name: _tap_changer(row, grid, to_bus[name]) for name, row in by_id(rows["taps.csv"], to_bus)}
     parts = {name: _part(row, grid, max_mw) for name, row in by_id(rows["parts.csv"], None)}
+    if large := dict.fromkeys(_implausible([*rows["ranges.csv"], *rows["curves.csv"]], max_mw)):
+        folder.warnings.append(
+            counted("ranges or curves far beyond the unit's power (are they in kvar or kW?)", [*large])
+        )
     series = series_of(folder, dict.fromkeys(("demand", REACTIVE_DEMAND), frozenset(parts)), (), _PART_SERIES)
     return replace(
         _with_inverters(data, rows["ranges.csv"], rows["curves.csv"], max_mw),
@@ -61,6 +67,13 @@ def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], f
         part_series=series.completed(str(folder.path), _PART_SERIES) if parts else data.part_series,
         unmodelled=(*data.unmodelled, *(row.text("name") for row in rows["unmodelled.csv"])),
     )
+
+
+def _implausible(rows: Sequence[Row], max_mw: Mapping[str, float]) -> Iterator[str]:
+    for row in rows:
+        largest = max(abs(row.number(column, 0.0)) for column in ("min_mvar", "max_mvar", "power_mvar", "power_mw"))
+        if 0 < _FAR * max_mw[row.known("id", max_mw)] < largest:
+            yield row.text("id")
 
 
 def _with_inverters(

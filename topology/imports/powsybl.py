@@ -190,7 +190,7 @@ class _Conversion:
         self._draft.add_branch(line, base_ohm * (row["b"] if "b" in row else row["b1"] + row["b2"]))
 
     def add_transformers(self) -> None:
-        changers = self._network.get_ratio_tap_changers()
+        changers = self._network.get_ratio_tap_changers(attributes=["regulating"])
         self._draft.account.add(
             Use.AC_ONLY, "tap changers", "automatic control", changers.index[changers["regulating"]]
         )

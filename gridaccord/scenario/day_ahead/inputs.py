@@ -79,6 +79,12 @@ def store_name(store: StoreRow) -> str:
     return CaseStore.of(store).resource
 
 
+def stores_known_by_id(case: Case) -> dict[str, str]:
+    """Return the `store_name` of each store that users call by its id, like a unit."""
+    stores = case.stores if case.stores_by_id else ()
+    return {store.id: store_name(store) for store in stores if store.id not in case.grid.resource_names}
+
+
 def sites_of_case(case: Case, intervals: Sequence[MarketInterval]) -> list[StoreSite]:
     """Return the stores of a case with their series in these intervals. Raises FleetError."""
     changes = [interval.changes for interval in intervals]

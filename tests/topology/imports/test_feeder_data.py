@@ -212,3 +212,21 @@ def test_what_agrees_with_the_model_is_not_named(tmp_path):
         **NAMED["const_z_p_percent"],
     )
     assert not read_case(path).reactive.unmodelled
+
+
+def test_a_connection_keeps_the_name_of_its_load(tmp_path):
+    study = ga.Study(with_fixed_battery(tmp_path), voltage=True, connection_limits=True, intervals=1)
+    assert [*study.simulate().import_limits] == ["load-1"]
+
+
+class NeverSells:
+    def offer(self, unit):
+        return [(power_mw, 5000) for power_mw, _ in unit.cost]
+
+
+def test_a_strategy_finds_a_battery_by_its_id():
+    path = SMALL / "endless_battery.json"
+    live = ga.Study(path, intervals=4).simulate({"storage_0": NeverSells()})
+    listed = ga.Study(path, intervals=4, strategies=[{"units": ["storage_0"], "class": f"{__name__}:NeverSells"}])
+    for result in (live, listed.simulate()):
+        assert result.dispatch["storage_0"].tolist() == pytest.approx([-0.01, -0.01, 0, 0], abs=1e-4)
