@@ -15,10 +15,13 @@ On request, the model also has outages with emergency ratings, and resistances. 
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, fields, replace
+from enum import IntEnum
 from functools import cached_property
 from math import inf, ldexp, radians
+from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
@@ -143,6 +146,88 @@ class FlowSum:
 PU_BITS, SHUNT_BITS, FEEDER_LIMIT = 48, 10, 1 << 56
 UPPER, LOWER, CURRENT = range(3)
 """The kinds of bounds in a feeder."""
+PER_POSITION = 1000
+
+
+class Tap(NamedTuple):
+    """A tap changer that keeps the voltage of a feeder's `bus` in a band. See `topology.grid.TapChanger`.
+
+    It moves by `lowest` to `highest` notches from its saved position. Each adds `step` to the turns, and `raising` is
+    the direction that raises the voltage. `start` and `notch` are in thousandths of a position.
+    """
+
+    branch: str
+    bus: int
+    min_pu: int
+    max_pu: int
+    step: int
+    lowest: int
+    highest: int
+    at_to_bus: int
+    raising: int
+    start: int
+    notch: int
+
+    def position(self, notches: int) -> float:
+        return (self.start + notches * self.notch) / PER_POSITION
+
+    @property
+    def hunting_pu(self) -> int:
+        """How much wider each side of the band must be, so that no step can jump over it."""
+        return max(0, abs(self.step) * 5 // 4 - (self.max_pu - self.min_pu)) // 2
+
+    def following(self, notches: int, voltage_pu: int, widening_pu: int) -> int:
+        """Return the notches after one action of the controller."""
+        missing_pu = min(max(voltage_pu, self.min_pu - widening_pu), self.max_pu + widening_pu) - voltage_pu
+        count = 1 if self.notch == PER_POSITION else 1 + abs(missing_pu) // abs(self.step)
+        direction = self.raising * ((missing_pu > 0) - (missing_pu < 0))
+        return min(max(notches + direction * count, self.lowest), self.highest)
+
+
+class Control(IntEnum):
+    """The reactive power follows the market's set point, the voltage, or the active power."""
+
+    RANGE = 0
+    VOLTAGE = 1
+    POWER = 2
+
+
+class Inverter(NamedTuple):
+    """A unit or store whose reactive power varies. A power of None means that it has made no offer.
+
+    A curve has its `var` at ascending `inputs`, in W or 2**-48 pu. A range has its least, default and most `var`.
+    """
+
+    id: str
+    resource: str
+    bus: int
+    has_minimum: int
+    control: Control
+    inputs: tuple[int, ...]
+    var: tuple[int, ...]
+
+    def is_off(self, power_w: int | None) -> bool:
+        return bool(self.has_minimum) and not power_w
+
+    def range_var(self, power_w: int | None) -> tuple[int, ...]:
+        """Return the least, the default and the highest set point."""
+        if self.control is not Control.RANGE or self.is_off(power_w):
+            return 0, 0, 0
+        return self.var[1:2] * 3 if power_w is None else self.var
+
+    def curve_var(self, value: int) -> int:
+        after = bisect_right(self.inputs, value)
+        if not 0 < after < len(self.inputs):
+            return self.var[max(after - 1, 0)]
+        left, right = self.inputs[after - 1 : after + 1]
+        return (self.var[after - 1] * (right - value) + self.var[after] * (value - left)) // (right - left)
+
+
+class Settings(NamedTuple):
+    """The notches of each tap changer of a feeder, and the reactive power that each inverter injects."""
+
+    notches: tuple[int, ...] = ()
+    reactive_var: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, eq=False)
@@ -152,7 +237,7 @@ class Feeder:
     It names buses and branches by id, so that a region can keep it although the head is in another region. A complex
     array has the real parts in row 0. Admittances are as in `topology.ac.circuit`, and `turns` is 1 / ratio. Voltages
     and turns are in 2**-48, and shunts in 2**-10 VA. A bus injects `fixed_var`, less `var_per_w` (in 2**-24) for each
-    watt that its loads take.
+    watt that its loads take. Its `inverters` add their own reactive power.
 
     Bounds are numbered: the upper voltage of each bus, the lower one, the current at each tail, and at each head.
     """
@@ -169,6 +254,38 @@ class Feeder:
     limit_pu: IntArray
     fixed_var: IntArray
     var_per_w: IntArray
+    taps: tuple[Tap, ...] = ()
+    inverters: tuple[Inverter, ...] = ()
+
+    @property
+    def has_controls(self) -> bool:
+        return bool(self.taps or self.inverters)
+
+    @cached_property
+    def inverter_buses(self) -> IntArray:
+        return np.array([inverter.bus for inverter in self.inverters], dtype=np.int64)
+
+    def tapped(self, notches: Sequence[int]) -> Feeder:
+        """Return the feeder with its taps fixed at these notches."""
+        turns, series_va, end_fine = (array.copy() for array in (self.turns, self.series_va, self.end_fine))
+        for tap, count in zip(self.taps, notches, strict=True):
+            branch = self.branch_ids.index(tap.branch)
+            factor = (1 << PU_BITS) + count * tap.step
+            if tap.at_to_bus:
+                turns[:, branch] = turns[:, branch].astype(object) * factor >> PU_BITS
+                for admittance in (series_va, end_fine):
+                    admittance[:, branch] = (admittance[:, branch].astype(object) << 2 * PU_BITS) // factor**2
+            else:
+                turns[:, branch] = (turns[:, branch].astype(object) << PU_BITS) // factor
+        return replace(self, turns=turns, series_va=series_va, end_fine=end_fine, taps=())
+
+    def fixed_at(self, settings: Settings) -> Feeder:
+        """Return a feeder without controls that equals this one at these settings."""
+        if not self.has_controls:
+            return self
+        fixed_var = self.fixed_var.copy()
+        np.add.at(fixed_var, self.inverter_buses, np.array(settings.reactive_var, dtype=np.int64))
+        return replace(self.tapped(settings.notches), fixed_var=fixed_var, inverters=())
 
     @property
     def name(self) -> str:
@@ -202,7 +319,12 @@ class Feeder:
     def columns(self) -> dict[str, object]:
         """Return the fields as names, whole numbers and flat lists."""
         values = {one.name: getattr(self, one.name) for one in fields(self)}
-        return {key: one if isinstance(one, int) else np.ravel(one).tolist() for key, one in values.items()}
+        for kind in ("taps", "inverters"):
+            if controls := values.pop(kind):
+                values[kind] = len(controls)
+                for place, control in enumerate(controls):
+                    values |= {f"{kind}_{place}_{key}": value for key, value in control._asdict().items()}
+        return {key: one if isinstance(one, int | str) else np.ravel(one).tolist() for key, one in values.items()}
 
     def without(self, branch_ids: Collection[str]) -> Feeder:
         """Return the feeder without these branches.
@@ -214,7 +336,8 @@ class Feeder:
         if len(kept) == len(self.branch_ids) or component_labels(tails, heads, len(self.bus_ids)).any():
             return self
         arrays = {key: getattr(self, key)[..., kept] for key in ("ends", "series_va", "end_fine", "turns", "rating_va")}
-        return replace(self, branch_ids=tuple(self.branch_ids[place] for place in kept), **arrays)
+        taps = tuple(tap for tap in self.taps if tap.branch not in branch_ids)
+        return replace(self, branch_ids=tuple(self.branch_ids[place] for place in kept), taps=taps, **arrays)
 
 
 @dataclass(frozen=True)

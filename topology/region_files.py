@@ -21,15 +21,20 @@ from topology.arrays import IntArray
 from topology.dc import (
     FEEDER_LIMIT,
     NO_CONVERSIONS,
+    PER_POSITION,
+    PU_BITS,
     RESISTANCE_LIMIT,
     SUSCEPTANCE_LIMIT_W_PER_RAD,
     UNLIMITED_W,
+    Control,
     Conversions,
     DcNetwork,
     Feeder,
     FlowSum,
+    Inverter,
     JointOutage,
     Security,
+    Tap,
     component_labels,
 )
 from topology.errors import GridError
@@ -178,6 +183,10 @@ def _feeder(fields: _Fields, prefix: str, own_buses: Sequence[str]) -> Feeder:
     def array(key: str, *shape: int, low: int = -FEEDER_LIMIT, high: int = FEEDER_LIMIT) -> IntArray:
         return fields.integers(prefix + key, int(np.prod(shape)), low, high).reshape(shape)
 
+    def prefixes(kind: str) -> list[str]:
+        count = fields.integer(prefix + kind, 1, MOST_ELEMENTS) if fields.has(prefix + kind) else 0
+        return [f"{prefix}{kind}_{place}_" for place in range(count)]
+
     ends = array("ends", 2, len(branches), low=0, high=len(buses) - 1)
     fields.expect(not component_labels(ends[0], ends[1], len(buses)).any(), f"{prefix}ends", "must join all buses")
     series_va, end_fine, turns = (array(key, 2, len(branches)) for key in ("series_va", "end_fine", "turns"))
@@ -189,7 +198,41 @@ def _feeder(fields: _Fields, prefix: str, own_buses: Sequence[str]) -> Feeder:
         limit_pu=array("limit_pu", 2, len(buses), low=0),
         fixed_var=array("fixed_var", len(buses)),
         var_per_w=array("var_per_w", len(buses)),
+        taps=tuple(_tap(fields, key, len(buses), branches) for key in prefixes("taps")),
+        inverters=tuple(_inverter(fields, key, len(buses)) for key in prefixes("inverters")),
     )
+
+
+def _tap(fields: _Fields, prefix: str, buses: int, branches: Sequence[str]) -> Tap:
+    unit = 1 << PU_BITS
+    ranges = {
+        "bus": (0, buses - 1),
+        "min_pu": (0, 2 * unit),
+        "max_pu": (0, 2 * unit),
+        "step": (-unit, unit),
+        "lowest": (-MOST_ELEMENTS, 0),
+        "highest": (0, MOST_ELEMENTS),
+        "at_to_bus": (0, 1),
+        "raising": (-1, 1),
+        "start": (-MOST_ELEMENTS, MOST_ELEMENTS),
+        "notch": (1, PER_POSITION),
+    }
+    tap = Tap(fields.text(f"{prefix}branch"), **{key: fields.integer(prefix + key, *ranges[key]) for key in ranges})
+    fields.expect(tap.branch in branches, f"{prefix}branch", "is no branch of the feeder")
+    is_possible = 0 < abs(tap.step) * max(1, tap.highest, -tap.lowest) <= unit // 2
+    fields.expect(is_possible, f"{prefix}step", "is zero, or changes the turns by more than half")
+    return tap
+
+
+def _inverter(fields: _Fields, prefix: str, buses: int) -> Inverter:
+    control = Control(fields.integer(f"{prefix}control", min(Control), max(Control)))
+    inputs = fields.integers(f"{prefix}inputs", None, -FEEDER_LIMIT, FEEDER_LIMIT).tolist()
+    var = fields.powers(f"{prefix}var", 3 if control is Control.RANGE else max(len(inputs), 1)).tolist()
+    key, values = ("var", var) if control is Control.RANGE else ("inputs", inputs)
+    fields.expect(bool(values) and values == sorted(values), prefix + key, "must ascend")
+    names = fields.text(f"{prefix}id"), fields.text(f"{prefix}resource")
+    bus = fields.integer(f"{prefix}bus", 1, buses - 1)
+    return Inverter(*names, bus, fields.integer(f"{prefix}has_minimum", 0, 1), control, tuple(inputs), tuple(var))
 
 
 def _security(fields: _Fields, prefix: str, lines: int) -> Security | None:

@@ -9,9 +9,9 @@ costs              converts the cost curves of units into offers
 limits             the class of every kind of limit on a weighted sum of flows
 outages            limits that hold after the outage of a line
 losses             the losses of lines, as one more row for each zone
+linear_program     calls the solver HiGHS and checks its answer
 voltages           the limits on the voltages and currents of feeders
 clearing           the clearing problem, and its outcome in integers
-linear_program     calls the solver HiGHS and checks its answer
 component_balance  the constraints that balance supply and demand in each AC component
 flowgate_program   the clearing problem with constraints only for the line limits that matter
 certificate        proves that a clearing is feasible and nearly optimal

@@ -50,6 +50,7 @@ class MarketRules:
 
     `is_exact` is False on chains without `Rule.EXACT_CLEARING`. Their prices belong to limits that are up to 111 W
     wider, and they ignore overloads within `tolerance_w`. So they refuse some markets whose lines are nearly full.
+    `keeps_apart` is False without `Rule.FEEDER_CONTROLS`. A roof may then get the slope of the load at its bus.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -60,6 +61,7 @@ class MarketRules:
     gap_parts_per_million: int = 1
     gap_floor_micro_per_h: int = 10_000
     is_exact: bool = True
+    keeps_apart: bool = True
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh
@@ -152,17 +154,22 @@ def check_offer(offer: Offer, rules: MarketRules) -> None:
 
 
 class BookLoads(NamedTuple):
-    """Which offers of a book are loads, and their part of `injection_w`, `withdrawal_w` and `sheddable_w` (3 rows)."""
+    """Which offers of a book are loads, and their part of `injection_w`, `withdrawal_w` and `sheddable_w` (3 rows).
+
+    `site` and `parts_w` have the site and these three quantities of each offer. An offer elsewhere has the site -1.
+    """
 
     is_load: BoolArray
     fixed_w: IntArray
+    site: IntArray
+    parts_w: IntArray
 
     @staticmethod
     def of(names: Sequence[str], site: IntArray, parts_w: IntArray, sites: int) -> BookLoads:
         """Return the loads, given the site and the three fixed quantities of each offer."""
         is_load, fixed_w = np.array([name.startswith(LOAD) for name in names], np.bool_), np.zeros((3, sites), np.int64)
         np.add.at(fixed_w.T, site[is_load], parts_w.T[is_load])
-        return BookLoads(is_load, fixed_w)
+        return BookLoads(is_load, fixed_w, site, parts_w)
 
 
 @dataclass(frozen=True)
@@ -291,11 +298,46 @@ class StepKind(IntEnum):
     CURTAILABLE = 2
 
 
+class StepOwners(NamedTuple):
+    """The offers behind the steps of a table, for the reactive power of inverters.
+
+    Each offer has a name, and its power if no step is accepted. Each part of a `step` has an `owner` and a width.
+    """
+
+    names: Sequence[str]
+    lowest_w: IntArray
+    owner: IntArray
+    step: IntArray
+    width_w: IntArray
+
+    def power_w(self, step_width_w: IntArray, accepted_w: IntArray) -> dict[str, int]:
+        """Return the power of each offer, with its share of each step rounded down."""
+        power_w = self.lowest_w.astype(object)
+        parts_w = self.width_w.astype(object) * accepted_w[self.step] // np.maximum(step_width_w[self.step], 1)
+        np.add.at(power_w, self.owner, parts_w)
+        return dict(zip(self.names, power_w.tolist(), strict=True))
+
+    @staticmethod
+    def joined(tables: Sequence[StepTable]) -> StepOwners | None:
+        """Return the owners of these tables' steps in a row, if all are known."""
+        names: list[str] = []
+        columns = []
+        steps = 0
+        for table in tables:
+            if (owners := table.loads_or_shed.owners) is None:
+                return None
+            columns.append((owners.lowest_w, owners.owner + len(names), owners.step + steps, owners.width_w))
+            names += owners.names
+            steps += table.count
+        return StepOwners(names, *map(np.concatenate, zip(*columns, strict=True)))
+
+
 class StepLoads(NamedTuple):
     """The part of loads in the width of each step of a table, and in the withdrawal at each site."""
 
     width_w: IntArray
     withdrawal_w: IntArray
+    owners: StepOwners | None = None
 
 
 @dataclass(frozen=True)
@@ -396,6 +438,20 @@ def shared_pro_rata(accepted_w: IntArray, merged_w: IntArray, step_of_row: IntAr
     return share
 
 
+def _owners(book: OfferBook, loads: BookLoads, step_of_row: IntArray, first_step: int) -> StepOwners:
+    """Return the owners of a book's steps. Those that shed and then those that curtail begin at `first_step`."""
+    here = np.flatnonzero(loads.site >= 0)
+    injection_w, withdrawal_w, shed_w = loads.parts_w[:, here]
+    parts = [(here.searchsorted(book.offer), step_of_row, book.width_w)]
+    for by_offer_w, by_site_w in ((shed_w, book.sheddable_w), (injection_w, book.injection_w)):
+        owner = np.flatnonzero(by_offer_w)
+        sites = np.flatnonzero(by_site_w)
+        parts.append((owner, first_step + sites.searchsorted(loads.site[here[owner]]), by_offer_w[owner]))
+        first_step += len(sites)
+    names = [book.offer_ids[offer] for offer in here.tolist()]
+    return StepOwners(names, -withdrawal_w, *map(np.concatenate, zip(*parts, strict=True)))
+
+
 def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:
     """Merge offer steps with the same bus and price, and add steps for shedding demand and curtailing injections."""
     lost = rules.value_of_lost_load_micro_per_mwh
@@ -415,7 +471,8 @@ def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:
     if book.loads is not None:
         load_w, (injection_w, withdrawal_w, shed_w) = np.zeros_like(width), book.loads.fixed_w
         np.add.at(load_w, step_of_row, book.width_w * book.loads.is_load[book.offer])
-        loads = StepLoads(np.concatenate([load_w, shed_w[shed], injection_w[curtailable]]), withdrawal_w)
+        owners = _owners(book, book.loads, step_of_row, len(width))
+        loads = StepLoads(np.concatenate([load_w, shed_w[shed], injection_w[curtailable]]), withdrawal_w, owners)
     steps = StepTable(
         bus=np.concatenate([merged[0], shed, curtailable]),
         width_w=np.concatenate([width, book.sheddable_w[shed], book.injection_w[curtailable]]),

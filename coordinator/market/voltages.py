@@ -5,29 +5,35 @@ feeder's lines of (slope at the start - slope at the end) * flow. `topology.ac.f
 and `topology.ac.feeder_proof` checks them.
 
 The certificate proves that the dispatch keeps the true AC limits, and that it is the optimum for rows that are true at
-this dispatch. The AC problem is not convex, so a distant dispatch might still be better.
+this dispatch and at the stated taps and reactive power. The AC problem is not convex, so a distant dispatch or other
+set points might still be better.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import chain
 from typing import ClassVar, NamedTuple
 
 import numpy as np
+import scipy.sparse as sp
 
 from coordinator.market.errors import CertificateError, SolverError
 from coordinator.market.fixed_point import FACTOR_BITS, scaled
 from coordinator.market.limits import Bounds, LimitResult, Limits, Operation, Terms
-from coordinator.market.offers import MarketRules
+from coordinator.market.linear_program import LinearProgram
+from coordinator.market.offers import MICRO, MarketRules
 from topology.ac.feeder_flow import ONE_PU, as_complex
 from topology.ac.feeder_proof import Fault, Proof, Witness, witness_of
-from topology.ac.feeder_rows import ROUNDING_W, SLOPE_BITS, BusPower, Row, Tracker, largest_scale, next_rows
+from topology.ac.feeder_rows import ROUNDING_W, SLOPE_BITS, Point, Row, Trend, is_cautious, largest_scale, next_rows
+from topology.ac.feeder_state import BusPower, Tracker
 from topology.ac.newton import NoSolutionError
+from topology.ac.set_points import FeederSteps, set_points_var
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import CURRENT, UNLIMITED_W, DcNetwork, Feeder, PowerTransferFactors
+from topology.dc import CURRENT, UNLIMITED_W, Control, DcNetwork, Feeder, Inverter, PowerTransferFactors, Settings
 from topology.units import RATIO_BITS
 
 
@@ -35,6 +41,7 @@ class FeederRows(NamedTuple):
     """A feeder's rows after some passes, and its place in a network.
 
     `bus` has the position of each bus besides the head. `line` has that of each branch, or -1 if it is not there.
+    The set points among the `settings` are chosen before the first rows, and then stay.
     """
 
     feeder: Feeder
@@ -43,6 +50,8 @@ class FeederRows(NamedTuple):
     rows: tuple[Row, ...] = ()
     passes: int = 0
     witness: Witness | None = None
+    settings: Settings = Settings()
+    trend: Trend | None = None
 
     @property
     def voltage_pu(self) -> FloatArray:
@@ -56,9 +65,19 @@ class FeederRows(NamedTuple):
         out_w, in_w = (np.bincount(end[is_there], flow_w[self.line[is_there]], size) for end in self.feeder.ends)
         return np.asarray(out_w - in_w, dtype=np.float64)
 
+    def _has_settings(self) -> bool:
+        notches, reactive_var = self.settings
+        return (
+            (len(notches), len(reactive_var)) == (len(self.feeder.taps), len(self.feeder.inverters))
+            and all(tap.lowest <= count <= tap.highest for tap, count in zip(self.feeder.taps, notches, strict=True))
+            and all(abs(var) <= UNLIMITED_W for var in reactive_var)
+        )
+
     def is_well_formed(self) -> bool:
-        """Return whether the rows and the witness have the sizes and ranges that the checks expect."""
+        """Return whether the settings, rows and witness have the sizes and ranges that the checks expect."""
         feeder, buses, count = self.feeder, len(self.feeder.bus_ids), len(self.rows)
+        if not self._has_settings():
+            return False
         shapes = None if self.witness is None else [part.shape for part in self.witness]
         return shapes == [(2, buses), (2, count, buses), (2, count)] and all(
             0 <= row.bound < len(feeder.kinds)
@@ -72,6 +91,69 @@ class FeederRows(NamedTuple):
         )
 
 
+class FeederDispatch:
+    """The dispatch of a network. Methods take `buses`, the position of each of a feeder's buses besides its head."""
+
+    def __init__(self, operation: Operation) -> None:
+        self._operation = operation
+        steps, accepted_w, injection_w = operation
+        loads = steps.loads_or_shed
+        self._load_share = np.rint(loads.width_w / np.maximum(steps.width_w, 1) * (1 << RATIO_BITS)).astype(np.int64)
+        demand_w = loads.withdrawal_w.copy()
+        np.subtract.at(demand_w, steps.bus, scaled(accepted_w, self._load_share))
+        self.injection_w = injection_w
+        self._by_bus = injection_w, demand_w, self._next_load_share()
+
+    def _next_load_share(self) -> IntArray:
+        """Return the share of loads in the steps that would move next at each site: down in row 0, and up in row 1."""
+        steps, accepted_w, _ = self._operation
+        nearest = np.full((2, len(steps.withdrawal_w)), -1, dtype=np.int64)
+        for share, room_w, sign in zip(nearest, (accepted_w, steps.width_w - accepted_w), (-1, 1), strict=True):
+            free = np.flatnonzero(room_w > 1)
+            free = free[np.argsort(sign * steps.price_micro_per_mwh[free], kind="stable")]
+            sites, first = np.unique(steps.bus[free], return_index=True)
+            share[sites] = self._load_share[free[first]]
+        return np.asarray(np.where(nearest < 0, nearest[::-1], nearest).clip(0))
+
+    @cached_property
+    def _offer_w(self) -> dict[str, int] | None:
+        steps, accepted_w, _ = self._operation
+        owners = steps.loads_or_shed.owners
+        return None if owners is None else owners.power_w(steps.width_w, accepted_w)
+
+    def power(self, feeder: Feeder, buses: IntArray) -> BusPower:
+        """Return the power in a feeder, with each range at its default."""
+        injection_w, demand_w, load_share = (np.insert(values[..., buses], 0, 0, axis=-1) for values in self._by_bus)
+        inverter_w = self._inverter_w(feeder, injection_w + demand_w) if feeder.inverters else ()
+        pairs = zip(feeder.inverters, inverter_w, strict=True)
+        default_var = tuple(inverter.range_var(power_w)[1] for inverter, power_w in pairs)
+        return BusPower(injection_w, demand_w, load_share, inverter_w, default_var)
+
+    def _inverter_w(self, feeder: Feeder, generation_w: IntArray) -> tuple[int | None, ...]:
+        if (offer_w := self._offer_w) is not None:
+            return tuple(offer_w.get(inverter.resource, offer_w.get(inverter.id)) for inverter in feeder.inverters)
+        # A coarse forecast has merged its offers, so the inverters of a bus share its generation.
+        count = Counter(inverter.bus for inverter in feeder.inverters)
+        return tuple(int(generation_w[inverter.bus]) // count[inverter.bus] for inverter in feeder.inverters)
+
+    def steps(self, buses: IntArray) -> FeederSteps:
+        """Return the steps in a feeder, by bus and price."""
+        steps, accepted_w, _ = self._operation
+        position = np.zeros(len(steps.withdrawal_w), dtype=np.int64)
+        position[buses] = np.arange(1, len(buses) + 1)
+        bus = position[steps.bus]
+        inside = np.flatnonzero((bus > 0) & (steps.width_w > 0))
+        inside = inside[np.lexsort((steps.price_micro_per_mwh[inside], bus[inside]))]
+        columns = (
+            bus,
+            steps.price_micro_per_mwh / MICRO,
+            steps.width_w,
+            accepted_w.clip(0, steps.width_w),
+            self._load_share,
+        )
+        return FeederSteps._make(column[inside] for column in columns)
+
+
 @dataclass(frozen=True)
 class Voltages(Limits):
     """The rows of all feeders of a network, in the order of the feeders. Each row has only an upper limit."""
@@ -80,9 +162,10 @@ class Voltages(Limits):
     feeders: tuple[FeederRows, ...]
     shadow_price: IntArray
     violation_w: IntArray
-    power: BusPower | None = None
+    dispatch: FeederDispatch | None = None
     """The dispatch at all buses of the network, once `at` has given it."""
     _trackers: dict[int, Tracker] = field(default_factory=dict, repr=False, compare=False)
+    _set_points: dict[tuple[object, ...], tuple[int, ...]] = field(default_factory=dict, repr=False, compare=False)
 
     @staticmethod
     def none_yet(feeders: Iterable[Feeder], bus_ids: Sequence[str], line_ids: Sequence[str]) -> Voltages:
@@ -103,8 +186,8 @@ class Voltages(Limits):
         return cls.none_yet(network.feeders, network.bus_ids, network.branch_ids) if network.feeders else None
 
     @classmethod
-    def search(cls, _network: DcNetwork, _rules: MarketRules) -> Callable[[Voltages, FloatArray], Voltages | None]:
-        return cls.following
+    def search(cls, _network: DcNetwork, rules: MarketRules) -> Callable[[Voltages, FloatArray], Voltages | None]:
+        return partial(cls.following, keeps_apart=rules.keeps_apart)
 
     def __bool__(self) -> bool:
         """Even without rows, a clearing must state its voltages."""
@@ -115,11 +198,25 @@ class Voltages(Limits):
         return [(one, row) for one in self.feeders for row in one.rows]
 
     def at(self, operation: Operation) -> Voltages:
-        return replace(self, power=_bus_power(operation))
+        return replace(self, dispatch=FeederDispatch(operation))
 
     def _power_of(self, one: FeederRows) -> BusPower:
-        assert self.power is not None, "`at` gives the dispatch first"
-        return BusPower(*(np.insert(values[..., one.bus], 0, 0, axis=-1) for values in self.power))
+        assert self.dispatch is not None, "`at` gives the dispatch first"
+        return self.dispatch.power(one.feeder, one.bus)
+
+    def _with_set_points(self, tracker: Tracker, placed: FeederRows) -> BusPower:
+        """Return the power in a feeder. Until it has rows, its set points follow the dispatch."""
+        assert self.dispatch is not None, "`at` gives the dispatch first"
+        power = self._power_of(placed)
+        if all(inverter.control is not Control.RANGE for inverter in placed.feeder.inverters):
+            return power
+        if placed.passes:
+            return power._replace(set_var=placed.settings.reactive_var)
+        steps = self.dispatch.steps(placed.bus)
+        key = placed.feeder.name, power.injection_w.tobytes(), np.array(steps).tobytes()
+        if key not in self._set_points:
+            self._set_points[key] = set_points_var(tracker, power, steps, _minimize)
+        return power._replace(set_var=self._set_points[key])
 
     def _solving(self, step: Callable[[Tracker, FeederRows], FeederRows]) -> tuple[FeederRows, ...]:
         """Return the feeders after a step that needs their power flows. Raises SolverError."""
@@ -133,12 +230,17 @@ class Voltages(Limits):
                 raise SolverError(f"{one.feeder.name} has no AC power flow ({error}); check its data") from None
         return tuple(found)
 
-    def following(self, flow_w: FloatArray | IntArray) -> Voltages | None:
+    def following(self, flow_w: FloatArray | IntArray, *, keeps_apart: bool = True) -> Voltages | None:
         """Return the rows of the next pass, or None if the dispatch is final. Raises SolverError."""
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
-            rows = next_rows(tracker, one.rows, one.passes, self._power_of(one), one.net_w(flow_w))
-            return one if rows is None else one._replace(rows=rows, passes=one.passes + 1)
+            power = self._with_set_points(tracker, one)
+            point = Point(tracker, power, one.net_w(flow_w), keeps_apart=keeps_apart)
+            if (following := next_rows(point, one.rows, one.passes, one.trend)) is None:
+                return one
+            rows, trend = following
+            settings = point.settings._replace(reactive_var=power.set_var)
+            return one._replace(rows=rows, passes=one.passes + 1, settings=settings, trend=trend)
 
         feeders = self._solving(step)
         if [one.passes for one in feeders] == [one.passes for one in self.feeders]:
@@ -153,16 +255,19 @@ class Voltages(Limits):
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
             rows = tuple(row for row in one.rows if next(stays))
-            return one._replace(rows=rows, witness=witness_of(tracker, self._power_of(one), rows))
+            power = self._with_set_points(tracker, one)
+            tracker.solution(power)
+            witness = witness_of(tracker, power, rows, tracker.settings)
+            return one._replace(rows=rows, witness=witness, settings=tracker.settings)
 
-        return Voltages(self._solving(step), self.shadow_price[is_kept], self.violation_w[is_kept], self.power)
+        return Voltages(self._solving(step), self.shadow_price[is_kept], self.violation_w[is_kept], self.dispatch)
 
     def with_found_slopes(self) -> Voltages:
         """Return the stated voltages with a new witness for the slopes of their rows. Raises SolverError."""
 
         def step(tracker: Tracker, one: FeederRows) -> FeederRows:
             assert one.witness is not None, "the voltages are stated"
-            found = witness_of(tracker, self._power_of(one), one.rows)
+            found = witness_of(tracker, self._power_of(one), one.rows, one.settings)
             return one._replace(witness=found._replace(voltage_pu=one.witness.voltage_pu))
 
         return replace(self, feeders=self._solving(step))
@@ -171,7 +276,9 @@ class Voltages(Limits):
         """Return the feeders that these parts of the network have, with the parts' rows, outcomes and witnesses."""
         parts, placed = list(parts), {one.feeder.name: one for one in self.feeders}
         feeders = (
-            placed[own.feeder.name]._replace(rows=own.rows, passes=own.passes, witness=own.witness)
+            placed[own.feeder.name]._replace(
+                rows=own.rows, passes=own.passes, witness=own.witness, settings=own.settings
+            )
             for part in parts
             for own in part.feeders
         )
@@ -192,7 +299,7 @@ class Voltages(Limits):
 
     def _label(self, row: int) -> str:
         one, own = self.rows[row]
-        return one.feeder.label(own.bound)
+        return one.feeder.label(own.bound) + (", with a reserve" if is_cautious(one.feeder, one.passes) else "")
 
     @cached_property
     def _is_current(self) -> BoolArray:
@@ -228,6 +335,29 @@ class Voltages(Limits):
             found[one.bus] = one.voltage_pu[1:]
         return found
 
+    @property
+    def tap_positions(self) -> dict[str, float]:
+        """The stated position of each tap changer, by the id of its branch."""
+        return {
+            tap.branch: tap.position(notches)
+            for placed in self.feeders
+            for tap, notches in zip(placed.feeder.taps, placed.settings.notches, strict=True)
+        }
+
+    def _inverters(self) -> Iterator[tuple[Inverter, int]]:
+        for placed in self.feeders:
+            yield from zip(placed.feeder.inverters, placed.settings.reactive_var, strict=True)
+
+    @property
+    def reactive_var(self) -> dict[str, int]:
+        """The stated reactive power of each unit and store that varies it, by id."""
+        return {inverter.id: var for inverter, var in self._inverters()}
+
+    @property
+    def set_points_var(self) -> dict[str, int]:
+        """The set point of each resource with a range, by its name in a run."""
+        return {inverter.resource: var for inverter, var in self._inverters() if inverter.control is Control.RANGE}
+
     def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:
         true = self.none_yet(network.feeders, network.bus_ids, network.branch_ids).feeders
         ordered = (sorted(feeders, key=lambda one: one.feeder.name) for feeders in (true, self.feeders))
@@ -245,35 +375,27 @@ class Voltages(Limits):
         """Yield what is wrong with the stated voltages and rows, at these flows."""
         is_complete = len(self.rows) == len(self.shadow_price) == len(self.violation_w)
         if wrong := [one.feeder.name for one in self.feeders if not (is_complete and one.is_well_formed())]:
-            yield Fault(wrong[0], "its voltages are not stated, or its rows are out of range")
+            yield Fault(wrong[0], "its voltages are not stated, or its rows or settings are out of range")
             return
         outcomes = zip((self.bounds_w()[1] - self.values(flow_w)).tolist(), self.violation_w.tolist(), strict=True)
         for one in self.feeders:
             assert one.witness is not None, "the feeder is well formed"
-            proof = Proof(one.feeder, self._power_of(one), one.witness)
-            yield from chain(proof.faults_of_voltages(), proof.faults_of_bounds(one.rows))
+            proof = Proof(one.feeder, self._power_of(one), one.witness, one.settings)
+            yield from chain(proof.faults_of_voltages(), proof.faults_of_settings(), proof.faults_of_bounds(one.rows))
             for (number, row), (slack_w, violation_w) in zip(enumerate(one.rows), outcomes, strict=False):
                 yield from proof.faults_of_row(number, row, slack_w, one.passes)
                 if slack_w + violation_w < -2 * ROUNDING_W:
                     yield Fault(one.feeder.label(row.bound), "its row is exceeded by more than its violation")
 
 
+def _minimize(
+    cost: FloatArray, matrix: FloatArray, limit: FloatArray, upper: FloatArray
+) -> tuple[FloatArray, FloatArray]:
+    bounds = np.full_like(limit, -np.inf), limit, np.zeros_like(upper), upper
+    solution = LinearProgram(cost, sp.csc_matrix(matrix), *bounds, presolve=False).solve()
+    return solution.columns, solution.duals
+
+
 def _is_same(one: FeederRows, other: FeederRows) -> bool:
     is_equal = one.feeder is other.feeder or one.feeder.columns() == other.feeder.columns()
     return is_equal and np.array_equal(one.bus, other.bus) and np.array_equal(one.line, other.line)
-
-
-def _bus_power(operation: Operation) -> BusPower:
-    """Return what the loads of each bus take, and their share in the steps that would move next."""
-    steps, accepted_w, injection_w = operation
-    loads, buses = steps.loads_or_shed, len(injection_w)
-    share = np.rint(loads.width_w / np.maximum(steps.width_w, 1) * (1 << RATIO_BITS)).astype(np.int64)
-    demand_w = loads.withdrawal_w.copy()
-    np.subtract.at(demand_w, steps.bus, scaled(accepted_w, share))
-    nearest = np.full((2, len(demand_w)), -1, dtype=np.int64)
-    for own, room_w, sign in zip(nearest, (accepted_w, steps.width_w - accepted_w), (-1, 1), strict=True):
-        free = np.flatnonzero(room_w > 1)
-        free = free[np.argsort(sign * steps.price_micro_per_mwh[free], kind="stable")]
-        sites, first = np.unique(steps.bus[free], return_index=True)
-        own[sites] = share[free[first]]
-    return BusPower(injection_w, demand_w[:buses], np.where(nearest < 0, nearest[::-1], nearest).clip(0)[:, :buses])

@@ -43,7 +43,7 @@ from gridaccord.results.whole_grid import TIE, WholeGrid, as_published, join_cha
 from topology.ac.feeder_proof import Witness
 from topology.ac.feeder_rows import Row
 from topology.arrays import FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
+from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Settings
 from topology.kron import KronReduction
 from topology.regions import RegionGrid
 from topology.units import W_PER_MW
@@ -137,6 +137,7 @@ def _with_stated(own: FeederRows, stated: FeederVoltages) -> FeederRows:
     voltage_pu = np.array([stated.real_pu, stated.imaginary_pu], dtype=np.int64)
     slopes = np.zeros((2, len(rows), len(stated.real_pu)), dtype=np.int64)
     found = own._replace(rows=rows, passes=stated.passes, witness=Witness(voltage_pu, slopes, slopes[:, :, 0]))
+    found = found._replace(settings=Settings(stated.notches, stated.reactive_var))
     if not found.is_well_formed():
         raise RunError(f"{own.feeder.name}: the voltages in a schedule do not fit it; restore its region's grid file")
     return found

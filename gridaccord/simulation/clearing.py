@@ -18,7 +18,7 @@ from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.direct import clearing as direct
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.limits import LimitResult, Limits
-from coordinator.market.offers import MICRO, MarketRules, StepLoads, tabulate
+from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepOwners, tabulate
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -56,11 +56,17 @@ class DirectClearing:
     """Clears the intervals of one network with a single program."""
 
     def __init__(
-        self, network: DcNetwork, site: IntArray, rules: MarketRules, is_load: BoolArray | None = None
+        self,
+        network: DcNetwork,
+        site: IntArray,
+        rules: MarketRules,
+        is_load: BoolArray | None = None,
+        names: Sequence[str] = (),
     ) -> None:
-        """`site` and `is_load` have an entry for each resource. Only loads have reactive demand."""
+        """`site`, `is_load` and `names` have an entry for each resource. Only loads have reactive demand."""
         self._direct, self._site, self._rules = direct.DirectClearing(network, rules), site, rules
         self._network, self._sites = network, len(network.site_ids)
+        self._names = names
         self._is_load = np.zeros(len(site), np.bool_) if is_load is None else is_load
 
     def clear(self, book: Book, *, any_prices: bool = False) -> Dispatch | None:
@@ -70,7 +76,9 @@ class DirectClearing:
         loads = None
         if self._network.feeders:
             taken_w = np.bincount(self._site, -columns.lowest_w * self._is_load, self._sites).astype(np.int64)
-            loads = StepLoads((columns.width_w * self._is_load[columns.owner]).astype(np.int64), taken_w)
+            width_w = columns.width_w.astype(np.int64)
+            owners = StepOwners(self._names, columns.lowest_w, columns.owner, np.arange(len(width_w)), width_w)
+            loads = StepLoads(width_w * self._is_load[columns.owner], taken_w, owners if self._names else None)
         found = self._direct.clear(self._site[columns.owner], columns.width_w, columns.price_per_mwh, fixed_w, loads)
         if found is None or not (found.is_unique or any_prices):
             return None

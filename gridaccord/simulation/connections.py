@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -12,6 +13,8 @@ from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.limits import Award, check_limitable, connection_limits
 from coordinator.interval.statements.connection_limits import ConnectionLimit
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
+from coordinator.market.limits import Limits
+from coordinator.market.voltages import Voltages
 from coordinator.node.setup.interval_genesis import unit_ratings_w
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.setting import Setting
@@ -36,12 +39,15 @@ class Connections:
         self._below_floor: Counter[str] = Counter()
         self.totals = {"beyond_limits_mwh": 0.0} if given else {}
 
-    def limits(self, network: DcNetwork, book: Book, power_w: FloatArray, hours: float) -> list[ConnectionLimit]:
-        """Return the limits for the dispatch of an interval, with the names that users know."""
+    def limits(
+        self, network: DcNetwork, book: Book, power_w: FloatArray, hours: float, rows: Sequence[Limits] = ()
+    ) -> list[ConnectionLimit]:
+        """Return the limits for the dispatch of an interval, with the names that users know. `rows` are its own."""
         if self._rules is None:
             return []
         powers_w = np.rint([power_w, np.maximum(book.fixed_w + book.offered_w, 0)]).astype(np.int64).tolist()
-        awards = dict(zip(self._shown, map(Award, *powers_w), strict=True))
+        set_var = next((stated.set_points_var for stated in rows if isinstance(stated, Voltages)), {})
+        awards = dict(zip(self._shown, map(Award, *powers_w, map(set_var.get, self._shown)), strict=True))
         found, shown = connection_limits(network.feeders, self._rules, self._resources, awards), []
         for row in found.rows if found else ():
             beyond_w = row.beyond_w(sum(awards[name].power_w for name in row.resources))

@@ -113,6 +113,7 @@ class _Network:
 
     def __init__(self, setting: Setting, values: Values) -> None:
         market, self.values, self._is_load = setting.market, values, setting.is_load
+        self._resource_names = setting.tables.names
         grid = varied_grid(market.case.grid, values)
         network = market.network_of(grid)
         regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
@@ -131,7 +132,9 @@ class _Network:
 
     @cached_property
     def direct(self) -> DirectClearing:
-        return DirectClearing(self.venue.network, self.venue.site, self.venue.rules, self._is_load)
+        return DirectClearing(
+            self.venue.network, self.venue.site, self.venue.rules, self._is_load, self._resource_names
+        )
 
 
 class Simulation:
@@ -302,7 +305,7 @@ class Simulation:
             cleared=cleared,
             book=book,
             honest=honest,
-            connection_limits=self._connections.limits(network.venue.network, book, power_w, hours),
+            connection_limits=self._connections.limits(network.venue.network, book, power_w, hours, cleared.rows),
             co2_t=setting.co2_t_per_mwh(timed) * power_mw * hours,
             zonal=settlement.zonal,
             sold=sold,

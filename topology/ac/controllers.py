@@ -1,4 +1,4 @@
-"""The steady state of tap changers and of Q(U) curves, for the AC check."""
+"""The steady state of tap changers and of Q(U) curves in floating point."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from topology.arrays import FloatArray
 from topology.grid import ReactiveCurve, TapChanger
 
 _MOST_STEPS = 100
-_SETTLED_PU = 1e-7
+_LAST_STEP_PU = 1e-5
+"""A step of this size leaves an error of about its square."""
+_SETTLED_MVAR = 1e-8
 _SETTLED_POSITION = 1e-3
-_CORNER_PU = 1e-4
-"""A step this short is taken even if it gains nothing, so that the method passes the corners of curves."""
+_BISECTIONS = 20
 
 
 def at_positions(circuit: Circuit, taps: Mapping[str, TapChanger], positions: Mapping[str, float]) -> Circuit:
@@ -65,31 +66,66 @@ def settle_curves(
 ) -> Solution:
     """Return the solution in which the inverters at these buses are on their Q(U) curves. Raises NoSolutionError.
 
-    `solve` takes their Mvar at each bus. Plain iteration oscillates on steep curves, so this is Newton's method for
-    the voltages that the inverters see.
+    `solve` takes their Mvar at each bus.
     """
-    solution = solve(np.zeros(bus_count))
-    if not curves:
-        return solution
     buses = np.array([bus for bus, _ in curves], dtype=np.int64)
 
-    def power_mvar(seen_pu: FloatArray) -> FloatArray:
-        return np.array([curve.mvar(voltage_pu, 0.0) for (_, curve), voltage_pu in zip(curves, seen_pu, strict=True)])
+    def solve_with(power_mvar: FloatArray) -> Solution:
+        return solve(np.bincount(buses, power_mvar, bus_count).astype(np.float64))
 
-    seen_pu = np.abs(solution.voltage_pu[buses])
-    step_pu = np.zeros(len(buses))
-    least_mismatch_pu = np.inf
-    for _ in range(_MOST_STEPS):
-        solution = solve(np.bincount(buses, power_mvar(seen_pu + step_pu), bus_count).astype(np.float64))
-        mismatch_pu = np.abs(solution.voltage_pu[buses]) - seen_pu - step_pu
-        if np.abs(mismatch_pu).max() < _SETTLED_PU:
-            return solution
-        if np.linalg.norm(mismatch_pu) >= least_mismatch_pu and np.abs(step_pu).max() > _CORNER_PU:
-            step_pu = step_pu / 2
-            continue
-        least_mismatch_pu = float(np.linalg.norm(mismatch_pu))
-        seen_pu = seen_pu + step_pu
-        mvar_per_pu = (power_mvar(seen_pu + _SETTLED_PU) - power_mvar(seen_pu)) / _SETTLED_PU
-        gain = solution.voltage_slopes(buses).imag[:, buses] * mvar_per_pu
-        step_pu = np.linalg.solve(np.eye(len(buses)) - gain, mismatch_pu)
-    raise NoSolutionError("The Q(U) curves have no steady state")
+    points = [(bus, *np.array(curve.points).T) for bus, curve in curves]
+    return solve_with(VoltageCurves(points).settled_mvar(solve_with))
+
+
+class VoltageCurves:
+    """Q(U) curves that do not rise, each given as a bus, ascending voltages in per unit, and their Mvar."""
+
+    def __init__(self, curves: Sequence[tuple[int, FloatArray, FloatArray]]) -> None:
+        self._buses = np.array([bus for bus, _, _ in curves], dtype=np.int64)
+        self._first_mvar = np.array([power_mvar[0] for _, _, power_mvar in curves])
+        pieces = max((len(voltage_pu) - 1 for _, voltage_pu, _ in curves), default=0)
+        table = np.zeros((3, pieces, len(curves)))
+        for place, (_, voltage_pu, power_mvar) in enumerate(curves):
+            width_pu = np.diff(voltage_pu)
+            table[:, : len(width_pu), place] = voltage_pu[:-1], width_pu, np.diff(power_mvar) / width_pu
+        self._start_pu, self._width_pu, self._mvar_per_pu = table
+
+    def _mvar(self, voltage_pu: FloatArray) -> FloatArray:
+        along_pu = np.minimum(np.maximum(voltage_pu - self._start_pu, 0), self._width_pu)
+        return np.asarray(self._first_mvar + (self._mvar_per_pu * along_pu).sum(axis=0))
+
+    def settled_mvar(self, solve: Callable[[FloatArray], Solution]) -> FloatArray:
+        """Return the steady Mvar of each curve, given a power flow that takes them. Raises NoSolutionError."""
+        power_mvar = np.zeros(len(self._buses))
+        if not power_mvar.size:
+            return power_mvar
+        for _ in range(_MOST_STEPS):
+            solution = solve(power_mvar)
+            pu_per_mvar = solution.voltage_slopes(self._buses).imag[:, self._buses]
+            before_mvar = power_mvar
+            power_mvar = self._in_linear_grid(power_mvar, np.abs(solution.voltage_pu[self._buses]), pu_per_mvar)
+            if np.abs(pu_per_mvar @ (power_mvar - before_mvar)).max() < _LAST_STEP_PU:
+                return power_mvar
+        raise NoSolutionError("The Q(U) curves have no steady state")
+
+    def _in_linear_grid(self, power_mvar: FloatArray, voltage_pu: FloatArray, pu_per_mvar: FloatArray) -> FloatArray:
+        """Return the steady state at constant sensitivities, by Newton's method.
+
+        Full steps would jump over a steep piece forever. The steady state minimizes a convex energy if the
+        sensitivities are symmetric, as they nearly are. So each step ends where that energy begins to rise.
+        """
+        for _ in range(_MOST_STEPS):
+            is_on = (self._start_pu <= voltage_pu) & (voltage_pu < self._start_pu + self._width_pu)
+            gain = (self._mvar_per_pu * is_on).sum(axis=0)[:, None] * pu_per_mvar
+            step_mvar = np.linalg.solve(np.eye(len(gain)) - gain, self._mvar(voltage_pu) - power_mvar)
+            step_pu = pu_per_mvar @ step_mvar
+            if np.abs(self._mvar(voltage_pu + step_pu) - power_mvar - step_mvar).max() < _SETTLED_MVAR:
+                return np.asarray(power_mvar + step_mvar)
+            share = 1.0
+            for halvings in range(1, _BISECTIONS):
+                shorter = share - 0.5**halvings
+                if step_pu @ (power_mvar + shorter * step_mvar - self._mvar(voltage_pu + shorter * step_pu)) > 0:
+                    share = shorter
+            power_mvar = power_mvar + share * step_mvar
+            voltage_pu = voltage_pu + share * step_pu
+        raise NoSolutionError("The Q(U) curves have no steady state")

@@ -34,9 +34,12 @@ class FeederFlow:
         """Return the complex injection of each bus, without its fixed reactive power."""
         return np.asarray(injection_w - 1j * demand_w * self.feeder.var_per_w / (1 << RATIO_BITS))
 
-    def solve(self, injection_w: Watts, demand_w: Watts, start: Solution | None = None) -> Solution:
+    def solve(
+        self, injection_w: Watts, demand_w: Watts, start: Solution | None = None, inverter_var: Watts | float = 0.0
+    ) -> Solution:
         """Return the solution, given each bus's net injection and what its loads take. Raises NoSolutionError."""
         power_va = self.varying_va(injection_w, demand_w) + 1j * self.feeder.fixed_var
+        np.add.at(power_va.imag, self.feeder.inverter_buses, inverter_var)
         power_va[0] = 0
         return solve(self.circuit, np.asarray(power_va / W_PER_MW, dtype=complex), self._holds, start=start)
 

@@ -8,6 +8,7 @@ Floating point only finds the `Witness`. The check needs sums, products and whol
    size of c V, and g is the row's scale, turned against c V. These equations have one solution, so m is true.
 3. The row's slopes are near m, and its slack equals the true margin of its bound.
 4. No bound is broken, except as far as a row of its kind that declares a violation.
+5. Y and the injections are those of the stated settings, and each controller would keep its setting at V.
 """
 
 from __future__ import annotations
@@ -20,22 +21,22 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from topology.ac.feeder_controls import faults_of_settings
 from topology.ac.feeder_flow import ONE_PU
 from topology.ac.feeder_rows import (
     MARGIN_BITS,
-    PLAUSIBLE_PU,
     REACTIVE_SHARE,
     ROUNDING_W,
     SLOPE_BITS,
-    BusPower,
     Row,
-    Tracker,
+    is_cautious,
     largest_scale,
     slope_miss,
     slope_tolerance,
 )
+from topology.ac.feeder_state import PLAUSIBLE_PU, BusPower, Tracker
 from topology.arrays import ComplexArray, IntArray
-from topology.dc import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder
+from topology.dc import CURRENT, LOWER, PU_BITS, SHUNT_BITS, Feeder, Settings
 from topology.units import RATIO_BITS
 
 _Exact = NDArray[Any]
@@ -64,8 +65,10 @@ class Fault(NamedTuple):
     problem: str
 
 
-def witness_of(tracker: Tracker, power: BusPower, rows: Sequence[Row]) -> Witness:
-    """Return the witness of a dispatch. Raises NoSolutionError."""
+def witness_of(tracker: Tracker, power: BusPower, rows: Sequence[Row], settings: Settings) -> Witness:
+    """Return the witness of a dispatch at these settings. Raises NoSolutionError."""
+    if tracker.flow.feeder.has_controls:
+        tracker = Tracker(tracker.flow.feeder.fixed_at(settings))
     flow, bounds = tracker.flow, np.array([row.bound for row in rows], dtype=np.int64)
     # The slopes of a solution belong to the point before its last step, so it takes one more.
     solution = flow.solve(power.injection_w, power.demand_w, tracker.solution(power))
@@ -128,7 +131,10 @@ class _Complex:
 class Proof:
     """The stated voltages of a feeder, and what follows from them. `margin` is for each bound, in 2**-48 pu or VA."""
 
-    def __init__(self, feeder: Feeder, power: BusPower, witness: Witness) -> None:
+    def __init__(self, feeder: Feeder, power: BusPower, witness: Witness, settings: Settings) -> None:
+        self._controlled = feeder
+        self._settings = settings
+        feeder = feeder.fixed_at(settings)
         self._feeder, self._power, self._witness, self._buses = feeder, power, witness, len(feeder.bus_ids)
         self._series = _Complex.of(feeder.series_va, PU_BITS)
         self._end, self._shunt = (
@@ -164,7 +170,9 @@ class Proof:
 
     def faults_of_voltages(self) -> Iterator[Fault]:
         """Yield the buses whose stated voltage is not the true one."""
-        feeder, (injection_w, demand_w, _) = self._feeder, (one.astype(object) for one in self._power)
+        feeder = self._feeder
+        injection_w = self._power.injection_w.astype(object)
+        demand_w = self._power.demand_w.astype(object)
         if self._witness.voltage_pu[:, 0].tolist() != [feeder.held_pu, 0]:
             yield Fault(f"bus {feeder.bus_ids[0]}", "its stated voltage is not its set point")
         var = (feeder.fixed_var.astype(object) << RATIO_BITS) - demand_w * feeder.var_per_w.astype(object)
@@ -174,6 +182,13 @@ class Proof:
         is_far = np.abs(self._sizes[: self._buses] - (1 << PU_BITS)) > int(PLAUSIBLE_PU * ONE_PU)
         for place in np.flatnonzero(is_far):
             yield Fault(f"bus {feeder.bus_ids[place]}", "its stated voltage is no operating point of a grid")
+
+    def faults_of_settings(self) -> Iterator[Fault]:
+        """Yield the tap changers and inverters whose stated setting is not allowed."""
+        voltage_pu = self._sizes[: self._buses].tolist()
+        return map(
+            Fault._make, faults_of_settings(self._controlled, self._settings, voltage_pu, self._power.inverter_w)
+        )
 
     def faults_of_bounds(self, rows: Sequence[Row]) -> Iterator[Fault]:
         """Yield the broken bounds, given the rows that are proven. The worst row of a kind excuses its kind."""
@@ -194,13 +209,16 @@ class Proof:
         per_w = feeder.var_per_w.astype(object) * self._power.load_share.astype(object)
         true = (slopes.real + (slopes.imag * per_w >> 2 * RATIO_BITS)) >> bits
         miss = slope_miss(row.slopes, true[0], true[1], passes)
+        # Where more injection does not relieve the bound either, the slope for less is as true.
+        miss = np.where(true[1] >= -slope_tolerance(0), np.minimum(miss, np.abs(row.slopes - true[0])), miss)
         for bus in np.flatnonzero(miss > slope_tolerance(passes)):
             yield Fault(label, f"its slope at bus {feeder.bus_ids[bus]} is off by {miss[bus] / (1 << SLOPE_BITS):.3g}")
         largest = max(np.abs(row.slopes).max(), (np.abs(slopes.imag).max() >> bits) // REACTIVE_SHARE)
         if largest < 1 << (SLOPE_BITS - 2) and row.scale < largest_scale(feeder, row.bound):
             yield Fault(label, "its scale is too small, which makes a violation cheap")
         true_w, allowed_w = (row.scale * one[row.bound] >> PU_BITS + SLOPE_BITS for one in (self.margin, self._allowed))
-        if abs(slack_w - true_w) > allowed_w + ROUNDING_W:
+        may_be_narrow = is_cautious(self._controlled, passes) and -2 * ROUNDING_W <= slack_w < true_w
+        if abs(slack_w - true_w) > allowed_w + ROUNDING_W and not may_be_narrow:
             yield Fault(label, f"its row leaves {slack_w} W, but the stated voltages leave {true_w} W")
 
     def _are_true(self, row: Row, slopes: _Complex, turn: _Complex) -> bool:

@@ -11,15 +11,13 @@ forever. After `_FREE_PASSES`, a row therefore keeps its slopes while they are w
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from topology.ac.feeder_flow import FeederFlow
-from topology.ac.newton import NoSolutionError, Solution
-from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.ac.feeder_state import BusPower, Tracker
+from topology.arrays import BoolArray, ComplexArray, FloatArray, IntArray
 from topology.dc import CURRENT, Feeder
 from topology.units import RATIO_BITS
 
@@ -30,25 +28,13 @@ ROUNDING_W = 4
 """What rounding to whole watts can add to a row or a current, at most. The passes allow half of it."""
 REACTIVE_SHARE = 16
 """A slope for reactive power is at most this large. A row would otherwise magnify noise on a lossless line."""
-PLAUSIBLE_PU = 0.375
-"""A dispatch that moves a voltage farther than this from 1 pu counts as having no power flow."""
+CAUTIOUS_PASSES = 24
+"""After so many passes, a feeder with controls no longer widens its rows. Its optimum may lie where a tap moves."""
 _FREE_PASSES, _SLOPE_TOLERANCE, _MOST_DOUBLINGS = 6, 1 << (SLOPE_BITS - 7), 5
 _NEAR_W, _VIOLATED_W = 64, 8
 _NEW_WEIGHT, _MOST_CANDIDATES = 8, 128
 """The slopes of a pass's new rows add up to this at most, at each bus. If all are violated, prices stay in range."""
-_MOST_HALVINGS = 40
-
-
-class BusPower(NamedTuple):
-    """The net injection of each bus of a feeder, and what its loads take.
-
-    `load_share` says, in 2**-24, which part of the next watt comes from loads: row 0 for less injection, 1 for more.
-    A load keeps its power factor, so its slope differs from that of a generator.
-    """
-
-    injection_w: IntArray
-    demand_w: IntArray
-    load_share: IntArray
+_EXTRAPOLATION = (-0.75, 4.0)
 
 
 class Row(NamedTuple):
@@ -63,6 +49,11 @@ class Row(NamedTuple):
 def largest_scale(feeder: Feeder, bound: int) -> int:
     """Return the scale of a bound that no injection affects much."""
     return 1 << (SLOPE_BITS + (4 if feeder.kinds[bound] == CURRENT else 34))
+
+
+def is_cautious(feeder: Feeder, passes: int) -> bool:
+    """Return whether rows may be narrower than their bounds."""
+    return feeder.has_controls and passes >= CAUTIOUS_PASSES
 
 
 def slope_tolerance(passes: int) -> int:
@@ -81,65 +72,74 @@ def slope_miss(stated: NDArray[Any], less: NDArray[Any], more: NDArray[Any], pas
     return np.asarray(np.maximum(low - stated, stated - high))
 
 
-class Tracker:
-    """The power flow of a feeder during the passes. Each solution is the first guess for the next one."""
+class Trend(NamedTuple):
+    """The reactive power of the inverters at the last dispatch, its surprise, and what the rows expect next.
 
-    def __init__(self, feeder: Feeder) -> None:
-        self.flow = FeederFlow(feeder)
-        self._last: tuple[FloatArray, Solution] | None = None
+    Slopes hold the settings fixed, but curves answer each move. The secant method predicts where they will end.
+    """
 
-    def solution(self, power: BusPower, share: float = 1.0) -> Solution:
-        """Return the solution at a share of this power. Raises NoSolutionError."""
-        power_w, start = share * np.array(power[:2]), None
-        if self._last is not None:
-            if np.array_equal(self._last[0], power_w):
-                return self._last[1]
-            # From a point near collapse, Newton's method could find the second solution, with very low voltages.
-            start = self._last[1] if np.abs(np.abs(self._last[1].voltage_pu) - 1).max() < 0.15 else None
-        self._last = None
-        self._last = power_w, self.flow.solve(power_w[0], power_w[1], start)
-        return self._last[1]
-
-    def nearest(self, power: BusPower) -> tuple[Solution, float]:
-        """Return the solution and 1, or else a useful solution at a share of the power. Raises NoSolutionError."""
-        for share in (0.5**halvings for halvings in range(_MOST_HALVINGS)):
-            with suppress(NoSolutionError):
-                found = self.solution(power, share)
-                if np.abs(np.abs(found.voltage_pu) - 1).max() < PLAUSIBLE_PU and not self._is_past_peak(found, power):
-                    return found, share
-        raise NoSolutionError("even without power, its voltages are far from 1 pu")
-
-    def _is_past_peak(self, solution: Solution, power: BusPower) -> bool:
-        """A voltage rises with the export, and then falls again. From there, slopes point away from the idle feeder."""
-        margin = self.flow.margins(solution)[: len(power.injection_w)]
-        worst = np.array([margin.argmin()])
-        if margin[worst] >= 0:
-            return False
-        power_va = self.flow.varying_va(power.injection_w, power.demand_w)
-        if (self.flow.slopes(solution, worst) @ power_va.conj()).real >= 0:
-            return False
-        return bool(self.flow.margins(self.flow.solve(0 * power_va.real, 0 * power_va.real))[worst] >= 0)
+    last_var: FloatArray
+    surprise_var: FloatArray | None
+    expected_var: FloatArray
 
 
-class _Point:
-    """A solved dispatch. `net_w` is what the DC model sees: the injection, less losses and fixed exports."""
+def _next_trend(trend: Trend | None, reactive_var: FloatArray) -> Trend:
+    if trend is None:
+        return Trend(reactive_var, None, reactive_var)
+    surprise_var = reactive_var - trend.expected_var
+    change_var = 0 * surprise_var if trend.surprise_var is None else trend.surprise_var - surprise_var
+    factor = np.clip(surprise_var @ change_var / max(change_var @ change_var, 1), *_EXTRAPOLATION)
+    return Trend(reactive_var, surprise_var, np.rint(reactive_var + factor * (reactive_var - trend.last_var)))
 
-    def __init__(self, tracker: Tracker, power: BusPower, net_w: FloatArray) -> None:
-        self._flow, self._power, self.feeder = tracker.flow, power, tracker.flow.feeder
-        self._solution, share = tracker.nearest(power)
-        self.has_collapsed, self._net_w = share < 1, net_w - (1 - share) * power.injection_w
-        self.margin, is_current = self._flow.margins(self._solution), self.feeder.kinds == CURRENT
-        nominal = np.append(np.ones(2 * len(net_w)), np.tile(self.feeder.rating_va, 2))
-        self.excess = np.round(-self.margin / nominal, 9)
+
+class Point:
+    """A solved dispatch, or a `share` of it if it has no power flow. Raises NoSolutionError.
+
+    `net_w` is what the DC model sees: the injection, less losses and fixed exports. `keeps_apart` is as in the market's
+    rules.
+    """
+
+    def __init__(
+        self, tracker: Tracker, power: BusPower, net_w: FloatArray | float = 0.0, *, keeps_apart: bool = True
+    ) -> None:
+        self._flow = tracker.flow
+        self._keeps_apart = keeps_apart
+        self.power = power
+        self.feeder = tracker.flow.feeder
+        self._solution, self.share = tracker.nearest(power)
+        self.settings = tracker.settings
+        self.has_collapsed = self.share < 1
+        self._dispatched_w = net_w
+        self._net_w = net_w - (1 - self.share) * power.injection_w
+        self.margin = self._flow.margins(self._solution)
+        self.nominal = np.append(np.ones(self.feeder.limit_pu.size), np.tile(self.feeder.rating_va, 2))
+        self.excess = np.round(-self.margin / self.nominal, 9)
         """The share of its nominal value by which each bound is broken. Rounding lets all machines sort it alike."""
-        self.allowed = nominal / (4 << MARGIN_BITS) + is_current * ROUNDING_W / 2
-        self.tolerance = self.allowed / nominal
+        self.allowed = self.nominal / (4 << MARGIN_BITS) + (self.feeder.kinds == CURRENT) * ROUNDING_W / 2
+        self.tolerance = self.allowed / self.nominal
+
+    def sensitivities(self, bounds: IntArray) -> ComplexArray:
+        """Return the margin of these bounds that 1 W (real) and 1 var (imaginary) use up at each bus."""
+        return self._flow.slopes(self._solution, bounds)
 
     def slopes(self, bounds: IntArray) -> tuple[FloatArray, FloatArray, FloatArray]:
         """Return the slopes for less and for more injection, and the largest slope for reactive power."""
-        slopes, per_w = self._flow.slopes(self._solution, bounds), self.feeder.var_per_w / (1 << RATIO_BITS)
-        less, more = (slopes.real + slopes.imag * per_w * share / (1 << RATIO_BITS) for share in self._power.load_share)
+        slopes, per_w = self.sensitivities(bounds), self.feeder.var_per_w / (1 << RATIO_BITS)
+        less, more = (slopes.real + slopes.imag * per_w * share / (1 << RATIO_BITS) for share in self.power.load_share)
+        if self._keeps_apart:
+            # If neither direction relieves the bound, the slope of a load must not curtail the roof beside it.
+            more = np.where((less <= 0) & (more > 0), less, more)
         return less, more, np.abs(slopes.imag).max(axis=1)
+
+    def slack_w(self, row: Row) -> float:
+        return float(row.limit_w - np.dot(row.slopes, self._dispatched_w) / (1 << SLOPE_BITS))
+
+    def expecting(self, row: Row, change_var: FloatArray) -> Row:
+        """Return a row with room for this change in the reactive power of the inverters."""
+        if not change_var.any():
+            return row
+        used = self.sensitivities(_bounds([row])).imag[0, self.feeder.inverter_buses] @ change_var
+        return row._replace(limit_w=row.limit_w - round(row.scale * used / (1 << SLOPE_BITS)))
 
     def rows(self, bounds: IntArray) -> list[Row]:
         """Return the tangents here. Each bus gets the slope of the direction in which it relieves the bound."""
@@ -168,8 +168,8 @@ class _Point:
         miss = slope_miss(stated.reshape(less.shape), less * scale, more * scale, passes)
         return np.asarray(miss.max(axis=1) <= slope_tolerance(passes) / 2)
 
-    def worst_rows(self, is_wanted: BoolArray) -> list[Row]:
-        """Return rows for some of these bounds. The peaks of voltage and the currents come first, then the worst."""
+    def worst_bounds(self, is_wanted: BoolArray) -> IntArray:
+        """Return these bounds in order. The peaks of voltage and the currents come first, then the worst."""
         ends, buses = self.feeder.ends, len(self.feeder.bus_ids)
         around, at_ends = self.excess[: 2 * buses].reshape(2, -1).copy(), self.excess[2 * buses :].reshape(2, -1)
         for side in around:
@@ -177,21 +177,27 @@ class _Point:
         is_peak = self.excess >= np.append(around, at_ends)
         is_larger_end = np.append(np.ones(2 * buses, np.bool_), np.arange(2)[:, None] == at_ends.argmax(axis=0))
         wanted = np.flatnonzero(is_wanted & is_larger_end if (is_wanted & is_larger_end).any() else is_wanted)
-        rows = self.rows(wanted[np.lexsort((-self.excess[wanted], ~is_peak[wanted]))][:_MOST_CANDIDATES])
+        return np.asarray(wanted[np.lexsort((-self.excess[wanted], ~is_peak[wanted]))])
+
+    def worst_rows(self, is_wanted: BoolArray) -> list[Row]:
+        """Return rows for the worst of these bounds."""
+        buses = len(self.feeder.bus_ids)
+        rows = self.rows(self.worst_bounds(is_wanted)[:_MOST_CANDIDATES])
         weight = np.cumsum(np.abs(np.array([row.slopes for row in rows]).reshape(-1, buses)), axis=0).max(axis=1)
         return rows[: np.count_nonzero(weight <= _NEW_WEIGHT << SLOPE_BITS)]
 
 
 def next_rows(
-    tracker: Tracker, rows: Sequence[Row], passes: int, power: BusPower, net_w: FloatArray
-) -> tuple[Row, ...] | None:
-    """Return the rows of the next pass, or None if this dispatch is final. Raises NoSolutionError.
+    point: Point, rows: Sequence[Row], passes: int, trend: Trend | None
+) -> tuple[tuple[Row, ...], Trend | None] | None:
+    """Return the rows and the trend of the next pass, or None if this dispatch is final.
 
     If the market violates rows, only the worst one of each kind stays. The other bounds may then be broken as far.
     """
-    point, bounds, is_late = _Point(tracker, power, net_w), _bounds(rows), passes >= _FREE_PASSES
+    bounds = _bounds(rows)
+    is_late = passes >= _FREE_PASSES
     kinds, excess = point.feeder.kinds, point.excess
-    slack_w = np.array([row.limit_w - row.slopes @ net_w / (1 << SLOPE_BITS) for row in rows])
+    slack_w = np.array([point.slack_w(row) for row in rows])
     is_near, is_kept, excused = slack_w <= _NEAR_W, slack_w >= -_VIOLATED_W, np.zeros(CURRENT + 1)
     for kind in np.unique(kinds[bounds[~is_kept]]):
         violated = np.flatnonzero(~is_kept & (kinds[bounds] == kind))
@@ -201,16 +207,23 @@ def next_rows(
     is_broken[bounds[is_near]] = False
     has_slopes = point.have_true_slopes(rows, passes)
     is_true = has_slopes & np.array([*map(point.is_exact, rows)], dtype=np.bool_)
+    if is_cautious(point.feeder, passes):
+        trend = None
+        is_true |= has_slopes & (slack_w >= -_VIOLATED_W) & (excess[bounds] <= 0)
     if is_true[is_near].all() and is_kept.all() and not is_broken.any() and not point.has_collapsed:
         return None
     # A current's tangent holds everywhere, and is the only one that guards its direction.
     moves = is_kept & (is_near & ~is_true if is_late else is_near | (kinds[bounds] != CURRENT))
+    reactive_var = np.array(point.settings.reactive_var, dtype=np.float64)
+    trend = _next_trend(trend, reactive_var)
     found = list(rows)
     for place, row in zip(np.flatnonzero(moves).tolist(), point.rows(bounds[moves]), strict=True):
-        found[place] = point.moved(rows[place]) if is_late and has_slopes[place] else row
+        exact = point.moved(rows[place]) if is_late and has_slopes[place] else row
+        found[place] = point.expecting(exact, trend.expected_var - reactive_var)
     is_wanted = point.feeder.is_limited.copy() if point.has_collapsed else is_broken
     is_wanted[bounds[moves]] = False
-    return (*(row for row, stays in zip(found, is_kept, strict=True) if stays), *point.worst_rows(is_wanted))
+    kept = (row for row, stays in zip(found, is_kept, strict=True) if stays)
+    return (*kept, *point.worst_rows(is_wanted)), None if point.has_collapsed else trend
 
 
 def _bounds(rows: Sequence[Row]) -> IntArray:

@@ -11,8 +11,9 @@ from dataclasses import replace
 import numpy as np
 
 from topology.ac.circuit import Circuit
-from topology.ac.power_flow import controls, demand_mvar
-from topology.arrays import ComplexArray, FloatArray, IntArray
+from topology.ac.feeder_controls import inverters_of, taps_of
+from topology.ac.power_flow import MOST_VAR_PER_W, controls, demand_mvar, netted_loads, with_netted_loads
+from topology.arrays import BoolArray, ComplexArray, FloatArray, IntArray
 from topology.dc import (
     FEEDER_LIMIT,
     PU_BITS,
@@ -20,6 +21,7 @@ from topology.dc import (
     UNLIMITED_W,
     DcNetwork,
     Feeder,
+    Inverter,
     build_dc_network,
     component_labels,
     flow_limits_w,
@@ -28,6 +30,9 @@ from topology.errors import GridError
 from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid, Ratings, ReactiveData, UnitData
 from topology.units import RATIO_BITS, W_PER_MW, watts
 from topology.validation import counted
+
+_SMALL_MVAR = 10.0
+"""A generator with at most this much reactive power cannot hold the voltage against the grid that it hangs on."""
 
 
 def market_network(grid: Grid, convention: Convention | None = None) -> DcNetwork:
@@ -53,11 +58,11 @@ def with_reactive_of(network: DcNetwork, grid: Grid) -> DcNetwork:
     assert grid.voltage is not None, "the market keeps voltages"
     data, joined, feeders = grid.voltage, controls(grid, grid.voltage), []
     for one in network.feeders:
-        fixed_var, var_per_w = _reactive(
-            grid, data, joined, [grid.buses[grid.bus_position[bus]] for bus in one.bus_ids]
-        )
+        inverters = inverters_of(grid, data, one.bus_ids)
+        buses = [grid.buses[grid.bus_position[bus]] for bus in one.bus_ids]
+        fixed_var, var_per_w = _reactive(grid, data, inverters, buses)
         held_pu = round(joined[one.bus_ids[0]].voltage_pu * (1 << PU_BITS))
-        feeders.append(replace(one, held_pu=held_pu, fixed_var=fixed_var, var_per_w=var_per_w))
+        feeders.append(replace(one, held_pu=held_pu, fixed_var=fixed_var, var_per_w=var_per_w, inverters=inverters))
     return replace(network, feeders=tuple(feeders))
 
 
@@ -77,10 +82,15 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[str]:
     free = [one.id for one in grid.buses if one.carrier == ELECTRICITY and not _holds(joined, one.id)]
     loads = [one.id for one in grid.buses if one.id in inside and one.demand_mw]
     assumed = (inside - {*data.buses}) | (inside & data.without_limits)
+    acting = {tap.branch for feeder in network.feeders for tap in feeder.taps}
+    acting |= {inverter.id for feeder in network.feeders for inverter in feeder.inverters}
+    netted = netted_loads((bus for bus in grid.buses if bus.id in inside), data)
     for problem, buses in {
         "buses in no feeder, whose voltages the market ignores": [bus for bus in free if bus not in inside],
         "buses of feeders with assumed limits of voltage": [one for one in free if one in assumed],
         "loads in feeders with an assumed power factor": [one for one in loads if data.bus(one).demand_mvar is None],
+        f"loads in feeders with more than {MOST_VAR_PER_W} var per W, whose reactive power counts as fixed": netted,
+        "tap changers and inverters that act in no feeder": sorted({*data.taps, *data.ranges, *data.curves} - acting),
     }.items():
         if buses:
             yield counted(problem, buses)
@@ -97,16 +107,34 @@ def _feeders(grid: Grid, data: ReactiveData) -> Iterator[Feeder]:
     branches = [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
     ends = np.array([(position[one.from_bus], position[one.to_bus]) for one in branches], np.int64).reshape(-1, 2)
     is_held = np.array([_holds(joined, bus.id) for bus in grid.buses])
+    is_firm = is_held & ~_has_small_generators(grid, data, joined)
+    for buses, _ in _hanging_parts(ends, is_firm):
+        if len({grid.buses[bus].area for bus in buses[1:]}) == 1:
+            is_held[buses[1:]] = False
+    for buses, inside in _hanging_parts(ends, is_held):
+        yield _feeder(grid, data, joined, [grid.buses[bus] for bus in buses], [branches[branch] for branch in inside])
+
+
+def _has_small_generators(grid: Grid, data: ReactiveData, joined: Mapping[str, UnitData]) -> BoolArray:
+    """Return where only small generators hold the voltage. A slack or a unit of 0 MW stands for the grid above."""
+    small = {bus for bus, unit in joined.items() if max(-unit.min_mvar, unit.max_mvar) <= _SMALL_MVAR}
+    holding = (unit for unit in grid.resources if unit.in_service and _holds(data.units, unit.id))
+    small -= {unit.bus for unit in holding if unit.slack or not unit.max_mw}
+    return np.array([bus.id in small for bus in grid.buses])
+
+
+def _hanging_parts(ends: IntArray, is_held: BoolArray) -> Iterator[tuple[IntArray, list[int]]]:
+    """Yield the buses and the branches of each part that touches exactly one held bus. That bus comes first."""
     tails, heads = ends[~is_held[ends].any(axis=1)].T
-    part, members = component_labels(tails, heads, len(position)), dict[int, list[int]]()
+    part = component_labels(tails, heads, len(is_held))
+    members: dict[int, list[int]] = {}
     for branch, pair in enumerate(ends.tolist()):
         for bus in [bus for bus in pair if not is_held[bus]][:1]:
             members.setdefault(int(part[bus]), []).append(branch)
-    for _, own in sorted(members.items()):
-        buses = np.unique(ends[own])
+    for _, branches in sorted(members.items()):
+        buses = np.unique(ends[branches])
         if is_held[buses].sum() == 1:
-            head_first = [grid.buses[bus] for bus in buses[np.argsort(~is_held[buses], kind="stable")]]
-            yield _feeder(grid, data, joined, head_first, [branches[branch] for branch in own])
+            yield buses[np.argsort(~is_held[buses], kind="stable")], branches
 
 
 def _feeder(
@@ -117,7 +145,8 @@ def _feeder(
     def parts(values: ComplexArray, scale: float = W_PER_MW) -> IntArray:
         return _whole(grid, buses, np.array([values.real, values.imag]) * scale)
 
-    fixed_var, var_per_w = _reactive(grid, data, joined, buses)
+    inverters = inverters_of(grid, data, circuit.bus_ids)
+    fixed_var, var_per_w = _reactive(grid, data, inverters, buses)
     limits_pu = np.array([(data.bus(bus.id).max_voltage_pu, data.bus(bus.id).min_voltage_pu) for bus in buses]).T
     return Feeder(
         bus_ids=circuit.bus_ids,
@@ -132,14 +161,19 @@ def _feeder(
         limit_pu=_whole(grid, buses, limits_pu * (1 << PU_BITS)),
         fixed_var=fixed_var,
         var_per_w=var_per_w,
+        taps=taps_of(circuit, data),
+        inverters=inverters,
     )
 
 
 def _reactive(
-    grid: Grid, data: ReactiveData, joined: Mapping[str, UnitData], buses: Sequence[Bus]
+    grid: Grid, data: ReactiveData, inverters: Sequence[Inverter], buses: Sequence[Bus]
 ) -> tuple[IntArray, IntArray]:
     """Return a feeder's `fixed_var` and `var_per_w`."""
+    data = with_netted_loads(buses, data)
     idle_mvar, busy_mvar = (np.array([demand_mvar(bus, data, mw) for bus in buses]) for mw in (0.0, 1.0))
+    varying = {inverter.id: UnitData.fixed(0.0) for inverter in inverters}
+    joined = controls(grid, replace(data, units=data.units | varying))
     units_mvar = np.array([0.0, *(joined[bus.id].min_mvar if bus.id in joined else 0.0 for bus in buses[1:])])
     # The schedule of a load includes the conductance of its bus, which takes no reactive power.
     per_mw, shunt_mw = busy_mvar - idle_mvar, np.array([bus.shunt_mw for bus in buses])

@@ -15,6 +15,7 @@ from topology.ac.newton import NoSolutionError, Solution, solve
 from topology.grid import ELECTRICITY, POWER_FACTOR, Branch, Bus, Grid, ReactiveCurve, ReactiveData, Resource, UnitData
 
 _MVAR_PER_MW = math.tan(math.acos(POWER_FACTOR))
+MOST_VAR_PER_W = 4
 _TRANSMISSION_KV = 100
 _INVERTERS = ("solar", "pv", "wind")
 """Parts of the kinds of units that usually feed in at a fixed power factor."""
@@ -60,7 +61,7 @@ def ac_flow(
     `on_guess` gets a line for each guess about who holds a voltage.
     """
     whole = AcFlow({}, {}, {})
-    data = _at_dispatch(data, dispatch)
+    data = _at_dispatch(data if grid.voltage is None else with_netted_loads(grid.buses, data), dispatch)
     for island in grid.islands:
         buses = [bus for bus in grid.buses if bus.id in island and bus.carrier == ELECTRICITY]
         branches = [one for one in grid.branches if one.in_service and one.from_bus in island]
@@ -124,6 +125,16 @@ def demand_mvar(bus: Bus, data: ReactiveData, demand_mw: float) -> float:
     if given_mvar is None:
         return max(0.0, demand_mw) * _MVAR_PER_MW
     return given_mvar * demand_mw / given_mw if given_mw else given_mvar
+
+
+def netted_loads(buses: Iterable[Bus], data: ReactiveData) -> list[str]:
+    """Return the buses with more var per W than a load can have. A roof or a battery covers most of their demand."""
+    return [bus.id for bus in buses if abs(demand_mvar(bus, data, 1) - demand_mvar(bus, data, 0)) > MOST_VAR_PER_W]
+
+
+def with_netted_loads(buses: Iterable[Bus], data: ReactiveData) -> ReactiveData:
+    """Return the data in which the `netted_loads` have a fixed reactive power, like a bus without demand."""
+    return replace(data, demand_mw={**data.demand_mw, **dict.fromkeys(netted_loads(buses, data), 0.0)})
 
 
 def controls(grid: Grid, data: ReactiveData) -> dict[str, UnitData]:

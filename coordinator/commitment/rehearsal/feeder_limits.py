@@ -72,8 +72,8 @@ class FeederLimits:
 
     def learn(self, number: int, voltages: Voltages, loss_w: FloatArray) -> None:
         """Take in the rehearsal of an interval. Drop the tangents that forbid its dispatch, and add missing ones."""
-        assert voltages.power is not None, "a clearing knows its dispatch"
-        injection_w = voltages.power.injection_w - loss_w
+        assert voltages.dispatch is not None, "a clearing knows its dispatch"
+        injection_w = voltages.dispatch.injection_w - loss_w
         priced = _tangents(voltages, len(loss_w))
         true_w = {tangent.bound: tangent.excess_w(injection_w) for tangent in priced}
         kept = []

@@ -49,7 +49,8 @@ PREFIX = NAME.encode() + b"/"
 """Prefix of the module's entries in the state."""
 _RESTARTS_MAX = 2
 """A region may restart an interval twice with a summary: one from before its gate closed may still be on its way."""
-_INJECTED, _HELD, _TREE, _EXACT, _SALES = b"injected/", b"held/", b"tree", b"exact", b"sales/"
+_INJECTED, _HELD, _TREE, _SALES = b"injected/", b"held/", b"tree", b"sales/"
+_MARKET_RULES = {Rule.EXACT_CLEARING: b"exact", Rule.FEEDER_CONTROLS: b"apart"}
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
     b"running",
@@ -153,10 +154,11 @@ class HubIntervals:
 
     def market_rules(self, rules: MarketRules) -> MarketRules:
         """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
-        is_exact = self.records.get(_EXACT) is not None
-        return replace(
-            rules, is_exact=is_exact or (self.running is None and Rule.EXACT_CLEARING.applies(self.context.view))
+        is_exact, keeps_apart = (
+            self.records.get(key) is not None or (self.running is None and rule.applies(self.context.view))
+            for rule, key in _MARKET_RULES.items()
         )
+        return replace(rules, is_exact=is_exact, keeps_apart=keeps_apart)
 
     def member(self, number: int) -> Member:
         """Return the size of a member. Without groups, each member is one region."""
@@ -301,8 +303,9 @@ class HubIntervals:
 
     def put_market_rules(self) -> None:
         """Fix the rules of the interval that begins."""
-        if Rule.EXACT_CLEARING.applies(self.context.view) and self.records.get(_EXACT) is None:
-            self.records.put(_EXACT, b"\x01")
+        for rule, key in _MARKET_RULES.items():
+            if rule.applies(self.context.view) and self.records.get(key) is None:
+                self.records.put(key, b"\x01")
 
     def put_parameters(self, parameters: Parameters) -> None:
         """Store the parameters."""

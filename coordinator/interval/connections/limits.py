@@ -12,20 +12,21 @@ import numpy as np
 
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.sharing import Claim
-from coordinator.interval.connections.worst_use import Uses, safe_limits_w
+from coordinator.interval.connections.worst_use import InverterUse, Uses, safe_limits_w
 from coordinator.interval.statements.connection_limits import LIMIT_MAX_W, ConnectionLimit, LimitRules, ScheduledLimits
 from topology.ac.feeder_flow import FeederFlow
-from topology.dc import DcNetwork, Feeder
+from topology.dc import DcNetwork, Feeder, Inverter
 from topology.errors import GridError
 
 _LOAD = "load-"
 
 
 class Award(NamedTuple):
-    """A resource's scheduled injection, and the highest one that it has offered."""
+    """A resource's scheduled injection, the highest one that it has offered, and any reactive set point."""
 
     power_w: int
     offered_w: int
+    reactive_var: int | None = None
 
 
 def check_limitable(network: DcNetwork) -> None:
@@ -56,7 +57,7 @@ def connection_limits(
 
 def _sums_w(names: Sequence[str], resources: Mapping[str, Resource], awards: Mapping[str, Award]) -> list[int]:
     """Return a connection's schedule, the demand in it, its offered injection, and its most export and import."""
-    own = [(name, resources[name], *awards.get(name, (0, 0))) for name in names]
+    own = [(name, resources[name], *awards.get(name, (0, 0))[:2]) for name in names]
     return [
         sum(power_w for _, _, power_w, _ in own),
         sum(max(-power_w, 0) for name, _, power_w, _ in own if name.startswith(_LOAD)),
@@ -64,6 +65,13 @@ def _sums_w(names: Sequence[str], resources: Mapping[str, Resource], awards: Map
         sum(max(power_w, 0 if one.kind == "load" else one.highest_w) for _, one, power_w, _ in own),
         sum(max(-power_w, -one.lowest_w) for _, one, power_w, _ in own),
     ]
+
+
+def _inverter_use(inverter: Inverter, award: Award | None) -> InverterUse:
+    if award is None:
+        return InverterUse(None, 0)
+    default_var = inverter.range_var(award.power_w)[1]
+    return InverterUse(award.power_w, default_var if award.reactive_var is None else award.reactive_var)
 
 
 def _of_feeder(
@@ -88,6 +96,7 @@ def _of_feeder(
         demands=np.concatenate([zeros, has_load, ones]),
         least_w=np.concatenate([zeros, base_w, covered_base_w]),
         first_w=np.concatenate([zeros, zeros, covered_w]),
+        inverters=[_inverter_use(inverter, awards.get(inverter.resource)) for inverter in feeder.inverters],
     )
     # An export begins by cancelling the base load.
     floors, schedule, sizes = (

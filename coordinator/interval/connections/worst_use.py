@@ -3,6 +3,8 @@
 Each bound has a worst use of its own: those who load it use their limit, and those who relieve it do nothing. That is
 not always full use, because an export can lower the voltage of another branch, or relieve a line of a mesh. Each pass
 solves the AC power flow at the worst uses, and shares the room anew along the slopes there.
+
+Inverters keep their set points, and tap changers and curves act.
 """
 
 from __future__ import annotations
@@ -14,10 +16,11 @@ from typing import NamedTuple
 import numpy as np
 
 from coordinator.interval.connections.sharing import Claim, shared
-from topology.ac.feeder_flow import FeederFlow
+from topology.ac.feeder_flow import ONE_PU, FeederFlow
+from topology.ac.feeder_state import ControlledFlow
 from topology.ac.newton import NoSolutionError, Solution
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import CURRENT, LOWER, UPPER
+from topology.dc import CURRENT, LOWER, UPPER, Control, Tap, component_labels
 from topology.units import RATIO_BITS
 
 _MOST_PASSES = 10
@@ -29,6 +32,13 @@ _LEAST_USE_W = 64
 """A current of 0 has no direction, and so no slopes."""
 _RESERVE_BITS = 11
 """2**-11 of each room stays free, so that the passes arrive on the safe side. After the last pass, that doubles."""
+
+
+class InverterUse(NamedTuple):
+    """An inverter's scheduled power, or None without an offer, and its set point."""
+
+    power_w: int | None
+    set_var: int
 
 
 @dataclass(frozen=True)
@@ -44,6 +54,7 @@ class Uses:
     demands: FloatArray
     least_w: FloatArray
     first_w: FloatArray
+    inverters: Sequence[InverterUse] = ()
 
 
 class _Rows(NamedTuple):
@@ -55,7 +66,7 @@ class _Rows(NamedTuple):
     slope: FloatArray
     at_w: FloatArray
 
-    def of(self, chosen: BoolArray) -> _Rows:
+    def of(self, chosen: BoolArray | IntArray) -> _Rows:
         return _Rows._make(column[chosen] for column in self)
 
     def worst_w(self, least_w: FloatArray, limit_w: FloatArray) -> FloatArray:
@@ -100,9 +111,20 @@ class _Feeder:
         self._bounds = np.flatnonzero(flow.feeder.is_limited)
         self._var_per_w = uses.demands * flow.feeder.var_per_w[uses.bus] / (1 << RATIO_BITS)
         self._last: Solution | None = None
+        self._controlled = ControlledFlow(flow)
+        self._notches: list[set[int]] = [set() for _ in flow.feeder.taps]
+        """The notches at which each tap changer has stood so far."""
 
     def rows(self, limit_w: FloatArray) -> _Rows:
         """Return each bound around its worst use, or around full use if the difference cannot matter."""
+        moving = self._moving_taps()
+        rows = self._worst_rows(limit_w)
+        return rows if moving == self._moving_taps() else self.rows(limit_w)
+
+    def _moving_taps(self) -> list[Tap]:
+        return [tap for tap, notches in zip(self._flow.feeder.taps, self._notches, strict=True) if len(notches) > 1]
+
+    def _worst_rows(self, limit_w: FloatArray) -> _Rows:
         least_w = np.minimum(self._uses.least_w, limit_w)
         rows = self._at_full_use(least_w, limit_w)
         guessed = np.abs(rows.slope * (rows.worst_w(least_w, limit_w) - rows.at_w)).sum(axis=1)
@@ -133,17 +155,51 @@ class _Feeder:
         into = into.of((out.slope * into.slope).sum(axis=1) > 0)
         return _joined([*parts, into._replace(margin=2 * into.limit - into.margin, slope=-into.slope)])
 
+    def _reserve_for_taps(self, solution: Solution) -> FloatArray:
+        """Return the margin that each bound lacks just before a tap changer moves, at the edge of its band."""
+        feeder = self._flow.feeder
+        shift_pu = np.zeros((2, self._buses))
+        for tap in self._moving_taps():
+            parallel = [other.branch for other in feeder.taps if other.bus == tap.bus]
+            from_bus, to_bus = feeder.ends[:, ~np.isin(feeder.branch_ids, parallel)]
+            part = component_labels(from_bus, to_bus, self._buses)
+            voltage_pu = abs(solution.voltage_pu[tap.bus]) * ONE_PU
+            to_edges_pu = np.array([tap.max_pu - voltage_pu, voltage_pu - tap.min_pu]) + tap.hunting_pu
+            behind_pu = np.outer(to_edges_pu.clip(0, abs(tap.step)) / ONE_PU, part == part[tap.bus])
+            shift_pu = np.maximum(shift_pu, behind_pu)
+        return np.append(shift_pu, shift_pu[1, feeder.ends] * feeder.rating_va)
+
     def _around(self, use_w: FloatArray, bounds: IntArray) -> _Rows:
+        """Return some bounds at these uses. An inverter with a Q(P) curve may give all of its bus's power, or none."""
+        uses = self._uses
+        generation_w = np.bincount(uses.bus, (uses.injects + uses.demands) * use_w, self._buses)
+        powers_w = dict.fromkeys(
+            tuple(
+                share * round(generation_w[inverter.bus]) if inverter.control is Control.POWER else use.power_w
+                for inverter, use in zip(self._flow.feeder.inverters, uses.inverters, strict=True)
+            )
+            for share in (0, 1)
+        )
+        rows = _joined([self._solved(use_w, bounds, inverter_w) for inverter_w in powers_w])
+        worse = rows.margin.reshape(len(powers_w), len(bounds)).argmin(axis=0)
+        return rows.of(worse * len(bounds) + np.arange(len(bounds)))
+
+    def _solved(self, use_w: FloatArray, bounds: IntArray, inverter_w: Sequence[int | None]) -> _Rows:
         """Solve the power flow. Return some of its bounds, scaled so that the largest slope of each is 2**16."""
         uses, flow = self._uses, self._flow
         injection_w, demand_w = (
             np.bincount(uses.bus, one * use_w, self._buses).astype(np.float64) for one in (uses.injects, uses.demands)
         )
-        self._last = solution = flow.solve(injection_w, demand_w, self._last)
+        set_var = [inverter.set_var for inverter in uses.inverters]
+        solution, settings = self._controlled.solve(injection_w, demand_w, inverter_w, set_var, self._last)
+        self._last = solution
+        for seen, notches in zip(self._notches, settings.notches, strict=True):
+            seen.add(notches)
+        reserve = self._reserve_for_taps(solution)[bounds]
         of_bus = flow.slopes(solution, bounds)[:, uses.bus]
         slope = of_bus.real * uses.injects - of_bus.imag * self._var_per_w
         largest = np.abs(slope).max(axis=1)
         scale = 2**_SLOPE_BITS / np.where(largest > 0, largest, 1)
         at_w = np.broadcast_to(use_w, slope.shape)
-        limit, margin = flow.limit[bounds] * scale, flow.margins(solution)[bounds] * scale
+        limit, margin = flow.limit[bounds] * scale, (flow.margins(solution)[bounds] - reserve) * scale
         return _Rows(bounds, limit, margin, np.rint(slope * scale[:, None]), at_w)

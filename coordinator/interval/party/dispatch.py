@@ -87,8 +87,9 @@ def scheduled(offers: Offered, clearing: Clearing) -> tuple[Scheduled, ...]:
     power += _shared(offers.sheddable_w, offers.bus, shed_w)
     power -= _shared(np.maximum(offers.fixed_w, 0), offers.bus, curtailed_w)
     price = price_at_sites(offers.network, clearing.price)[offers.bus]
+    set_var = clearing.voltages.set_points_var if clearing.voltages else {}
     return tuple(
-        Scheduled(name, power_w, lmp)
+        Scheduled(name, power_w, lmp, reactive_var=set_var.get(name))
         for name, power_w, lmp in zip(book.offer_ids, power.tolist(), price.tolist(), strict=True)
     )
 
@@ -122,7 +123,9 @@ def scheduled_voltages(clearing: Clearing) -> ScheduledVoltages | None:
             PricedRow(row.bound, row.scale, (*row.slopes.tolist(),), row.limit_w, *next(outcomes)) for row in one.rows
         )
         real_pu, imaginary_pu = map(tuple, one.witness.voltage_pu.tolist())
-        feeders.append(FeederVoltages(one.feeder.bus_ids[1], one.passes, real_pu, imaginary_pu, tuple(rows)))
+        feeders.append(
+            FeederVoltages(one.feeder.bus_ids[1], one.passes, real_pu, imaginary_pu, tuple(rows), *one.settings)
+        )
     return ScheduledVoltages(tuple(feeders))
 
 

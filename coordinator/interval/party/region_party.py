@@ -221,7 +221,9 @@ class RegionParty:
         """Return a schedule together with the export and import limits of the connections in the region's feeders."""
         schedule, grid = Schedule.decode(message), self._known.grid
         network = with_ties(grid, self._known.public.interconnection.without_ties(ties_out))
-        awards = {row.resource: Award(row.power_w, offers[row.resource].highest_w) for row in schedule.rows}
+        awards = {
+            row.resource: Award(row.power_w, offers[row.resource].highest_w, row.reactive_var) for row in schedule.rows
+        }
         linked = {network.bus_ids[bus] for bus in (*(end.bus for end in grid.link_ends), *grid.network.conversions.bus)}
         feeders = [one for one in network.feeders if linked.isdisjoint(one.bus_ids[1:])]
         return replace(schedule, limits=connection_limits(feeders, rules, resources, awards)).encode()

@@ -29,13 +29,19 @@ class PricedRow(Record):
 
 @dataclass(frozen=True, slots=True)
 class FeederVoltages(Record):
-    """The real and the imaginary part of each bus's voltage, in 2**-48 pu. `bus` is the first one after the head."""
+    """The real and the imaginary part of each bus's voltage, in 2**-48 pu. `bus` is the first one after the head.
 
+    `notches` and `reactive_var` are the settings of the feeder's tap changers and inverters.
+    """
+
+    ADDED: ClassVar[int] = 2
     bus: str
     passes: Uint32
     real_pu: _ByBus
     imaginary_pu: _ByBus
     rows: Annotated[tuple[PricedRow, ...], Size(0, _MOST)]
+    notches: Annotated[tuple[Int64, ...], Size(0, _MOST)] = ()
+    reactive_var: Annotated[tuple[Int64, ...], Size(0, _MOST)] = ()
 
     def check(self) -> None:
         """Raise DecodeError unless all lists cover the same buses."""

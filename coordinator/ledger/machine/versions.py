@@ -75,6 +75,7 @@ class Rule(Enum):
     PENALTY_BY_SIZE = 4, "The default penalty for unopened offers follows the power of the resources."
     LONG_DAYS = 4, "A plan may have 300 intervals, so that five-minute intervals fill a day of 25 hours."
     TARIFF_COMPONENTS = 4, "Tariffs have components. Invoices may cover a year, and state registers and instalments."
+    FEEDER_CONTROLS = 4, "Schedules state taps and reactive power. No roof is curtailed for the slope of a load."
     REACTIVE_SETPOINTS = 4, "A schedule can give a resource a set point for reactive power."
 
     def __init__(self, since: int, meaning: str) -> None:

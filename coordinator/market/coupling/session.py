@@ -36,7 +36,7 @@ from coordinator.market.coupling.rows.own_losses import joined_losses
 from coordinator.market.errors import RoundLimitError
 from coordinator.market.limits import FlowSums, Limits
 from coordinator.market.losses import Losses
-from coordinator.market.offers import BookLoads, MarketRules, OfferBook, StepLoads, StepTable, tabulate
+from coordinator.market.offers import MarketRules, OfferBook, StepLoads, StepOwners, StepTable, tabulate
 from coordinator.market.outages import OutageLimits
 from coordinator.market.voltages import Voltages
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -249,7 +249,7 @@ def regional_book(cut: RegionCut, book: OfferBook, index: int) -> OfferBook:
         withdrawal_w=book.withdrawal_w[sites],
         sheddable_w=book.sheddable_w[sites],
         fixed_cost_micro_per_h=book.fixed_cost_micro_per_h if index == 0 else 0,
-        loads=None if book.loads is None else BookLoads(book.loads.is_load, book.loads.fixed_w[:, sites]),
+        loads=book.loads and book.loads._replace(fixed_w=book.loads.fixed_w[:, sites], site=position[book.loads.site]),
     )
 
 
@@ -266,7 +266,7 @@ def combined_table(cut: RegionCut, steps: Sequence[StepTable]) -> StepTable:
         kind=np.concatenate([table.kind for table in steps]),
         withdrawal_w=withdrawal,
         offset_micro_per_h=sum(table.offset_micro_per_h for table in steps),
-        loads=StepLoads(np.concatenate([load.width_w for load in loads]), of_loads),
+        loads=StepLoads(np.concatenate([load.width_w for load in loads]), of_loads, StepOwners.joined(steps)),
     )
 
 

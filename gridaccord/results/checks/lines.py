@@ -5,11 +5,12 @@ The checks work on the whole grid and its power flow. They do not rely on what t
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 import numpy as np
 
+from coordinator.interval.statements.schedules import Scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
@@ -97,6 +98,14 @@ class LineChecks:
             stated.with_found_slopes().certified_gap(flow_w, RULES)
         except (CertificateError, SolverError) as error:
             self._voltages.add_condition(False, interval, "", "", str(error))
+
+    def check_set_points(self, interval: Interval, stated: Voltages, rows: Iterable[Scheduled]) -> None:
+        """Check that resources got the reactive set points to which the stated voltages belong."""
+        set_var = stated.set_points_var
+        for row in rows:
+            if row.reactive_var != set_var.get(row.resource):
+                problem = "its reactive set point is not that of the stated voltages"
+                self._voltages.add_condition(False, interval, "", row.resource, problem)
 
     def check_surplus(self, interval: Interval, region: str, due_exact: int, stated_micro: int) -> None:
         """Check the surplus of loss prices that a schedule states. `due_exact` is in W * fixed-point price."""

@@ -200,6 +200,7 @@ class MarketChecks:
         if stated is not None:
             injection_w = part.injection_w - part.exchange_w + (0 if part.losses is None else part.losses.bus_w)
             stated = stated.at(Operation(steps, _accepted_w(part, outcome, steps), injection_w))
+            self.lines.check_set_points(interval, stated, (row for *_, row in _rows(part, outcome)))
             slack_w = stated.bounds_w()[1] - stated.values(flow_w) + stated.violation_w
             slack_w = slack_w[(stated.shadow_price | stated.violation_w) != 0]
             for one, own_w in zip(stated.results(part.network, flow_w), slack_w.tolist(), strict=True):
@@ -491,4 +492,5 @@ def _book(part: Part, outcome: IntervalOutcome, position: Mapping[str, int]) -> 
         for region in part.regions
         for name, curve in region.sorted_offers(outcome.interval).items()
     ]
-    return build_book(offers, {}, position, RULES)
+    names = tuple(offer.id.partition("/")[0] for offer in offers)
+    return replace(build_book(offers, {}, position, RULES), offer_ids=names)

@@ -43,7 +43,7 @@ def prices(clearing):
     return clearing.price / (MICRO << PRICE_BITS)
 
 
-def peer_flow(market, accepted_w):
+def peer_flow(market, accepted_w, stated=None):
     """Return the voltage of each bus and the current of each branch in MVA, by PYPOWER. Only demand is shed."""
     grid, steps, data = market.grid, market.problem().steps, market.grid.voltage
     shed_mw = np.bincount(steps.bus, accepted_w * (steps.kind == StepKind.SHED), len(grid.buses)) / 1e6
@@ -51,7 +51,8 @@ def peer_flow(market, accepted_w):
     buses = [
         [at + 1, 1 if at else 3, -net_mw[at], mvar, 0, 0, 1, 1, 0, 1, 1, 2, 0]
         for at, bus in enumerate(grid.buses)
-        for mvar in [(data.bus(bus.id).demand_mvar or 0) * (1 - shed_mw[at] / (bus.demand_mw or 1))]
+        for full_mvar in [data.bus(bus.id).demand_mvar or 0]
+        for mvar in [full_mvar * (1 - shed_mw[at] / bus.demand_mw if abs(full_mvar) < 4 * bus.demand_mw else 1)]
     ]
     ends = np.array([(grid.bus_position[one.from_bus], grid.bus_position[one.to_bus]) for one in grid.branches])
     lines = [
@@ -59,6 +60,13 @@ def peer_flow(market, accepted_w):
         for own, one in zip(ends, grid.branches, strict=True)
         for charging in [data.charging_pu.get(one.id, 0)]
     ]
+    for unit in grid.resources if stated else ():
+        buses[grid.bus_position[unit.bus]][3] -= stated.reactive_var.get(unit.id, 0) / 1e6
+    for line, branch in zip(lines, grid.branches, strict=True):
+        if tap := data.taps.get(branch.id):
+            turns = tap.turns(stated.tap_positions[branch.id])
+            line[8] *= 1 / turns if tap.at_to_bus else turns
+            line[2:4] = np.multiply(line[2:4], turns**2 if tap.at_to_bus else 1)
     source = [[1, 0, 0, 1e3, -1e3, data.units["supply"].voltage_pu, 1, 1, 1e3, -1e3, *[0] * 11]]
     case = {"version": "2", "baseMVA": grid.base_mva, "bus": buses, "gen": source, "branch": lines}
     case |= {key: np.array(case[key], float) for key in ("bus", "gen", "branch")}

@@ -22,7 +22,7 @@ from tests.gridaccord.results.test_secure_run import failed
 from tests.gridaccord.support import gridaccord
 from tests.support.feeders import feeder_market, sunny_lane
 from topology.ac.feeder_flow import FeederFlow
-from topology.grid import Branch, Bus, BusData, Resource, UnitData
+from topology.grid import Branch, Bus, BusData, ReactiveCurve, ReactiveRange, Resource, TapChanger, UnitData
 
 pytestmark = pytest.mark.slow
 
@@ -145,6 +145,33 @@ def test_a_limit_that_cannot_be_met_is_verified_as_a_last_resort(tmp_path):
     ran = gridaccord("report", made.write(tmp_path), "--quiet")
     assert ran.code == 0, ran.err
     assert "only with exceeded limits on voltages" in ran.out
+
+
+def test_a_run_states_its_taps_and_set_points_and_the_verification_finds_false_ones(tmp_path):
+    grid = lane(far_mw=0.08).grid
+    data = replace(
+        grid.voltage,
+        taps={"1": TapChanger("near", 0.99, 1.005, 0.01, -1, 1)},
+        ranges={"roof-far": ReactiveRange(-0.01, 0.01)},
+        curves={"roof-middle": ReactiveCurve("power", ((0.015, 0), (0.035, -0.008)))},
+    )
+    market = feeder_market(replace(grid, voltage=data))
+    made = maker(market, 1)
+    made.couple(0)
+    record = read_run(made.write(tmp_path))
+    schedule = next(iter(record.regions[1].schedules.values())).schedule
+    feeder = schedule.voltages.feeders[0]
+    assert (feeder.notches, feeder.reactive_var) == ((1,), (-6000, -10_000))
+    assert [row.reactive_var for row in schedule.rows if row.reactive_var is not None] == [-10_000]
+    assert not failed(record)
+    for false in (replace(feeder, notches=(0,)), replace(feeder, reactive_var=(-6000, -9999))):
+        assert "voltages" in failed(with_feeder(record, lambda _, false=false: false))
+        other = replace(schedule, voltages=replace(schedule.voltages, feeders=(false,)))
+        assert not is_same(Step.SCHEDULE, schedule.encode(), other.encode())
+    interval, stated = next(iter(record.regions[1].schedules.items()))
+    rows = tuple(replace(row, reactive_var=None) for row in schedule.rows)
+    record.regions[1].schedules[interval] = replace(stated, schedule=replace(schedule, rows=rows))
+    assert "voltages" in failed(record)
 
 
 def test_a_change_of_the_grid_cannot_touch_a_feeder():

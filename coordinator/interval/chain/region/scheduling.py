@@ -47,6 +47,7 @@ from coordinator.interval.statements.topics import (
     Topic,
 )
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import has_additions
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
@@ -66,6 +67,9 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     spread = 0 if books.is_suspended(interval) else books.parameters.imbalance_spread
     if schedule.voltages is not None and not books.applies(Rule.VOLTAGES_IN_SCHEDULES, interval):
         raise DecodeError(f"a schedule with voltages needs protocol version {Rule.VOLTAGES_IN_SCHEDULES.since}")
+    feeders = schedule.voltages.feeders if schedule.voltages else ()
+    if any(map(has_additions, feeders)) and not books.applies(Rule.FEEDER_CONTROLS, interval):
+        raise DecodeError(f"tap changers and inverters need protocol version {Rule.FEEDER_CONTROLS.since}")
     has_reactive = any(row.reactive_var is not None for row in (*schedule.rows, *schedule.unoffered))
     if has_reactive and not books.applies(Rule.REACTIVE_SETPOINTS, interval):
         raise DecodeError(f"reactive set points need protocol version {Rule.REACTIVE_SETPOINTS.since}")
