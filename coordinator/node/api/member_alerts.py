@@ -23,6 +23,7 @@ from coordinator.node.setup.members import validator_of
 
 _ABSENT = datetime.timedelta(seconds=30)
 """A restart takes less than this."""
+_DEPOSIT = "pay the region, let its issuer run `gridaccord bank record --deposit`"
 _REFUSAL_MS = 86_400_000
 _OTHER_SIGNERS_MAX = 8
 _CONVICTED_EPOCHS = 3
@@ -87,7 +88,8 @@ class RefusedOffers:
         for signer, refusal in self._refusals.items():
             if now.timestamp() * 1000 < refusal.time_ms + _REFUSAL_MS:
                 problem = f"chain {self._chain} refused offers of {signer} ({refusal.reason})"
-                remedy = "remove the cause, and offer again before the gate closes"
+                step = _DEPOSIT if refusal.reason.startswith("no_cover") else "remove the cause"
+                remedy = f"{step}, and offer again before the gate closes"
                 yield Alert(Kind.OFFERS, f"{problem}: {remedy}", f"{self._chain}/{signer}")
 
 

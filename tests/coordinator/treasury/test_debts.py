@@ -140,7 +140,7 @@ def load_region(limit_w: int, version: int = 4, **sealing: object) -> IntervalCh
 @pytest.mark.parametrize(
     ("limit_w", "version", "sealing", "penalty"),
     [
-        (36_000, 4, {}, 3_600_000),
+        (36_000, 4, {}, 360_000),
         (10**9, 4, {}, 1000 * EUR),
         (36_000, 4, {"penalty": 500 * EUR}, 500 * EUR),
         (36_000, 4, {"is_fixed": True}, 1000 * EUR),

@@ -73,7 +73,8 @@ _RULES, _BARRED, _OPENED, _CLOSING = b"rules", b"barred/", b"opened/", b"closing
 _FIXED = b"fixed"
 _SIZE = b"size/"
 DEFAULT_PENALTY = 10**9
-_PENALTY_MICRO_PER_WH = 100
+_PENALTY_MICRO_PER_WH = 10
+"""This is well below usual prices, so that a crash costs less than the energy of its interval is worth."""
 _LEAST_SIZE_W = 1_000
 
 

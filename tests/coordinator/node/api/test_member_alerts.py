@@ -37,6 +37,7 @@ def test_the_owner_and_the_operator_learn_of_a_refused_offer_for_a_day():
     assert seal(chain, "alice", opened(chain, "alice", unit=UNIT)) == "no_cover"
     (text,) = refusals(chain, "alice")
     assert "refused offers of alice (no_cover: the account of alice must cover" in text
+    assert "bank record --deposit" in text
     assert (refusals(chain, "carol"), refusals(chain, "bob"), refusals(chain, "alice", 1)) == ([text], [], [])
 
 
