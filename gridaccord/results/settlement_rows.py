@@ -10,7 +10,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.congestion_rent import InterregionalSettlement, settle
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.offers import MICRO
-from gridaccord.results.hub_history import EndedInterval, HubHistory, Netting
+from gridaccord.results.hub_history import EndedInterval, HubHistory, Netting, Purpose
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import Row
 
@@ -71,11 +71,13 @@ def _transfer_rows(interval: Interval, found: InterregionalSettlement) -> Iterat
 def _leg_rows(netting: Netting, hub: str) -> Iterator[Row]:
     """Yield a row for each leg. Each hub of a tree numbers its own settlements, so a group's also have its name."""
     settlement = str(netting.sid) if hub == HUB else f"{hub}: {netting.sid}"
+    # Both purposes settle shipments between collateral accounts, and programs know only one of them.
+    purpose = Purpose.SHIPMENTS if netting.purpose is Purpose.SUSPENSION else netting.purpose
     for leg in netting.legs:
         account = leg.account.decode()
         party = leg.region if account == NEUTRAL else account
         where = (party, hub if leg.region == HUB else leg.region, NETTING)
-        reason = f"{netting.purpose}_leg"
+        reason = f"{purpose}_leg"
         yield _row(netting.interval, reason, where, leg.amount, settlement, _OUTCOMES[netting.outcome])
 
 
