@@ -24,7 +24,13 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.chains import Chains
 from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments, hub_totals
 from coordinator.interval.chain.hub_agreement import END_EVENT as END_EVENT
-from coordinator.interval.chain.hub_agreement import check_agreement, end_interval, reserve_collateral, settle
+from coordinator.interval.chain.hub_agreement import (
+    check_agreement,
+    end_interval,
+    raise_reservations,
+    reserve_collateral,
+    settle,
+)
 from coordinator.interval.chain.hub_books import NAME, HubIntervals, Ready
 from coordinator.interval.chain.hub_genesis import initialize
 from coordinator.interval.chain.hub_grids import Stated
@@ -345,6 +351,7 @@ def _apply_hub_message(books: HubIntervals, running: Running, message: HubMessag
     elif isinstance(message, Computed):
         books.put_running(running.next(FOLLOWING[running.waiting_for], books.now))
     elif isinstance(message, Agreed):
+        raise_reservations(books, running, message)
         books.put_agreement(message)
         books.hold_injections(books.taking_part(running))
         books.put_running(running.next(Step.SCHEDULE, books.now))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from coordinator.escrow.protocol.admission import reserve
+from coordinator.escrow.protocol.admission import exposure, reserve
 from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.hub_record import open_netting
-from coordinator.escrow.protocol.records import HubTransition
+from coordinator.escrow.protocol.records import HubTransition, Reservation
 from coordinator.escrow.protocol.renetting import without
 from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, ROUNDING, Kind, Leg, Open, seal
 from coordinator.interval.chain import hub_exchange, hub_shipments
@@ -41,6 +41,25 @@ def reserve_collateral(books: HubIntervals, interval: Interval, number: int) -> 
         raise Rejected("no_collateral", str(error)) from None
 
 
+def spare_collateral(books: HubIntervals, running: Running) -> dict[int, int]:
+    """Return the sum that each region may owe beyond its reservation, by its number."""
+    if books.tree is not None or not Rule.FREE_COLLATERAL_COVERS.applies(books.context.view):
+        return {}
+    escrow = books.escrow
+    asset = books.parameters.asset
+    names = {number: books.parameters.regions[number] for number in books.taking_part(running)}
+    return {number: max(0, escrow.limit(name, asset) - exposure(escrow, name, asset)) for number, name in names.items()}
+
+
+def raise_reservations(books: HubIntervals, running: Running, agreed: Agreed) -> None:
+    """Reserve the whole debit of each region that needs its spare collateral for a checked agreement."""
+    for number in books.taking_part(running):
+        transfer = agreed.regions[number]
+        if -transfer.amount > books.collateral_of(number):
+            debit = Reservation(books.nonce(running.interval), transfer.name, books.parameters.asset, -transfer.amount)
+            books.escrow.apply(HubTransition(reserved=(debit,)))
+
+
 def check_agreement(books: HubIntervals, running: Running, message: Agreed) -> None:
     """Raise Rejected or DecodeError unless the hub can settle the transfers of an agreement."""
     parameters, held = books.parameters, books.held_injections().keys() & set(running.excluded)
@@ -50,9 +69,11 @@ def check_agreement(books: HubIntervals, running: Running, message: Agreed) -> N
     # In a tree, the remainder grows with the tie-lines inside members, so only the validators can judge it.
     if books.tree is None and abs(sum(item.amount for item in items)) > ROUNDING_MAX * len(items):
         raise Rejected("unbalanced", "the transfers of an agreement must sum to zero, except for rounding")
+    spare = spare_collateral(books, running)
     for number, item in enumerate(message.regions):
-        if (number not in running.excluded or number in held) and -item.amount > books.collateral_of(number):
-            debit, reserved = f"{item.name} would owe {-item.amount}", books.collateral_of(number)
+        reserved = books.collateral_of(number)
+        if (number not in running.excluded or number in held) and -item.amount > reserved + spare.get(number, 0):
+            debit = f"{item.name} would owe {-item.amount}"
             raise Rejected("no_collateral", f"{debit}, but only {reserved} is reserved; exclude the region")
     rules = Exchanges(books).rules
     if len(message.ties) != (0 if rules is None else len(rules.lines)):

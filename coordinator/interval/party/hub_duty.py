@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from coordinator.interval.chain.hub_agreement import spare_collateral
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.party.changed_public import changed_public
@@ -59,6 +60,9 @@ class HubDuty:
             self._use(books.grids.summaries(running.interval.start_s))
             rules = books.market_rules(self._first.rules)
             self._party.begin(attempt, books.ties_out(running.interval), rules, books.sales(running.interval))
+        if running is not None and running.waiting_for is Step.DECISION:
+            self._party.follow_collateral(spare_collateral(books, running))
+            self._judged = {}
         self._follow(books, running)
 
     def _use(self, summaries: Summaries) -> None:

@@ -93,6 +93,7 @@ class HubParty:
         self._excluded: list[ExcludedRegion] = []
         self._can_suspend = False
         self._silent = NOBODY_SILENT
+        self._spare_collateral: Mapping[int, int] = {}
         self._result = b""
         self._messages: list[bytes] = []
         self._stand_in_messages: dict[int, bytes] = {}
@@ -122,6 +123,12 @@ class HubParty:
             self.abstain(f"{topic}: {error}")
         else:
             self._hub = Hub(self._public, rules or self._known.rules, self._known.asset)
+
+    def follow_collateral(self, spare: Mapping[int, int]) -> None:
+        """Note the sum that each region may now owe beyond its reservation."""
+        if spare != self._spare_collateral:
+            self._spare_collateral = spare
+            self._proposed = None
 
     def abstain(self, reason: str) -> None:
         """Propose and sign nothing until the next attempt."""
@@ -251,7 +258,8 @@ class HubParty:
         uncovered = [
             number
             for number, transfer in enumerate(regions)
-            if -transfer.amount > self._known.collateral and number not in self._at_zero_exchange
+            if -transfer.amount > self._known.collateral + self._spare_collateral.get(number, 0)
+            and number not in self._at_zero_exchange
         ]
         if uncovered:
             return Blamed(tuple(uncovered), f"would owe more than the reserved collateral of {self._known.collateral}")

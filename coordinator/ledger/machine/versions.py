@@ -69,6 +69,7 @@ class Rule(Enum):
     AMENDMENTS = 4, "Invoices follow substitute values, withdrawn readings and corrected payments; numbers can skip."
     DEBTS_FIRST = 4, "A bill is paid as far as the money goes, and the rest before any other payment."
     REPAYMENT_WITHOUT_COLLATERAL = 4, "A region needs no free collateral to refill its collateral account."
+    FREE_COLLATERAL_COVERS = 4, "A region stays coupled if its free collateral covers a debit above the reservation."
     BANK_PAYMENTS = 4, "Payees record bank payments, and chains state their balances once a day."
     SURPLUS_PAYOUT = 4, "A quorum can pay out the surplus of a neutral account to the owners."
     WITHDRAWAL_WITHOUT_COVER = 4, "An owner needs no money to replace or withdraw its sealed offers."

@@ -381,10 +381,12 @@ def test_an_unbalanced_or_uncovered_agreement_is_rejected() -> None:
     net.close_gates()
     net.say(Step.COMMIT)
     net.to_decision()
+    limit = net.books.escrow.limit("A", "EUR")
     assert net.agree(-1000, 0, 0) == "unbalanced"
-    assert net.agree(-COLLATERAL - 1, COLLATERAL + 1, 0) == "no_collateral"
+    assert net.agree(-limit - 1, limit + 1, 0) == "no_collateral"
     assert net.decide(Computed(b"not a decision")) == "malformed"
-    assert net.agree(-COLLATERAL, COLLATERAL, 0) == ""
+    assert net.agree(-limit, limit, 0) == ""
+    assert net.books.escrow.coupling_exposure("A", "EUR") == limit > COLLATERAL
 
 
 def test_the_first_of_two_signed_messages_counts() -> None:
