@@ -28,6 +28,7 @@ def _figures(outcome: Outcome) -> Row:
         "uncoupled": len({start_s for books in regions for start_s in books.uncoupled_s}),
         "highest price": max(line.price_per_mwh for line in outcome.lines if line.energy_wh),
         "sold EUR": sum(max(0.0, line.paid_eur) for line in outcome.lines),
+        "adjusted EUR": sum(abs(eur) for books in regions for eur in books.charges_eur[Reason.ADJUSTMENT].values()),
         "rests EUR": sum(abs(rest_eur(books)) for books in regions),
         "deficits EUR": abs(sum(books.charged_eur(Reason.DEFICIT) for books in regions)),
         "penalties EUR": abs(sum(books.charged_eur(Reason.UNOPENED_OFFER) for books in regions)),

@@ -18,12 +18,15 @@ from coordinator.interval.chain.region.charges import Reason
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.api.alerts import Alert
 from examples.unattended.files import REGIONS, iso_time
-from examples.unattended.physics import BATTERY, ENGINE, HARBOUR, HYDRO, SOLAR, SQUARE
+from examples.unattended.physics import BATTERY, ENGINE, HARBOUR, HOUR_S, HYDRO, SOLAR, SQUARE
 from gridaccord.report.command import create_report
 
 RESOURCES = {"upland": (HYDRO,), "town": (SQUARE, ENGINE), "coast": (HARBOUR, SOLAR, BATTERY)}
 CHEAPEST_OFFER = 5
 DEAREST_OFFER = 150
+_SIZES_MW = {"upland": 4.0, "town": 3.5, "coast": 2.5}
+_PENALTY_PER_MWH = 20
+"""Half of the hydro plant's cost."""
 _WH_PER_MWH = 1e6
 _LATE_READING_WH = 1500
 """A gateway reads a meter up to two seconds after the end of an interval. At most this much flows meanwhile."""
@@ -79,30 +82,6 @@ def unfair_prices(outcome: Outcome) -> Iterator[str]:
             yield f"{place}: {line.paid_eur:,.2f} EUR are not its energy times its price"
 
 
-def _explained_eur(outcome: Outcome, region: str) -> tuple[float, float]:
-    """Return the largest deficit (negative) and surplus that fair payments between regions leave in a region.
-
-    Both are 0 while all regions have one price and all meters are read. Otherwise, the others may pay any
-    region's price, for the true or the estimated exports.
-    """
-    deficit_eur = -_LATE_READINGS_EUR
-    surplus_eur = _LATE_READINGS_EUR
-    all_lines = outcome.lines
-    for start_s in outcome.week.starts_s:
-        lines = [line for line in all_lines if line.start_s == start_s]
-        inside = [line for line in lines if line.resource in RESOURCES[region]]
-        exports_wh = [sum(line.energy_wh for line in inside)]
-        if any(line.is_estimated for line in lines):
-            exports_wh.append(-sum(line.energy_wh for line in lines if line not in inside))
-            exports_wh.append(round(sum(outcome.true_wh(name, start_s) for name in RESOURCES[region])))
-        billed_eur = sum(line.paid_eur for line in inside)
-        prices = {line.price_per_mwh for line in lines if line.resource in (HYDRO, SQUARE, SOLAR)}
-        rests_eur = [wh / _WH_PER_MWH * price - billed_eur for wh in exports_wh for price in prices]
-        deficit_eur += min([0.0, *rests_eur])
-        surplus_eur += max([0.0, *rests_eur])
-    return deficit_eur, surplus_eur
-
-
 def rest_eur(books: Books) -> float:
     """Return what the other regions have paid, less what the region's bills have passed on."""
     return books.neutral_eur + books.charged_eur(Reason.DEFICIT, Reason.UNOPENED_OFFER)
@@ -117,15 +96,33 @@ def misplaced_money(outcome: Outcome) -> Iterator[str]:
         billed_eur = sum(line.paid_eur for line in books.lines) + books.charged_eur(*Reason)
         if abs(books.income_eur - billed_eur) > 0.01:
             yield f"{region}: its bills say {billed_eur:,.2f} EUR, but its account {books.income_eur:,.2f}"
-        deficit_eur, surplus_eur = _explained_eur(outcome, region)
-        fair = f"prices and estimates explain {deficit_eur:,.2f} to {surplus_eur:,.2f}"
-        if not deficit_eur <= rest_eur(books) <= surplus_eur:
-            yield f"{region}: {rest_eur(books):,.2f} EUR are left after its bills; {fair}"
-        if books.charged_eur(Reason.DEFICIT) < deficit_eur:
-            yield f"{region}: its owner was charged {books.charged_eur(Reason.DEFICIT):,.2f} EUR for deficits; {fair}"
-        for start_s, penalty_eur in books.charges_eur[Reason.UNOPENED_OFFER].items():
-            if penalty_eur and not _was_killed(outcome.week, region, start_s):
-                yield f"{region} at {iso_time(start_s)}: a penalty of {-penalty_eur:,.2f} EUR without a killed gateway"
+        if abs(rest_eur(books)) > _LATE_READINGS_EUR:
+            yield f"{region}: {rest_eur(books):,.2f} EUR are left after its bills"
+        if books.charged_eur(Reason.DEFICIT) < -_LATE_READINGS_EUR:
+            yield f"{region}: its owner was charged {books.charged_eur(Reason.DEFICIT):,.2f} EUR for deficits"
+
+
+def unfair_charges(outcome: Outcome) -> Iterator[str]:
+    """Adjustments only close the difference between an interval's bills, and cost a region without mishaps nothing.
+
+    Only a killed gateway costs a penalty, in proportion to its resources.
+    """
+    week = outcome.week
+    for start_s in week.starts_s:
+        surplus_eur = -sum(line.paid_eur for line in outcome.lines if line.start_s == start_s)
+        for region, books in outcome.books.items():
+            place = f"{region} at {iso_time(start_s)}"
+            lines = [line for line in books.lines if line.start_s == start_s]
+            has_gap = any(line.is_estimated for line in lines)
+            lowest_eur = min(0, surplus_eur) if has_gap or start_s in books.uncoupled_s else 0
+            highest_eur = max(0, surplus_eur) if has_gap or sum(line.energy_wh for line in lines) > 0 else 0
+            adjustment_eur = books.charges_eur[Reason.ADJUSTMENT].get(start_s, 0.0)
+            if not lowest_eur - _LATE_READINGS_EUR <= adjustment_eur <= highest_eur + _LATE_READINGS_EUR:
+                yield f"{place}: an adjustment of {adjustment_eur:,.2f} EUR, where the bills leave {surplus_eur:,.2f}"
+            size_mwh = _SIZES_MW[region] * week.starts_s.step / HOUR_S
+            penalty_eur = -books.charges_eur[Reason.UNOPENED_OFFER].get(start_s, 0.0)
+            if penalty_eur > _PENALTY_PER_MWH * size_mwh * _was_killed(week, region, start_s):
+                yield f"{place}: a penalty of {penalty_eur:,.2f} EUR"
 
 
 def _was_killed(week: Week, region: str, start_s: int) -> bool:
@@ -200,6 +197,7 @@ CHECKS: dict[str, Callable[[Outcome], Iterator[str]]] = {
     "all metered energy is billed once": unbilled_energy,
     "prices lie between half the cheapest and twice the dearest offer": unfair_prices,
     "the money reaches the other side": misplaced_money,
+    "adjustments and penalties are fair": unfair_charges,
     "each mishap raises its alert": wrong_alerts,
     "a calm week equals the study": differences_from_study,
     "the report verifies": failures_of_report,

@@ -30,7 +30,7 @@ from examples.unattended.physics import DAY_S, HOUR_S, SOLAR, SQUARE, Grid
 _PLAN_LEAD_S = 300
 _LONGEST_WORK_S = 60
 _COLLATERAL_EUR_PER_H = 400
-"""It covers the town's peak at the dearest offer. The hub excludes a region that would owe more for an interval."""
+"""It covers the town's peak at the dearest offer."""
 _WAITS = {"opening_s": 2, "step_s": 4, "absent_s": 3, "billing_delay_s": 4, "tie_meters": {"patience_s": 3}}
 """Chains make a block for each second that they wait, so long waits would cost much CPU time."""
 _PROGRAMS = {
@@ -162,6 +162,7 @@ def run_week(week: Week, folder: Path, version: int) -> Observed:
         simulated_time(clock) as loop,
         patch("coordinator.consensus.signing.crypto_sign_open", lru_cache(1024)(crypto_sign_open)),  # For all nodes.
         patch("coordinator.node.node.shorten_pauses"),  # It would keep the nodes of earlier weeks in memory.
+        patch("os.fsync", lambda _: None),  # No mishap loses the cache of a disk.
         patch("os.urandom", chance.randbytes),
         patch.multiple("random", _urandom=chance.randbytes, uniform=chance.uniform),
         (folder / "log.jsonl").open("w", encoding="utf-8") as log,

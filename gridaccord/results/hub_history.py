@@ -25,7 +25,7 @@ from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
 from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
 from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
-from coordinator.interval.chain.suspension.accounts import all_accounts, find_account
+from coordinator.interval.chain.suspension.accounts import all_accounts
 from coordinator.interval.chain.suspension.debts import suspension_nonce, unpaid_micro
 from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.party.changed_public import changed_public
@@ -37,7 +37,7 @@ from coordinator.interval.party.tree.round import GroupKnowledge, Round
 from coordinator.interval.statements.decisions import SUSPENDED, Agreed, Blamed, HubMessage, decode_hub_message
 from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.schedules import Metered, TieMeters
-from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
+from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Interval, Step, Topic, exchange_nonce, netting_nonce
 from coordinator.ledger.formats.receipt import Event, Receipt
@@ -189,13 +189,10 @@ class Suspensions:
         if not self._fixed or self._fixed[-1].price != price:
             self._fixed.append(_FixedPrice(price, books.first_open_s, entry.header.time_ms if self._fixed else 0))
         batches = (Batch.decode(item.message) for item, _ in _statements(entry) if item.topic.step is Step.SHIPMENTS)
-        billed = {item.interval for batch in batches for item in batch.shipments if item.cargo is Cargo.BILLED}
+        has_bills = any(item.cargo.is_of_bill for batch in batches for item in batch.shipments)
         events = (event for receipt in entry.receipts for event in receipt.events)
-        if any(event.kind == END_EVENT for event in events):
+        if has_bills or any(event.kind in (END_EVENT, EXCHANGE_EVENT) for event in events):
             self.stakes |= {interval: account.stakes for interval, account in all_accounts(books).items()}
-        for interval in sorted(billed):
-            account = find_account(books, interval)
-            self.stakes[interval] = () if account is None else account.stakes
         if self.stakes:
             self.unpaid_micro = {name: unpaid_micro(books, k) for k, name in enumerate(books.parameters.regions)}
 

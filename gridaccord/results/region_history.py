@@ -20,13 +20,14 @@ from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVEN
 from coordinator.interval.chain.region.books import LOSS_REFUND_EVENT, OFFER_KEY
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
+from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
 from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.suspension import Suspension
-from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
+from coordinator.interval.statements.topics import ALONE, FILLS_GAP, Amount, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.accounts import balance
@@ -121,6 +122,10 @@ class RegionHistory:
     """The transactions about certificates of origin, each with its signer."""
     delivered: list[Shipment] = field(default_factory=list)
     """The shipments from other regions."""
+    gaps: set[Interval] = field(default_factory=set, kw_only=True)
+    """The intervals with a bill that is marked as `FILLS_GAP`."""
+    exchanged_micro: dict[Interval, int] = field(default_factory=dict, kw_only=True)
+    """The amounts that the region has accepted for metered exchange."""
     registered: dict[str, int] = field(default_factory=dict)
     """The heights at which devices were registered after genesis."""
     loss_refunds_micro: dict[Interval, int] = field(default_factory=dict)
@@ -213,7 +218,7 @@ class RegionHistory:
                 refund = Paid.decode(event.payload)
                 self.loss_refunds_micro[refund.interval] = -refund.amount
                 self.recovered_micro += refund.amount
-            elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT):
+            elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT, ADJUSTED_EVENT):
                 paid = Paid.decode(event.payload)
                 self.recovered_micro += paid.amount
                 if event.kind == RECOVERED_EVENT:
@@ -245,7 +250,11 @@ class RegionHistory:
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
         elif topic.step is Step.SHIPMENTS:
             self.delivered += Batch.decode(statement.message).shipments
+        elif topic.step is Step.ACCEPT:
+            self.exchanged_micro[interval] = Amount.decode(statement.message).amount
         elif topic.step is Step.METERED:
+            if topic.attempt == FILLS_GAP:
+                self.gaps.add(interval)
             bill = MeteredBill.decode(statement.message)
             (paid,) = (event for event in receipt.events if event.kind == BILLED_EVENT)
             at = (bill.readings_height, header.height, header.time_ms)

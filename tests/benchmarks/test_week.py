@@ -54,6 +54,9 @@ def test_unattended_books_fail_the_oracle_once_they_are_changed(calm):
     charges_eur = upland.charges_eur | {Reason.DEFICIT: {0: -20}}
     taken_back = replace(upland, charges_eur=charges_eur, income_eur=upland.income_eur - 20, neutral_eur=20)
     assert "charged -20.00 EUR for deficits" in " ".join(oracle.misplaced_money(changed(upland=taken_back)))
+    for reason in (Reason.ADJUSTMENT, Reason.UNOPENED_OFFER):
+        charged = replace(upland, charges_eur=upland.charges_eur | {reason: {calm.week.starts_s[1]: -20}})
+        assert faults(changed(upland=charged), oracle.unfair_charges)
     assert len(faults(replace(calm, week=bad_week(1, 2, 3)), oracle.wrong_alerts)) == len(Trouble) + 1
 
 
@@ -72,5 +75,5 @@ def test_protocol_version_3_bills_a_stopped_neighbour_as_scarcity(tmp_path):
 )
 def test_no_pay_is_taken_back(week, tmp_path):
     outcome = Outcome.of(week, tmp_path)
-    assert not faults(outcome, oracle.misplaced_money, oracle.failures_of_report)
+    assert not faults(outcome, oracle.misplaced_money, oracle.unfair_charges, oracle.failures_of_report)
     assert outcome.books["upland"].charged_eur(Reason.DEFICIT) == pytest.approx(0, abs=0.01)

@@ -1,7 +1,8 @@
-"""Finds the intervals that get the suspension price without any dispatch, because the region's computers were off."""
+"""Finds the intervals in which a region's computers were off: those without dispatch, and those without readings."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -9,9 +10,13 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.silence import silent_power
 from coordinator.interval.party.suspension_terms import can_suspend
+from coordinator.interval.statements.schedules import Metered, scheduled_wh
 from coordinator.interval.statements.suspension import NOBODY_SILENT
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.versions import Rule
+
+_DAY_S = 86_400
 
 
 def prices_every_interval(on_hub: HubIntervals, here: RegionIntervals) -> bool:
@@ -55,6 +60,38 @@ def waits_for_offers(on_hub: HubIntervals, here: RegionIntervals, gate: Interval
     if on_hub.running is not None or _has_offers(here, gate) or not prices_every_interval(on_hub, here):
         return False
     return all(ready.interval != gate for ready in on_hub.ready().values())
+
+
+def fills_gap(on_hub: HubIntervals, here: RegionIntervals, interval: Interval, rows: Sequence[Metered]) -> bool:
+    """Return whether a bill deviates from the schedule mainly because it spreads a gap in the readings.
+
+    Meters that are never read for each interval have no gaps. Their deviations are ordinary ones.
+    """
+    spread = [row for row in rows if row.substituted and not row.estimated_wh]
+    if not spread or not prices_every_interval(on_hub, here) or not here.applies(Rule.SUSPENSION, interval):
+        return False
+    billed_wh = {row.resource: row.energy_wh for row in rows}
+    deviations_wh = {
+        name: abs(billed_wh.get(name, position.metered_wh) - scheduled_wh(position.power_w, interval.duration_s))
+        for name, position in here.positions(interval).items()
+    }
+    if 2 * sum(deviations_wh[row.resource] for row in spread) <= sum(deviations_wh.values()):
+        return False
+    largest = max(spread, key=lambda row: deviations_wh[row.resource])
+    return not _is_never_measured(here, largest.resource, interval)
+
+
+def _is_never_measured(here: RegionIntervals, name: str, until: Interval) -> bool:
+    """Return whether a resource has more than a day of earlier intervals, and no measured bill for any of them."""
+    unmeasured_s = 0
+    for start_s in range(until.start_s - until.duration_s, -1, -until.duration_s):
+        position = here.position(replace(until, start_s=start_s), name)
+        if position is None:
+            break
+        if position.version and not position.substituted:
+            return False
+        unmeasured_s += until.duration_s
+    return unmeasured_s > _DAY_S
 
 
 def _has_offers(here: RegionIntervals, gate: Interval) -> bool:

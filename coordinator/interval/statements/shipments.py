@@ -47,12 +47,20 @@ class Cargo(IntEnum):
     """To the hub: a change of the sum that the region should receive for an interval with a suspension."""
     AWARD = 7
     """From the hub: a change of the settled part of that sum."""
-    SURCHARGE = 8
-    """From the hub: a change of what the region pays beyond that sum."""
+    ADJUSTMENT = 8
+    """From the hub: a change of the sum that the region's owners receive beyond their bills."""
+    EXPORTED = 9
+    """To the hub: a change of the net injection in these bills, in Wh."""
+    SHIFTED = 10
+    """To the hub: a change of the sum that the region lacks for a fully coupled interval with a gap in its readings."""
+
+    @property
+    def is_of_bill(self) -> bool:
+        return self in (Cargo.BILLED, Cargo.EXPORTED, Cargo.SHIFTED)
 
     @property
     def is_of_suspension(self) -> bool:
-        return self in (Cargo.BILLED, Cargo.AWARD, Cargo.SURCHARGE)
+        return self.is_of_bill or self in (Cargo.AWARD, Cargo.ADJUSTMENT)
 
 
 def within_int64(amount: int) -> int:

@@ -126,6 +126,8 @@ class Amount(Record):
 
 ALONE = 2**32 - 1
 """A special value of `Topic.attempt`. It marks the schedule of a region that cleared its own market."""
+FILLS_GAP = 1
+"""The attempt of a bill that spreads a gap in the readings, if the hub can settle this with the other regions."""
 MISSED = 1
 """The `Topic.round` of such a schedule, if the region's chain stood still until it was too late for a dispatch."""
 

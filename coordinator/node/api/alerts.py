@@ -192,7 +192,7 @@ def _of_shortage(region: RegionIntervals) -> Iterator[tuple[Kind, str]]:
     if last is not None and shed_w > MarketRules().tolerance_w:
         remedy = "offer more supply, restore failed units and lines, or reduce demand"
         if last.attempt == ALONE:
-            remedy += "; to stay coupled, `intervals.collateral` must cover the imports at the value of lost load"
+            remedy += "; to stay coupled, free collateral must cover the imports at the value of lost load"
         yield Kind.SHORTAGE, f"sheds {shed_w / 1000:,.1f} kW of demand in its last schedule: {remedy}"
 
 

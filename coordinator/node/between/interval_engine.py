@@ -25,6 +25,7 @@ from coordinator.interval.metering.billing import Billing
 from coordinator.interval.metering.recent_registers import RecentRegisters
 from coordinator.interval.metering.suspicion import SuspectSearch
 from coordinator.interval.metering.witness import Witness
+from coordinator.interval.party.absence import fills_gap
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.region_duty import Drafts, RegionDuty
 from coordinator.interval.party.transcript import Transcript
@@ -32,11 +33,12 @@ from coordinator.interval.party.tree.group_duty import GroupDuty
 from coordinator.interval.party.tree.top_duty import TopDuty
 from coordinator.interval.statements.schedules import Bill, TieMeters
 from coordinator.interval.statements.signed import STATEMENT, Statement
-from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.interval.statements.topics import FILLS_GAP, Interval, Step, Topic
 from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.between.hub_blocks import HubBlocks
 from coordinator.node.between.mailbox import Mailbox
@@ -59,7 +61,7 @@ Post = Callable[[bytes, bytes, bytes], None]
 
 
 class _AtHome(NamedTuple):
-    """These facts depend only on a region's own chain. `drafts` are the due statements about its meters."""
+    """These facts change only with a region's own chain. `drafts` are the due statements about its meters."""
 
     drafts: dict[Topic, bytes]
     target: Interval | None
@@ -98,13 +100,14 @@ class RegionSeat:
             self.billing.on_block(final)
             self.state = final.applied.state
 
-    def at_home(self) -> _AtHome:
+    def at_home(self, hub: View) -> _AtHome:
         """Return what follows from `state`. Most blocks are the hub's, so this is computed once for each state."""
         state = self.state
         if self._at_home is None or self._at_home[0] is not state:
             region, time_ms, drafts = state.view, state.header.time_ms, {}
             if (bill := self.billing.due(region, time_ms)) is not None:
-                topic = Topic(bill.interval, Step.METERED, 0, bill.version)
+                is_gap = fills_gap(HubIntervals.of(hub), RegionIntervals.of(region), bill.interval, bill.rows)
+                topic = Topic(bill.interval, Step.METERED, FILLS_GAP if is_gap else 0, bill.version)
                 drafts[topic] = Bill(state.header.height, tuple(bill.rows), bill.flows).encode()
                 if bill.version == 1:
                     self.witness.on_first_bill(bill.interval)
@@ -286,7 +289,7 @@ class IntervalEngine:
         for reason in (one for one in seat.duty.skipped if one not in seat.skipped):
             self._log.warning("change of the grid skipped", region=seat.side.host.genesis.name, reason=reason)
         seat.skipped = seat.duty.skipped
-        home, billing = seat.at_home(), seat.billing
+        home, billing = seat.at_home(hub), seat.billing
         drafts = seat.duty.for_region(
             hub,
             region,

@@ -132,10 +132,12 @@ def _other_payments(
     """Yield what an owner received besides the bills of its resources, from the first of these intervals on."""
     books, contracts = RegionIntervals.of(view), RegionContracts.of(view)
     for reason in Reason if intervals else ():
+        # Programs know the kind `deficit` for an owner's share in balancing the neutral account.
+        kind = Reason.DEFICIT.text if reason is Reason.ADJUSTMENT else reason.text
         for interval in charged_intervals(books, reason, intervals[0]):
             for name, line in charges(books, reason, interval).items():
                 if is_excerpt or name == owner:
-                    yield interval, reason.text, reason.text, line.amount
+                    yield interval, kind, reason.text, line.amount
     for number, contract in contracts.all().items():
         terms = contract.terms
         sign = sum(side for side, name in ((1, terms.payee), (-1, terms.payer)) if present_name(view, name) == owner)

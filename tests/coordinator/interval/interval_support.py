@@ -89,7 +89,7 @@ class IntervalNet:
         topology = self.public.topology_id.hex()
         section = {"asset": "EUR", "topology": topology, "opens_s": self.opens_s}
         windows = {"window_min": 1, "window_max": 60, "netting_window": 20}
-        rules = {"collateral": COLLATERAL, "fallback": self.fallback}
+        rules = {"collateral": self.collateral, "fallback": self.fallback}
         on_hub = {**section, **self.numbers, **rules, "regions": list(names)}
         on_hub["ties"] = [
             {"name": n, "from": names[a], "to": names[b], "limit_w": 10**9} for n, a, b in self.tie_ends()

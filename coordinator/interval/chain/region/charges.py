@@ -38,6 +38,7 @@ class Reason(IntEnum):
     POSITIONS = 6
     RESERVE = 7
     SURPLUS = 8
+    ADJUSTMENT = 9
 
     @property
     def text(self) -> str:

@@ -76,6 +76,7 @@ from coordinator.interval.chain.region.gates import (
 from coordinator.interval.chain.region.meters import guard_device
 from coordinator.interval.chain.region.offers import on_offers
 from coordinator.interval.chain.region.statements import on_statement
+from coordinator.interval.chain.region.suspension import EXCHANGED_KEY
 from coordinator.interval.chain.region_records import (
     NewRules,
     read_parameters,
@@ -210,6 +211,6 @@ INTERVAL_REGION = Module(
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
     since={GRID_CHANGE: Rule.GRID_CHANGES.since, CONNECTION_LIMITS: Rule.CONNECTION_LIMITS.since},
-    dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, TIED_KEY),
+    dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, TIED_KEY, EXCHANGED_KEY),
 )
 """The ledger module. It needs the escrow module of a region."""

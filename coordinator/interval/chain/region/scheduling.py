@@ -28,7 +28,7 @@ from coordinator.interval.chain.region.charges import Reason
 from coordinator.interval.chain.region.gates import close_missed_gate
 from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
 from coordinator.interval.chain.region.silence import note_silent
-from coordinator.interval.chain.region.suspension import note_suspension, write_off
+from coordinator.interval.chain.region.suspension import EXCHANGED_KEY, note_suspension, write_off
 from coordinator.interval.chain.region_records import (
     Position,
 )
@@ -162,7 +162,7 @@ def _prune(books: RegionIntervals, interval: Interval) -> None:
     """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
     prefixes = SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY, SUSPENDED_KEY
-    for prefix in (*prefixes, *(one.prefix for one in Reason)):
+    for prefix in (*prefixes, EXCHANGED_KEY, *(one.prefix for one in Reason)):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break

@@ -6,9 +6,7 @@ from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.bills import apply_bill
 from coordinator.interval.chain.region.books import (
     DELIVERED_EVENT,
-    EXCHANGED_EVENT,
     STATED_KEY,
-    Paid,
     RegionIntervals,
 )
 from coordinator.interval.chain.region.gates import (
@@ -16,7 +14,7 @@ from coordinator.interval.chain.region.gates import (
     close_gate,
 )
 from coordinator.interval.chain.region.scheduling import set_schedule
-from coordinator.interval.chain.region.suspension import take_results, unsettled
+from coordinator.interval.chain.region.suspension import book_exchange, take_results
 from coordinator.interval.statements.signed import Statement, check_quorum
 from coordinator.interval.statements.topics import (
     SETTLEMENT_STEPS,
@@ -79,6 +77,5 @@ def _accept(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     """Store the amount to which the region agrees. The region votes against a netting with a different amount."""
     amount = Amount.decode(message).amount
     books.escrow.put_expected_amount(books.nonce_of(topic), NEUTRAL, books.parameters.asset, amount)
-    # With a suspension, the hub's award includes this amount.
-    if topic.step is Step.ACCEPT and unsettled(books, topic.interval) is None:
-        books.context.emit(EXCHANGED_EVENT, Paid(topic.interval, amount).encode())
+    if topic.step is Step.ACCEPT:
+        book_exchange(books, topic.interval, amount)

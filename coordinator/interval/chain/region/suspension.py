@@ -2,36 +2,47 @@
 
 The bills of such an interval pay for exports, or collect for imports, that no transfer covers. The chain ships this sum
 to the hub (`chain/suspension`). It stays open until the hub has awarded it, and is meanwhile neither a deficit nor a
-surplus. The rest becomes one when the interval's bills can no longer change.
+surplus. The rest becomes one when the interval's bills can no longer change. The hub also sends adjustments, so that
+both sides pay and get the same. These go on to the owners.
+
+A gap in the readings shifts energy between intervals. So a fully coupled interval takes part too, once the validators
+have marked one of its bills as `FILLS_GAP`.
 
 Key                       entry
 suspension                the Suspension of the last schedule at suspension prices
 suspended/<interval>      present if the interval has suspension prices
 unsettled/<interval>      Unsettled; kept like the schedule
 unsettled_sum             the sum of all open amounts
+exchanged/<interval>      the amount for metered exchange, in case a gap is filled later; kept like the schedule
 
-Event: `unsettled`, just before `billed`, with the part of the bill's payments that other regions are to bear.
+Events
+unsettled   just before `billed`, with the part of the bill's payments that other regions are to bear
+adjusted    an interval, and the sum that owners have paid for its adjustment
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.chain.region.books import EXCHANGED_EVENT, SUSPENDED_KEY, Paid, RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, charges, share
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.shipments import Cargo, Shipment, within_int64
 from coordinator.interval.statements.suspension import Suspension
-from coordinator.interval.statements.topics import ALONE, Interval, Topic
+from coordinator.interval.statements.topics import ALONE, FILLS_GAP, Interval, Topic
 from coordinator.ledger.formats.codec import Int64, Int128, Record
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 
 UNSETTLED_EVENT = "unsettled"
+ADJUSTED_EVENT = "adjusted"
+EXCHANGED_KEY = b"exchanged/"
 UNSETTLED_KEY = b"unsettled/"
 _LAST = b"suspension"
 _SUM = b"unsettled_sum"
@@ -39,11 +50,17 @@ _SUM = b"unsettled_sum"
 
 @dataclass(frozen=True, slots=True)
 class Unsettled(Record):
-    """The schedule's transfer, the sum that the region should receive by its bills, and the hub's award of it."""
+    """The schedule's transfer, the sum that the region should receive by its bills, and the hub's award of it.
+
+    With `is_gap`, the interval was fully coupled, and the sum leaves out the transfer and the metered exchange.
+    """
 
     transfer: Int64
     stated: Int128 | None = None
     awarded: Int128 = 0
+    adjustment: Int128 = 0
+    exported_wh: Int128 = 0
+    is_gap: bool = False
 
     @property
     def open_micro(self) -> int:
@@ -78,39 +95,90 @@ def note_suspension(books: RegionIntervals, topic: Topic, schedule: Schedule) ->
         books.records.put(UNSETTLED_KEY + topic.interval.encode(), Unsettled(schedule.transfer).encode())
 
 
-def ship_bill(books: RegionIntervals, interval: Interval, positions: Iterable[Position]) -> None:
+def ship_bill(books: RegionIntervals, topic: Topic, positions: Collection[Position]) -> None:
     """Tell the hub how a bill has changed the sum that the region should receive."""
+    interval = topic.interval
     before = unsettled(books, interval)
+    if before is None and topic.attempt == FILLS_GAP and Rule.SUSPENSION.applies(books.context.view):
+        before = Unsettled(0, is_gap=True)
     if before is None:
         return
+    is_suspended = books.is_suspended(interval)
+    is_blank = all(position.substituted and not position.metered_wh for position in positions)
+    if is_suspended and is_blank and before.stated is None:
+        return  # The hub would take this for zero exchange, and let other regions bear the difference.
     # A coupled region's transfer covers its schedule.
-    covered_s = 0 if books.is_suspended(interval) else interval.duration_s
+    covered_s = 0 if is_suspended else interval.duration_s
     exact = sum(
         (position.metered_wh * WATT_SECONDS_PER_WH - position.power_w * covered_s) * position.price
         for position in positions
         if position.version
     )
-    stated = before.transfer + divide_half_even(exact, WATT_SECONDS_PER_MWH << PRICE_BITS)
-    if stated == before.stated:
-        return
-    change = stated - (before.stated or 0)
-    _replace(books, interval, before, replace(before, stated=stated))
-    books.shipments.send(Shipment.of_suspension(Cargo.BILLED, books.escrow.region, change, interval))
-    uncovered = change - before.transfer if before.stated is None else change
-    books.context.emit(UNSETTLED_EVENT, Paid(interval, within_int64(uncovered)).encode())
+    worth = divide_half_even(exact, WATT_SECONDS_PER_MWH << PRICE_BITS)
+    stated = before.transfer + worth - money(books.records, EXCHANGED_KEY + interval.encode())
+    exported_wh = 0 if before.is_gap else sum(position.metered_wh for position in positions)
+    after = replace(before, stated=stated, exported_wh=exported_wh)
+    _state(books, interval, before, after)
+    if after.adjustment:
+        _adjust_bills(books, interval, after, 0)
+    if uncovered := stated - (before.transfer if before.stated is None else before.stated):
+        books.context.emit(UNSETTLED_EVENT, Paid(interval, within_int64(uncovered)).encode())
+
+
+def book_exchange(books: RegionIntervals, interval: Interval, amount: int) -> None:
+    """Book the amount that the region receives for metered exchange."""
+    before = unsettled(books, interval)
+    if before is not None and not before.is_gap:
+        return  # The hub's award includes this amount.
+    if Rule.SUSPENSION.applies(books.context.view) and not books.parameters.stepper:
+        set_sum(books.records, EXCHANGED_KEY + interval.encode(), amount)
+    if before is None:
+        books.context.emit(EXCHANGED_EVENT, Paid(interval, amount).encode())
+    else:
+        _state(books, interval, before, replace(before, stated=(before.stated or 0) - amount))
+
+
+def _state(books: RegionIntervals, interval: Interval, before: Unsettled, after: Unsettled) -> None:
+    """Store a new sum, and ship the changes."""
+    _replace(books, interval, before, after)
+    changes = {}
+    if after.stated != before.stated:
+        changes[Cargo.SHIFTED if after.is_gap else Cargo.BILLED] = (after.stated or 0) - (before.stated or 0)
+    if after.exported_wh != before.exported_wh:
+        changes[Cargo.EXPORTED] = after.exported_wh - before.exported_wh
+    for cargo, amount in changes.items():
+        books.shipments.send(Shipment.of_suspension(cargo, books.escrow.region, amount, interval))
 
 
 def take_results(books: RegionIntervals, shipments: Iterable[Shipment]) -> None:
-    """Book the awards and surcharges among the hub's shipments."""
+    """Book the awards and adjustments among the hub's shipments."""
     for shipment in shipments:
-        if shipment.cargo is Cargo.SURCHARGE:
-            _count_as_income(books, shipment.interval, -shipment.amount)
+        if shipment.cargo not in (Cargo.AWARD, Cargo.ADJUSTMENT):
+            continue
+        interval = shipment.interval
+        before = unsettled(books, interval)
+        if before is None:
+            _count_as_income(books, interval, shipment.amount)
         elif shipment.cargo is Cargo.AWARD:
-            before = unsettled(books, shipment.interval)
-            if before is None:
-                _count_as_income(books, shipment.interval, shipment.amount)
-            else:
-                _replace(books, shipment.interval, before, replace(before, awarded=before.awarded + shipment.amount))
+            _replace(books, interval, before, replace(before, awarded=before.awarded + shipment.amount))
+        else:
+            after = replace(before, adjustment=before.adjustment + shipment.amount)
+            _replace(books, interval, before, after)
+            _adjust_bills(books, interval, after, shipment.amount)
+
+
+def _adjust_bills(books: RegionIntervals, interval: Interval, state: Unsettled, income: int) -> None:
+    """Share an adjustment by energy: among the producers of an exporter, the consumers of an importer, or else all."""
+    energies_wh = Counter[str]()
+    for position in books.positions(interval).values():
+        if position.metered_wh * state.exported_wh >= 0:
+            energies_wh[position.owner] += abs(position.metered_wh)
+    due = state.adjustment - sum(line.amount for line in charges(books, Reason.ADJUSTMENT, interval).values())
+    shared = share(books, Reason.ADJUSTMENT, interval, energies_wh, within_int64(due))
+    if shared:
+        books.context.emit(ADJUSTED_EVENT, Paid(interval, -shared).encode())
+    if shared != income:
+        _count_as_income(books, interval, income - shared)
 
 
 def write_off(books: RegionIntervals, now: Interval) -> None:

@@ -1,4 +1,4 @@
-"""The hub's account of each interval in which not all regions were coupled.
+"""The hub's account of each interval in which not all regions were coupled, or one had a gap in its readings.
 
 With each bill, a region ships the change of its sum. The hub matches the interval anew, and ships each region the
 change of its result. Only changes travel, so nothing is paid twice, even after the hub has forgotten an interval.
@@ -9,18 +9,18 @@ suspension/<interval>   Account; kept for `late_limit_s`
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from coordinator.interval.chain.hub_books import Ended, HubIntervals
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.suspension.debts import collect_debts, replace_debts
-from coordinator.interval.chain.suspension.matching import Match, Stake, carried_over, matched
+from coordinator.interval.chain.suspension.matching import Stake, Stakes, is_complete, matched
 from coordinator.interval.statements.decisions import Agreed
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.formats.codec import Height, Record
+from coordinator.ledger.formats.codec import INT64_MAX, Height, Record
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
@@ -50,7 +50,7 @@ def add_transfers(books: HubIntervals, interval: Interval, agreed: Agreed, coupl
         replace(stake, was_coupled=number in coupled, prepaid=stake.prepaid + agreed.regions[number].amount)
         for number, stake in enumerate(account.stakes)
     ]
-    _update(books, interval, account, stakes)
+    _update(books, {interval: stakes})
 
 
 def on_metered_exchange(context: Context, payload: bytes) -> None:
@@ -60,26 +60,32 @@ def on_metered_exchange(context: Context, payload: bytes) -> None:
     if account := find_account(books, due.interval):
         pairs = zip(account.stakes, due.amounts, strict=True)
         stakes = [replace(stake, prepaid=stake.prepaid + amount) for stake, amount in pairs]
-        _update(books, due.interval, account, stakes)
+        _update(books, {due.interval: stakes})
 
 
 def add_billed(books: HubIntervals, number: int, batch: Batch) -> None:
     """Add the bills and corrections in a region's accepted batch."""
     _forget_old(books)
+    changed: dict[Interval, list[Stake]] = {}
     for shipment in batch.shipments:
-        if shipment.cargo is Cargo.BILLED:
-            account = _account(books, shipment.interval)
-            stakes = list(account.stakes)
-            stakes[number] = replace(stakes[number], stated=(stakes[number].stated or 0) + shipment.amount)
-            _update(books, shipment.interval, account, stakes)
+        if shipment.cargo.is_of_bill:
+            stakes = changed.setdefault(shipment.interval, list(_account(books, shipment.interval).stakes))
+            stakes[number] = _with_shipment(stakes[number], shipment)
+    _update(books, changed)
+
+
+def _with_shipment(stake: Stake, shipment: Shipment) -> Stake:
+    if shipment.cargo is Cargo.EXPORTED:
+        return replace(stake, exported_wh=stake.exported_wh + shipment.amount)
+    if shipment.cargo is Cargo.SHIFTED:
+        return replace(stake, shifted=stake.shifted + shipment.amount)
+    return replace(stake, stated=(stake.stated or 0) + shipment.amount)
 
 
 def on_interval_end(context: Context, payload: bytes) -> None:
-    """Delete old accounts, match across intervals, and collect the debts."""
+    """Delete old accounts, and collect the debts."""
     books = HubIntervals(context)
     _forget_old(books)
-    for spell in _spells(books):
-        _carry_over(books, spell)
     collect_debts(books, Ended.decode(payload).interval)
 
 
@@ -88,31 +94,6 @@ def all_accounts(books: HubIntervals) -> dict[Interval, Account]:
     return {
         Interval.of_key(key[len(_ACCOUNT) :]): Account.decode(value) for key, value in books.records.items(_ACCOUNT)
     }
-
-
-def _spells(books: HubIntervals) -> list[dict[Interval, Account]]:
-    """Return the accounts in groups of consecutive intervals."""
-    by_next: dict[Interval, dict[Interval, Account]] = {}
-    for interval, account in all_accounts(books).items():
-        spell = by_next.pop(interval, {})
-        spell[interval] = account
-        by_next[replace(interval, start_s=interval.end_s)] = spell
-    return [*by_next.values()]
-
-
-def _carry_over(books: HubIntervals, spell: dict[Interval, Account]) -> None:
-    before = [account.stakes for account in spell.values()]
-    if sum(_carried_sums(before)):
-        return  # A deleted account had a part of what was carried, so that is final.
-    after = carried_over(before)
-    for (interval, account), stakes in zip(spell.items(), after, strict=True):
-        if stakes != account.stakes:
-            _update(books, interval, account, stakes)
-    replace_debts(books, _carried_sums(before), _carried_sums(after))
-
-
-def _carried_sums(spell: Sequence[tuple[Stake, ...]]) -> list[int]:
-    return [sum(stake.carried for stake in of_region) for of_region in zip(*spell, strict=True)]
 
 
 def _forget_old(books: HubIntervals) -> None:
@@ -130,21 +111,46 @@ def _account(books: HubIntervals, interval: Interval) -> Account:
     return stored or Account(books.now.time_ms // 1000, (Stake(),) * len(books.parameters.regions))
 
 
-def _update(books: HubIntervals, interval: Interval, account: Account, stakes: Sequence[Stake]) -> None:
-    books.records.put(_ACCOUNT + interval.encode(), replace(account, stakes=tuple(stakes)).encode())
-    before = matched(account.stakes)
-    after = matched(tuple(stakes))
-    replace_debts(books, [match.received for match in before], [match.received for match in after])
+def _update(books: HubIntervals, changed: Mapping[Interval, Sequence[Stake]]) -> None:
+    """Store the new stakes of some intervals, and match their spells anew."""
+    pending = {interval: tuple(stakes) for interval, stakes in changed.items()}
+    while pending:
+        spell = _spell(books, min(pending), pending)
+        before = [pending.pop(interval, account.stakes) for interval, account in spell.items()]
+        # The sums of a group also have its trade with other groups, so their difference says nothing about prices.
+        after = matched(before, adjusts=books.tree is None)
+        replace_debts(books, _received_by_region(before), _received_by_region(after))
+        for (interval, account), stakes in zip(spell.items(), after, strict=True):
+            if interval in changed or stakes != account.stakes:
+                books.records.put(_ACCOUNT + interval.encode(), replace(account, stakes=stakes).encode())
+                _ship_results(books, interval, account.stakes, stakes)
+
+
+def _spell(books: HubIntervals, interval: Interval, pending: Mapping[Interval, Stakes]) -> dict[Interval, Account]:
+    """Return the consecutive accounts that a change of one interval can affect, in order of time."""
+    spell = {interval: _account(books, interval)}
+    stakes = pending[interval]
+    if sum(stake.received for stake in stakes) or is_complete(stakes):
+        for step_s in (-interval.duration_s, interval.duration_s):
+            for start_s in range(interval.start_s + step_s, -1 if step_s < 0 else INT64_MAX, step_s):
+                neighbour = replace(interval, start_s=start_s)
+                account = _account(books, neighbour) if neighbour in pending else find_account(books, neighbour)
+                if account is None:
+                    break
+                spell[neighbour] = account
+    return dict(sorted(spell.items()))
+
+
+def _received_by_region(spell: Iterable[Stakes]) -> list[int]:
+    return [sum(stake.received for stake in of_region) for of_region in zip(*spell, strict=True)]
+
+
+def _ship_results(books: HubIntervals, interval: Interval, before: Stakes, after: Stakes) -> None:
     for number, region in enumerate(books.parameters.regions):
         changes = {
-            Cargo.AWARD: _award(stakes[number], after[number]) - _award(account.stakes[number], before[number]),
-            Cargo.SURCHARGE: after[number].surcharge - before[number].surcharge,
+            Cargo.AWARD: after[number].award - before[number].award,
+            Cargo.ADJUSTMENT: after[number].adjustment - before[number].adjustment,
         }
         for cargo, amount in changes.items():
             if amount:
                 channel(books, number).send(Shipment.of_suspension(cargo, region, amount, interval))
-
-
-def _award(stake: Stake, match: Match) -> int:
-    """Return the part of a region's stated sum that is settled."""
-    return 0 if stake.stated is None else stake.prepaid + stake.carried + match.share

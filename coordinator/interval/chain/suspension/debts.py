@@ -47,9 +47,12 @@ def unpaid_micro(books: HubIntervals, number: int) -> int:
 
 
 def replace_debts(books: HubIntervals, before: Sequence[int], after: Sequence[int]) -> None:
-    """Replace the debts of an interval. Both lists have the sum that each region receives, and add up to zero."""
-    changes = _in_pairs(after)
-    changes.subtract(_in_pairs(before))
+    """Replace the debts of a spell. Both lists have the sum that each region receives, and the same total."""
+    if sum(before):  # The other side of these sums is in forgotten intervals.
+        changes = _in_pairs([new - old for old, new in zip(before, after, strict=True)])
+    else:
+        changes = _in_pairs(after)
+        changes.subtract(_in_pairs(before))
     for (debtor, creditor), amount in changes.items():
         _add(books, debtor, creditor, amount)
 

@@ -1,7 +1,9 @@
-"""Matches the regions that have paid for exports in an interval with those that have billed imports.
+"""Matches the regions that have paid for exports with those that have billed imports.
 
-Nobody else can check a region's sum at once. So no region gets more than it claims, and none pays more than twice what
-it admits. All amounts are in micro-units.
+A gap in a meter's readings is spread evenly, so exporter and importer may bill the same energy at different times.
+Consecutive intervals are therefore matched together. The remaining difference comes from prices, and adjusts the bills.
+
+Nobody else can check a region's sum at once. So none pays more than twice what it admits. Amounts are in micro-units.
 """
 
 from __future__ import annotations
@@ -15,72 +17,111 @@ from coordinator.ledger.formats.codec import Int128, Record
 
 @dataclass(frozen=True, slots=True)
 class Stake(Record):
-    """A region in one interval. By its bills, it should receive `stated`, which is None before the first bill.
-
-    It has received `prepaid` from the coupling and for metered exchange, and `carried` from other intervals.
-    """
+    """A region in one interval."""
 
     was_coupled: bool = False
     prepaid: Int128 = 0
+    """The sum that it has received from the coupling and for metered exchange."""
     stated: Int128 | None = None
-    carried: Int128 = 0
+    """The sum that it should receive by its bills, or None before it has stated one."""
+    exported_wh: Int128 = 0
+    shifted: Int128 = 0
+    """The sum that it lacks in a fully coupled interval with a gap in its readings."""
+    received: Int128 = 0
+    """The sum that it gets from the matching."""
+    adjustment: Int128 = 0
+    """The sum that its owners get beyond their bills."""
 
     @property
     def claim(self) -> int:
-        """The sum that the region still lacks. It is negative if the region has too much."""
-        return 0 if self.stated is None else self.stated - self.prepaid - self.carried
-
-
-@dataclass(frozen=True, slots=True)
-class Match:
-    """A region receives `share` of its claim, and pays `surcharge` beyond the debt that it admits."""
-
-    share: int
-    surcharge: int
+        """The sum that the region lacks before the matching. It is negative if the region has too much."""
+        return self.shifted + (0 if self.stated is None else self.stated - self.prepaid)
 
     @property
-    def received(self) -> int:
-        return self.share - self.surcharge
+    def award(self) -> int:
+        """The part of the region's sum that is settled."""
+        return self.received - self.adjustment + (0 if self.stated is None else self.prepaid)
 
 
-def matched(stakes: tuple[Stake, ...]) -> list[Match]:
-    """Return the result of each region. The sums that they receive add up to zero.
+Stakes = tuple[Stake, ...]
 
-    If the energy cost its exporters more than its importers have billed, the uncoupled importers pay the difference.
-    This waits until all uncoupled regions have stated their sums, so that none pays for another's imports.
+
+def is_complete(stakes: Stakes) -> bool:
+    """Return whether all uncoupled regions have stated their sums, so that none would pay for another's imports."""
+    return _is_only_gap(stakes) or all(stake.was_coupled or stake.stated is not None for stake in stakes)
+
+
+def matched(spell: Sequence[Stakes], *, adjusts: bool = True) -> list[Stakes]:
+    """Return the stakes of consecutive intervals with new results. The total that they receive stays the same.
+
+    This total is zero, unless the hub has forgotten the first intervals.
     """
-    claims = [max(0, stake.claim) for stake in stakes]
-    debts = [max(0, -stake.claim) for stake in stakes]
-    uncoupled_debts = [0 if stake.was_coupled else debt for stake, debt in zip(stakes, debts, strict=True)]
-    undisputed = min(sum(claims), sum(debts))
-    surcharges = min(sum(claims) - undisputed, sum(uncoupled_debts)) if _is_complete(stakes) else 0
-    shares = zip(
-        shares_micro(undisputed + surcharges, claims),
-        shares_micro(undisputed, debts),
-        shares_micro(surcharges, uncoupled_debts),
-        strict=True,
-    )
-    return [Match(credit - debit, surcharge) for credit, debit, surcharge in shares]
+    results = [tuple(replace(stake, received=stake.claim, adjustment=0) for stake in stakes) for stakes in spell]
+    complete = [place for place, stakes in enumerate(spell) if is_complete(stakes)]
+    for place in {*range(len(spell))} - {*complete}:
+        results[place] = _left_open(results[place], _received(results[place]))
+    shortfall = sum(map(_received, results)) - sum(map(_received, spell))
+    # A region with a gap is the first to bear a shortfall, and the last to get a surplus.
+    complete.sort(key=lambda place: _is_only_gap(spell[place]) != (shortfall > 0))
+    for remedy in (_adjusted, _left_open) if adjusts else (_left_open,):
+        for place in complete:
+            excess = _received(results[place])
+            if excess * shortfall > 0:
+                results[place] = remedy(results[place], min(excess, shortfall, key=abs))
+                shortfall -= excess - _received(results[place])
+    if shortfall:
+        # A correction has withdrawn a sum that was matched with a forgotten interval. That payment is final.
+        weights = [abs(stake.received) for stakes in spell for stake in stakes]
+        cuts = iter(_shares(shortfall, weights))
+        return [tuple(replace(stake, received=stake.received - next(cuts)) for stake in stakes) for stakes in results]
+    return results
 
 
-def carried_over(spell: Sequence[tuple[Stake, ...]]) -> list[tuple[Stake, ...]]:
-    """Return the stakes of consecutive intervals, after the spare debts of some have paid the spare claims of others.
-
-    A gap in a meter's readings is spread evenly, so exporter and importer may bill the same energy at different times.
-    """
-    plain = [tuple(replace(stake, carried=0) for stake in stakes) for stakes in spell]
-    excesses = [sum(stake.claim for stake in stakes) if _is_complete(stakes) else 0 for stakes in plain]
-    total = min(sum(max(0, excess) for excess in excesses), sum(max(0, -excess) for excess in excesses))
-    left = {1: total, -1: total}
-    carried = []
-    for stakes, excess in zip(plain, excesses, strict=True):
-        sign = 1 if excess > 0 else -1
-        amount = min(abs(excess), left[sign])
-        left[sign] -= amount
-        shares = shares_micro(amount, [max(0, sign * stake.claim) for stake in stakes])
-        carried.append(tuple(replace(stake, carried=sign * share) for stake, share in zip(stakes, shares, strict=True)))
-    return carried
+def _adjusted(stakes: Stakes, shortfall: int) -> Stakes:
+    """Let owners bear a shortfall as far as they are liable, or give them a surplus (negative)."""
+    if shortfall < 0 and any(stake.exported_wh > 0 for stake in stakes):
+        cuts = _shares(shortfall, _underpaid_exports(stakes, -shortfall))
+    else:
+        had_market = any(stake.was_coupled for stake in stakes)
+        limits = [_adjustment_limit(stake, _sign(shortfall), had_market) for stake in stakes]
+        cuts = _shares(_sign(shortfall) * min(abs(shortfall), sum(limits)), limits)
+    pairs = zip(stakes, cuts, strict=True)
+    return tuple(replace(stake, received=stake.received - cut, adjustment=-cut) for stake, cut in pairs)
 
 
-def _is_complete(stakes: tuple[Stake, ...]) -> bool:
-    return all(stake.was_coupled or stake.stated is not None for stake in stakes)
+def _underpaid_exports(stakes: Stakes, surplus: int) -> list[int]:
+    """Return weights in proportion to the sum that each exporter lacks to the mean price of all exports."""
+    exports = [(stake.exported_wh, stake.stated or 0) if stake.exported_wh > 0 else (0, 0) for stake in stakes]
+    total_wh = sum(energy_wh for energy_wh, _ in exports)
+    worth = surplus + sum(stated for _, stated in exports)
+    return [max(0, energy_wh * worth - stated * total_wh) for energy_wh, stated in exports]
+
+
+def _adjustment_limit(stake: Stake, sign: int, had_market: bool) -> int:
+    """Return the most that a region bears of a shortfall (sign 1), or keeps of a surplus (sign -1)."""
+    if stake.was_coupled or stake.stated is None:
+        return max(0, sign * stake.shifted)
+    surcharge = -stake.stated if sign > 0 else 0
+    return max(0, surcharge, sign * stake.claim if had_market else 0)
+
+
+def _left_open(stakes: Stakes, shortfall: int) -> Stakes:
+    """Leave a part of the claims unpaid, or for a negative shortfall a part of the debts."""
+    cuts = _shares(shortfall, [max(0, _sign(shortfall) * stake.received) for stake in stakes])
+    return tuple(replace(stake, received=stake.received - cut) for stake, cut in zip(stakes, cuts, strict=True))
+
+
+def _is_only_gap(stakes: Stakes) -> bool:
+    return all(stake.stated is None for stake in stakes)
+
+
+def _received(stakes: Stakes) -> int:
+    return sum(stake.received for stake in stakes)
+
+
+def _sign(amount: int) -> int:
+    return 1 if amount > 0 else -1
+
+
+def _shares(amount: int, weights: Sequence[int]) -> list[int]:
+    return [_sign(amount) * share for share in shares_micro(abs(amount), weights)]

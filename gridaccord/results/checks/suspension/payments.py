@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from fractions import Fraction
-from itertools import accumulate, zip_longest
 
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.suspension import open_micro
 from coordinator.interval.chain.suspension.matching import Stake
-from coordinator.interval.statements.shipments import Cargo
+from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from gridaccord.results.checks.bill_rules import PRICES_PER_MICRO
@@ -21,6 +21,7 @@ from gridaccord.results.hub_history import HubHistory, Purpose
 from gridaccord.results.region_history import RegionHistory
 
 _ROUNDING_MICRO = 2
+_Totals = Counter[tuple[Cargo, Interval]]
 
 
 class SuspensionPayments:
@@ -43,16 +44,20 @@ class SuspensionPayments:
         books = RegionIntervals.of(region.view)
         arrived = [shipment for sender, shipment in hub.shipments.sent if sender == region.name]
         count = books.shipments.counts.sent
-        if any(shipment.cargo is Cargo.BILLED for shipment in arrived[count:]):
+        if any(shipment.cargo.is_of_bill for shipment in arrived[count:]):
             self.unchecked.append(
                 f"sums of suspended intervals that the hub has from {region.name}, but its ledger lacks"
             )
         shipped = (*arrived[:count], *books.shipments.queued(len(arrived)))
-        stated = [(shipment.interval, shipment.amount) for shipment in shipped if shipment.cargo is Cargo.BILLED]
         if books.ties.owners() and not region.snapshot_height:
-            for (interval, amount), due in zip_longest(stated, _billed(region), fillvalue=(None, 0)):
-                problem = f"it has stated {amount} micro-units, but its bill gives {due[1]}"
-                self.check.add_condition((interval, amount) == due, interval or due[0], region.name, "sum", problem)
+            stated = _totals(shipment for shipment in shipped if shipment.cargo.is_of_bill)
+            billed = _billed(region)
+            for key in sorted(stated.keys() | billed.keys()):
+                cargo, interval = key
+                problem = f"it has stated {stated[key]}, but its bill gives {billed[key]}"
+                element = "export in Wh" if cargo is Cargo.EXPORTED else "sum in micro-units"
+                self.check.add_condition(stated[key] == billed[key], interval, region.name, element, problem)
+            self._owners(region)
         forwarded = Counter(hub.shipments.forwarded.get(region.name, ()))
         for shipment, times in Counter(region.delivered).items():
             if shipment.cargo.is_of_suspension:
@@ -64,42 +69,46 @@ class SuspensionPayments:
             amount_text = f"{abs(open_sum):,.2f} {region.parameters.asset}"
             self.unchecked.append(f"{amount_text} that {region.name} {state} for suspended intervals{reason}")
 
+    def _owners(self, region: RegionHistory) -> None:
+        """Check that each adjustment has reached the owners, by the energy of the latest bills."""
+        books = RegionIntervals.of(region.view)
+        delivered = _totals(shipment for shipment in region.delivered if shipment.cargo is Cargo.ADJUSTMENT)
+        for interval in sorted({*charged_intervals(books, Reason.ADJUSTMENT), *(at for _, at in delivered)}):
+            positions = books.positions(interval).values()
+            is_gap = region.schedules[interval].schedule.suspension is None
+            exported_wh = 0 if is_gap else sum(position.metered_wh for position in positions)
+            energies_wh = Counter[str]()
+            for position in positions:
+                energies_wh[position.owner] += abs(position.metered_wh) * (position.metered_wh * exported_wh >= 0)
+            paid = Counter({owner: line.amount for owner, line in charges(books, Reason.ADJUSTMENT, interval).items()})
+            for owner in sorted({*energies_wh, *paid}) if energies_wh.total() else ():
+                due = Fraction(delivered[Cargo.ADJUSTMENT, interval] * energies_wh[owner], energies_wh.total())
+                self.check.add_deviation(int(abs(paid[owner] - due)), interval, region.name, f"adjustment of {owner}")
+
     def _hub(self, hub: HubHistory) -> None:
-        sums: defaultdict[tuple[Cargo, Interval], dict[str, int]] = defaultdict(Counter)
-        billed = [(sender, shipment) for sender, shipment in hub.shipments.sent if shipment.cargo is Cargo.BILLED]
-        answers = [(name, shipment) for name, queue in hub.shipments.forwarded.items() for shipment in queue]
-        for name, shipment in (*billed, *answers):
-            sums[shipment.cargo, shipment.interval][name] += shipment.amount
-        history: defaultdict[tuple[Interval, str], list[int]] = defaultdict(list)
-        for name, shipment in billed:
-            history[shipment.interval, name].append(shipment.amount)
+        names = hub.parameters.regions
+        sums = {name: _totals(hub.shipments.forwarded.get(name, ())) for name in names}
+        for sender, shipment in hub.shipments.sent:
+            if shipment.cargo.is_of_bill:
+                sums[sender][shipment.cargo, shipment.interval] += shipment.amount
         received = Counter[str]()
-        forgotten = 0
-        for interval, in_order in hub.suspensions.stakes.items():
-            stakes = dict(zip(hub.parameters.regions, in_order, strict=False))
-            stated = {name: stake.stated for name, stake in stakes.items() if stake.stated is not None}
-            if stated != dict(sums[Cargo.BILLED, interval]):
+        billed = {shipment.interval for _, shipment in hub.shipments.sent if shipment.cargo.is_of_bill}
+        forgotten = len(billed - hub.suspensions.stakes.keys())
+        for interval, stored in hub.suspensions.stakes.items():
+            has_coupling = any(stake.was_coupled or stake.prepaid for stake in stored)
+            prepaid = _prepaid(hub, interval) if has_coupling else Counter[str]()
+            stakes = {
+                name: _shipped_stake(sums[name], interval, stake.was_coupled, prepaid[name])
+                for name, stake in zip(names, stored, strict=True)
+            }
+            if any(
+                (shipped.stated, shipped.shifted) != (stake.stated, stake.shifted)
+                for shipped, stake in zip(stakes.values(), stored, strict=True)
+            ):
                 forgotten += 1
                 continue
-            prepaid = (
-                _prepaid(hub, interval)
-                if any(stake.was_coupled or stake.prepaid for stake in in_order)
-                else Counter[str]()
-            )
-            transfers = hub.transfers.get(interval, {})
-            lacking = {name: stated[name] - prepaid[name] - stakes[name].carried for name in stated}
-            for name, share in _received(lacking, stakes).items():
-                self._carried(
-                    interval,
-                    name,
-                    stakes[name].carried,
-                    (prepaid[name], transfers.get(name, 0)),
-                    history[interval, name],
-                )
-                due = share + stakes[name].carried
-                amount = sums[Cargo.AWARD, interval][name] - sums[Cargo.SURCHARGE, interval][name] - prepaid[name]
-                self.check.add_deviation(float(abs(amount - due)), interval, name, "award", _ROUNDING_MICRO)
-                received[name] += amount
+            self._results(interval, stakes)
+            received.update({name: stake.received for name, stake in stakes.items()})
         if forgotten:
             self.unchecked.append(
                 f"payments for suspensions, because sums came after the hub's deadline ({forgotten:,})"
@@ -112,35 +121,61 @@ class SuspensionPayments:
             paid = sum(leg.amount for leg in legs if leg.account == collateral_account(name))
             self.check.add_deviation(abs(paid + unpaid - received[name]), None, name, "nettings and debts")
 
-    def _carried(
-        self, interval: Interval, region: str, carried: int, prepaid: tuple[int, int], changes: list[int]
-    ) -> None:
-        """Check that other intervals settle only a part of a claim or debt.
+    def _results(self, interval: Interval, by_name: Mapping[str, Stake]) -> None:
+        """Check how an interval's difference is borne, as far as the other intervals have not made up for it."""
+        stakes = [*by_name.values()]
+        excess = sum(stake.claim for stake in stakes)
+        has_sums = any(stake.stated is not None for stake in stakes)
+        waits = has_sums and any(stake.stated is None and not stake.was_coupled for stake in stakes)
+        carried = 0 if waits else sorted((0, sum(stake.received for stake in stakes), excess))[1]
+        shortfall = excess - carried
+        adjustments = _adjustments(stakes, 0 if waits or self._record.hub.parts else shortfall)
+        lacking = [stake.claim + adjustment for stake, adjustment in zip(stakes, adjustments, strict=True)]
+        unpaid = _divided(shortfall + sum(adjustments), [amount * shortfall for amount in lacking])
+        for place, (name, stake) in enumerate(by_name.items()):
+            misses = {
+                "adjustment": stake.adjustment - adjustments[place],
+                "award": stake.received - lacking[place] + unpaid[place],
+            }
+            for element, miss in misses.items():
+                self.check.add_deviation(float(abs(miss)), interval, name, element, _ROUNDING_MICRO)
 
-        The hub carries sums over when an interval ends, which may be before the last bill or the metered exchange.
-        """
-        claims = [0, *(stated - amount for stated in accumulate(changes) for amount in prepaid)]
-        beyond = max(0, carried - max(claims), min(claims) - carried)
-        self.check.add_deviation(beyond, interval, region, "sum from other intervals")
+
+def _totals(shipments: Iterable[Shipment]) -> _Totals:
+    totals = _Totals()
+    for shipment in shipments:
+        totals[shipment.cargo, shipment.interval] += shipment.amount
+    return totals
 
 
-def _billed(region: RegionHistory) -> Iterator[tuple[Interval, int]]:
-    """Yield the change that each bill makes to the sum that the region should receive for its interval."""
+def _billed(region: RegionHistory) -> _Totals:
+    """Return the sums that a region must state by its latest bills."""
     metered_wh: defaultdict[Interval, dict[str, int]] = defaultdict(dict)
-    stated: dict[Interval, int] = {}
     for bill in region.bills:
-        interval = bill.interval
+        if region.schedules[bill.interval].schedule.suspension is not None or bill.interval in region.gaps:
+            metered_wh[bill.interval].update((row.resource, row.energy_wh) for row in bill.rows)
+    totals = _Totals()
+    for interval, energies_wh in metered_wh.items():
         signed = region.schedules[interval]
+        covered_h = Fraction(interval.duration_s if signed.suspension is None else 0, 3600)
+        rows = (row for row in signed.schedule.rows if row.resource in energies_wh)
+        exact = sum((energies_wh[row.resource] - row.power_w * covered_h) * row.price for row in rows)
+        worth = round(Fraction(exact, 10**6 * PRICES_PER_MICRO))
         if signed.schedule.suspension is None:
-            continue
-        metered_wh[interval].update((row.resource, row.energy_wh) for row in bill.rows)
-        covered_h = Fraction(0 if signed.is_alone else interval.duration_s, 3600)
-        rows = (row for row in signed.schedule.rows if row.resource in metered_wh[interval])
-        worth = sum((metered_wh[interval][row.resource] - row.power_w * covered_h) * row.price for row in rows)
-        total = signed.schedule.transfer + round(Fraction(worth, 10**6 * PRICES_PER_MICRO))
-        if total != stated.get(interval):
-            yield interval, total - stated.get(interval, 0)
-        stated[interval] = total
+            totals[Cargo.SHIFTED, interval] = worth - region.exchanged_micro.get(interval, 0)
+        else:
+            totals[Cargo.BILLED, interval] = worth + signed.schedule.transfer
+            totals[Cargo.EXPORTED, interval] = sum(energies_wh.values())
+    return totals
+
+
+def _shipped_stake(sums: _Totals, interval: Interval, was_coupled: bool, prepaid: int) -> Stake:
+    """Return a region's stake as its shipments to and from the hub give it."""
+    stated = sums.get((Cargo.BILLED, interval))
+    adjustment = sums[Cargo.ADJUSTMENT, interval]
+    received = sums[Cargo.AWARD, interval] + adjustment - (0 if stated is None else prepaid)
+    exported_wh = sums[Cargo.EXPORTED, interval]
+    return Stake(was_coupled, prepaid, stated, exported_wh, sums[Cargo.SHIFTED, interval], received, adjustment)
 
 
 def _prepaid(hub: HubHistory, interval: Interval) -> Counter[str]:
@@ -152,18 +187,26 @@ def _prepaid(hub: HubHistory, interval: Interval) -> Counter[str]:
     return prepaid
 
 
-def _received(lacking: Mapping[str, int], stakes: Mapping[str, Stake]) -> dict[str, Fraction]:
-    """Return the sum that each region receives, given what each lacks. Regions that have stated nothing are missing."""
-    uncoupled = {name for name, stake in stakes.items() if not stake.was_coupled}
-    claims = sum(amount for amount in lacking.values() if amount > 0)
-    debts = -sum(amount for amount in lacking.values() if amount < 0)
-    liable = -sum(min(0, lacking[name]) for name in uncoupled) if uncoupled <= lacking.keys() else 0
-    moved = min(claims, debts + liable)
-    received = {}
-    for name, amount in lacking.items():
-        if amount >= 0:
-            received[name] = Fraction(amount * moved, claims or 1)
-        else:
-            surcharge = Fraction(max(0, moved - debts), liable or 1) if name in uncoupled else 0
-            received[name] = amount * (Fraction(min(moved, debts), debts) + surcharge)
-    return received
+def _adjustments(stakes: Sequence[Stake], shortfall: int) -> list[Fraction]:
+    """Return the sum that the owners of each region get, if the claims exceed the debts by `shortfall`."""
+    exporters = [stake for stake in stakes if stake.exported_wh > 0]
+    if shortfall < 0 and exporters:
+        worth = sum(stake.stated or 0 for stake in exporters) - shortfall
+        price = Fraction(worth, sum(stake.exported_wh for stake in exporters))
+        lacking = [stake.exported_wh * price - (stake.stated or 0) if stake in exporters else 0 for stake in stakes]
+        return _divided(-shortfall, lacking)
+    sign = 1 if shortfall > 0 else -1
+    had_market = any(stake.was_coupled for stake in stakes)
+    limits = []
+    for stake in stakes:
+        is_suspended = stake.stated is not None and not stake.was_coupled
+        rest = stake.claim * had_market if is_suspended else stake.shifted
+        imports = -(stake.stated or 0) if is_suspended and shortfall > 0 else 0
+        limits.append(max(0, sign * rest, imports))
+    return _divided(-sign * min(abs(shortfall), sum(limits)), limits)
+
+
+def _divided(amount: Fraction | int, weights: Sequence[Fraction | int]) -> list[Fraction]:
+    """Divide an amount in proportion to the positive weights."""
+    total = sum(weight for weight in weights if weight > 0)
+    return [Fraction(amount * weight, total) if weight > 0 else Fraction() for weight in weights]

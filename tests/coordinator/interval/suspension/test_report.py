@@ -14,6 +14,7 @@ from coordinator.escrow.ledger.handlers import RegionChange
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.market.offers import MICRO
+from gridaccord.results.collect import table_rows
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal, takes
 
 pytestmark = pytest.mark.slow
@@ -24,7 +25,8 @@ _FORGERIES: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "no suspension price": ("party.region_duty.can_suspend", lambda _: False),
     "other limits": ("party.region_party.boundary_exports", lambda ends: (replace(ends[0], lowest_w=-1),)),
     "but its bill gives": ("chain.region.suspension.divide_half_even", lambda amount: amount // 2),
-    "award: off by": ("chain.suspension.matching.shares_micro", lambda shares: [part // 2 for part in shares]),
+    "award: off by": ("chain.suspension.matching._adjustment_limit", lambda limit: limit // 100),
+    "adjustment of": ("chain.region.charges.shares_micro", lambda shares: [part // 2 for part in shares]),
     "nettings and debts": ("chain.suspension.debts._in_pairs", lambda pairs: pairs + pairs),
 }
 
@@ -38,14 +40,23 @@ def test_a_forgery_is_caught(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fi
     valley = Valley(tmp_path)
     valley.trade(0)
     valley.trade(1, cut_off=["town"], engine=sells(100, 200))
-    valley.bill(1, hydro=300, engine=100, square=-400)
+    valley.bill(1, hydro=320, engine=100, square=-400)
     valley.settle(2)
     assert [failure for failure in valley.failures() if failure.startswith("suspension_") and finding in failure]
 
 
-def test_a_region_cannot_send_another_a_surcharge(tmp_path: Path) -> None:
+def test_tables_show_the_payment_under_a_reason_of_earlier_releases(tmp_path: Path) -> None:
     valley = Valley(tmp_path)
-    batch = Batch(0, 0, (Shipment.of_suspension(Cargo.SURCHARGE, "town", MICRO, hour(0)),))
+    valley.trade(0, cut_off=["town"])
+    valley.bill(0, hydro=400, square=-400)
+    valley.settle(1)
+    cells = {cell for row in table_rows(valley.record())["settlements"] for cell in row}
+    assert {cell for cell in cells if str(cell).endswith("_leg")} == {"shipments_leg", "repayment_leg"}
+
+
+def test_a_region_cannot_send_another_an_adjustment(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    batch = Batch(0, 0, (Shipment.of_suspension(Cargo.ADJUSTMENT, "town", MICRO, hour(0)),))
     assert valley.net.hub.block(valley.chain("upland").statement(batch.topic, batch.encode(), valley.net.hub)) == [""]
     assert channel(valley.hub, valley.names.index("town")).waiting == 0
 

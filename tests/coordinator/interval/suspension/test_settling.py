@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,8 @@ from tests.coordinator.interval.suspension.valley import Valley, hour, sells, si
 from tests.gridaccord.results.run_folders import TIE_METERS
 
 _AMOUNTS = st.integers(-(10**12), 10**12)
+_STAKES = st.builds(Stake, st.booleans(), _AMOUNTS, st.none() | _AMOUNTS, _AMOUNTS, st.just(0) | _AMOUNTS)
+_SPELLS = st.lists(st.tuples(_STAKES, _STAKES, _STAKES), min_size=1, max_size=3)
 
 
 @pytest.mark.parametrize("fallback", ["zero_exchange", pytest.param("held", marks=pytest.mark.slow)])
@@ -101,7 +104,7 @@ def test_silence_saves_nothing_until_the_price_has_doubled(tmp_path: Path, price
     valley.settle(2)
     assert valley.settle(3)["town"] == -20 - paid_eur
     valley.bill(0, square=-400)
-    assert valley.deficit_eur("town") == paid_eur - 20
+    assert (valley.adjustment_eur("town"), valley.deficit_eur("town")) == (20 - paid_eur, 0)
     assert valley.failures() == []
 
 
@@ -134,14 +137,57 @@ def test_energy_that_is_billed_at_another_time_is_paid_too(tmp_path: Path) -> No
     assert valley.failures() == []
 
 
-@given(st.lists(st.builds(Stake, st.booleans(), _AMOUNTS, st.none() | _AMOUNTS), min_size=2, max_size=6))
-def test_no_lie_makes_another_region_pay_more_than_twice_its_own_sum(stakes: list[Stake]) -> None:
-    matches = matched(tuple(stakes))
-    assert sum(match.received for match in matches) == 0
-    for stake, match in zip(stakes, matches, strict=True):
-        assert min(0, stake.claim * (1 if stake.was_coupled else 2)) <= match.received <= max(0, stake.claim)
+@pytest.mark.slow
+@pytest.mark.parametrize("price", [0, 5])
+def test_the_plant_gets_all_that_the_town_pays(tmp_path: Path, price: int) -> None:
+    valley = Valley(tmp_path, has_village=True)
+    valley.trade(0)
+    valley.trade(1, cut_off=["town"], hydro=sells(3000, price))
+    valley.bill(1, square=-400, hydro=500, green=-100)
+    valley.settle(2)
+    assert valley.paid_eur(1, "hydro") + valley.adjustment_eur("upland") == 20 + price / 10
+    assert (valley.settle(3)["town"], valley.adjustment_eur("town"), valley.open_eur) == (-40, 0, {})
+    assert valley.failures() == []
+
+
+@pytest.mark.slow
+def test_a_gap_that_reaches_into_a_coupled_hour_is_paid_once(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    valley.trade(0, 1)
+    valley.bill(0, hydro=400, square=-400)
+    valley.trade(2, cut_off=["town"])
+    valley.bill(1, hydro=400)
+    valley.bill(2, hydro=1200)
+    for number in (1, 2):
+        valley.bill(number, is_estimated=True, square=-800)
+    assert valley.settle(3) == {"upland": 100, "town": -100}
+    assert [valley.net.neutral(number) for number in range(2)] == [0, 0]
+    assert (valley.adjustment_eur("town"), valley.deficit_eur("town"), valley.open_eur) == (0, 0, {})
+    assert valley.failures() == []
+
+
+@given(_SPELLS)
+def test_no_lie_makes_another_region_pay_more_than_it_admits_plus_its_imports(spell: list[tuple[Stake, ...]]) -> None:
+    results = matched(spell)
+    assert matched(results) == results
+    assert sum(stake.received for stakes in results for stake in stakes) == 0
+    for stake in (stake for stakes in results for stake in stakes):
+        imports = 0 if stake.was_coupled else max(0, -(stake.stated or 0))
+        assert stake.received >= min(0, stake.claim) - max(imports, stake.shifted)
 
 
 def test_an_importer_does_not_pay_for_one_that_is_still_away() -> None:
-    matches = matched((Stake(stated=40), Stake(stated=-20), Stake()))
-    assert [match.received for match in matches] == [20, -20, 0]
+    (stakes,) = matched([(Stake(stated=40), Stake(stated=-20), Stake())])
+    assert [stake.received for stake in stakes] == [20, -20, 0]
+
+
+def test_a_surplus_brings_exporters_to_one_price() -> None:
+    (stakes,) = matched([(Stake(stated=10, exported_wh=2), Stake(stated=80, exported_wh=1), Stake(stated=-270))])
+    assert [(stake.received, stake.adjustment) for stake in stakes] == [(180, 170), (90, 10), (-270, 0)]
+
+
+def test_a_payment_for_a_forgotten_interval_is_final() -> None:
+    _, (plant, town) = matched([(Stake(stated=30), Stake(stated=0)), (Stake(stated=0), Stake(stated=-30))])
+    assert matched([(plant, town)]) == [(plant, town)]
+    (corrected,) = matched([(plant, replace(town, stated=-10))])
+    assert [stake.received for stake in corrected] == [0, -30]

@@ -32,9 +32,19 @@ def test_the_neighbour_exports_and_only_the_short_region_alerts(tmp_path: Path) 
     assert shortages(valley, "town") == []
 
 
-def test_the_alert_names_a_reservation_that_is_too_small_for_scarcity(tmp_path: Path) -> None:
-    valley = Valley(tmp_path, collateral=100 * MICRO)
+@pytest.mark.parametrize(("version", "exported_kw"), [(3, 0), (4, LINE_KW)])
+def test_free_collateral_keeps_a_short_importer_coupled(tmp_path: Path, version: int, exported_kw: int) -> None:
+    valley = Valley(tmp_path, collateral=100 * MICRO, version=version)
     valley.trade(0, square=takes(LINE_KW + 300))
-    assert valley.books("town").is_suspended(hour(0))
+    assert valley.schedule(0, "hydro")[0] == exported_kw
+    assert valley.failures() == []
+
+
+def test_a_short_importer_without_collateral_is_told_and_pays_the_plant(tmp_path: Path) -> None:
+    valley = Valley(tmp_path, collateral=100 * MICRO, limit=1000 * MICRO)
+    valley.trade(0, square=takes(LINE_KW + 300))
     (alert,) = shortages(valley, "town")
-    assert "`intervals.collateral`" in alert
+    assert "free collateral must cover" in alert
+    valley.bill(0, hydro=50, square=-50)
+    assert valley.paid_eur(0, "square") == -500
+    assert valley.paid_eur(0, "hydro") + valley.adjustment_eur("upland") == 500

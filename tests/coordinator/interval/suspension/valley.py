@@ -10,8 +10,9 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.suspension import open_micro
+from coordinator.interval.party.absence import fills_gap
 from coordinator.interval.statements.schedules import Bill, Curve, Metered
-from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.interval.statements.topics import FILLS_GAP, Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.state import Change
 from coordinator.market.fixed_point import PRICE_BITS
@@ -119,13 +120,15 @@ class Valley:
         for _ in range(_QUIET_BLOCKS):
             self.net.step()
 
-    def bill(self, number: int, **metered_kwh: int) -> None:
+    def bill(self, number: int, *, is_estimated: bool = False, **metered_kwh: int) -> None:
         """Make or correct an hour's bills in the regions of these resources."""
         for region in dict.fromkeys(REGION_OF[name] for name in metered_kwh):
             chain = self.chain(region)
             positions = self.books(region).positions(hour(number))
-            rows = tuple(Metered(name, 1000 * metered_kwh.get(name, 0)) for name in positions)
-            topic = Topic(hour(number), Step.METERED, 0, 1 + max(position.version for position in positions.values()))
+            rows = tuple(Metered(name, 1000 * metered_kwh.get(name, 0), is_estimated) for name in positions)
+            attempt = FILLS_GAP if fills_gap(self.hub, self.books(region), hour(number), rows) else 0
+            version = 1 + max(position.version for position in positions.values())
+            topic = Topic(hour(number), Step.METERED, attempt, version)
             assert chain.block(chain.statement(topic, Bill(chain.state.header.height, rows).encode())) == [""]
         self.wait()
 
@@ -152,9 +155,15 @@ class Valley:
 
     def deficit_eur(self, region: str) -> float:
         """Return the sum that a region's owners were charged for deficits."""
+        return -self._lines_eur(region, Reason.DEFICIT)
+
+    def adjustment_eur(self, region: str) -> float:
+        return self._lines_eur(region, Reason.ADJUSTMENT)
+
+    def _lines_eur(self, region: str, reason: Reason) -> float:
         books = self.books(region)
-        intervals = charged_intervals(books, Reason.DEFICIT)
-        return -sum(line.amount for at in intervals for line in charges(books, Reason.DEFICIT, at).values()) / MICRO
+        intervals = charged_intervals(books, reason)
+        return sum(line.amount for at in intervals for line in charges(books, reason, at).values()) / MICRO
 
     def record(self) -> RunRecord:
         return read_run(RunMaker(self.net, [], {}).write(self.folder / "run"))
