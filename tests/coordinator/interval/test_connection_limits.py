@@ -13,7 +13,19 @@ from coordinator.interval.connections.sharing import Claim, shared
 from coordinator.interval.statements.connection_limits import LimitRules
 from topology.ac.feeder_flow import FeederFlow
 from topology.ac.feeders import market_network
-from topology.grid import Branch, Bus, BusData, Grid, Ratings, ReactiveData, UnitData
+from topology.ac.power_flow import Dispatch, ac_flow
+from topology.grid import (
+    Branch,
+    Bus,
+    BusData,
+    Grid,
+    Ratings,
+    ReactiveCurve,
+    ReactiveData,
+    ReactiveRange,
+    TapChanger,
+    UnitData,
+)
 from topology.grid import Resource as Unit
 
 RULES = LimitRules(export_floor_w=0, import_floor_w=4200, base_load_per_mille=0, hold_s=120)
@@ -156,3 +168,26 @@ def test_sharing_keeps_every_bound_and_gives_nobody_more_than_it_wants():
         assert (slope @ given_w <= room.clip(0)).all()
         assert (given_w >= 0).all()
         assert (given_w <= wanted_w).all()
+
+
+@pytest.mark.parametrize(
+    ("controls", "gain"),
+    [
+        ({"taps": {"b0": TapChanger("1", 0.99, 1.01, 0.015, -4, 4)}}, 1.15),
+        ({"ranges": {"roof": ReactiveRange(-0.01, 0.01)}}, 1.05),
+        ({"curves": {"roof": ReactiveCurve("voltage", ((1.02, 0), (1.06, -0.02)))}}, 1.1),
+        ({"curves": {"roof": ReactiveCurve("power", ((0.04, 0), (0.05, -0.03)))}}, 0.99),
+    ],
+)
+def test_controls_widen_a_limit_as_far_as_every_use_below_it_is_safe(controls, gain):
+    plain = village([(0, 1, 0.5, 0.3, 900), (1, 2, 0.8, 0.3, 900)])
+    data = replace(plain.voltage, units=plain.voltage.units | {"roof": UnitData.fixed(0)}, **controls)
+    grid = replace(plain, resources=(*plain.resources, Unit("roof", "2", 0, 0.1)), voltage=data)
+    roof = {"unit-roof": Resource("2", "owner", "solar", 0, 100_000)}, {"unit-roof": Award(30_000, 30_000, -10_000)}
+    plain_w, export_w = (
+        connection_limits(market_network(variant).feeders, RULES, *roof).rows[0].export_w for variant in (plain, grid)
+    )
+    assert export_w > gain * plain_w
+    for power_mw in np.linspace(0.5, 1, 12) * export_w / 1e6:
+        dispatch = Dispatch({"0": -power_mw, "2": power_mw}, {}, {"roof": power_mw}, {"roof": -0.01})
+        assert abs(ac_flow(grid, data, dispatch).voltage_pu["2"]) <= 1.05
