@@ -89,7 +89,7 @@ def region_stage(
     check_possible(day.assets)
     if day.reserves:
         check_reserves(day.reserves, {*day.site_of, *bids_of(day)}, day.assets.count, rules)
-    day, known = _with_possible_ahead(day, rules), KnownGrid()
+    day, known = _with_possible_ahead(day, rules), KnownGrid({*day.site_of.values()})
     rehearsed = yield rehearsal(day, None)
     known.learn(rehearsed)
     if has_feeders := any(rehearsed[0].public.states_rows):
@@ -161,7 +161,7 @@ def _explore_feeders(
         for price in (rules.price_cap_micro_per_mwh, rules.price_floor_micro_per_mwh):
             for number, rehearsed in enumerate((yield extreme_rehearsal(day, stores, price // 2))):
                 if rehearsed.voltages is not None:
-                    limits.learn_extreme(number, rehearsed.voltages, len(rehearsed.loss_w))
+                    limits.learn_extreme(number, rehearsed.voltages, rehearsed.loss_w)
     limits.receive((yield limits.message(day.horizon)), day.horizon)
 
 

@@ -7,7 +7,7 @@ regions learn just how many rows there are. Its limit is a part of the region's 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Record, Uint32
 from coordinator.market.coupling.rows.table import MOST_STATED_ROWS
 from coordinator.market.voltages import Voltages
+from topology.ac.feeder_flow import ONE_PU
 from topology.ac.feeder_rows import SLOPE_BITS
 from topology.arrays import FloatArray
 
@@ -53,28 +54,39 @@ class Tangent(NamedTuple):
         return _TOLERANCE_W + _TOLERANCE_SHARE * float(np.abs(self.slopes) @ np.abs(injection_w))
 
 
-def _tangents(voltages: Voltages, bus_count: int) -> list[Tangent]:
+def _priced_tangents(voltages: Voltages, injection_w: FloatArray, planned_sites: Container[str]) -> list[Tangent]:
+    """Return the rows of a clearing. A load may have set the slope of a bus, but a plan moves units and stores."""
     tangents = []
-    for placed, row in voltages.rows:
-        slopes = np.zeros(bus_count)
-        slopes[placed.bus] = row.slopes[1:] / (1 << SLOPE_BITS)
-        tangents.append(Tangent((placed.feeder.name, row.bound), slopes, row.limit_w))
+    for placed in voltages.feeders:
+        assert placed.witness is not None, "a clearing states its voltages"
+        is_planned = [bus in planned_sites for bus in placed.feeder.bus_ids[1:]]
+        for row, active_slopes in zip(placed.rows, placed.witness.slopes[0] / ONE_PU, strict=True):
+            priced = row.slopes[1:] / (1 << SLOPE_BITS)
+            slopes = np.zeros(len(injection_w))
+            slopes[placed.bus] = np.where(is_planned, active_slopes[1:], priced)
+            slack_w = row.limit_w - priced @ injection_w[placed.bus]
+            tangents.append(Tangent((placed.feeder.name, row.bound), slopes, float(slopes @ injection_w + slack_w)))
     return tangents
+
+
+def _injection_w(voltages: Voltages, loss_w: FloatArray) -> FloatArray:
+    assert voltages.dispatch is not None, "a clearing knows its dispatch"
+    return voltages.dispatch.injection_w - loss_w
 
 
 class FeederLimits:
     """One region's tangents in each interval, and the numbers of all regions' rows."""
 
-    def __init__(self) -> None:
+    def __init__(self, planned_sites: Container[str]) -> None:
+        self._planned_sites = planned_sites
         self._tangents = defaultdict[int, list[Tangent]](list)
         self._has_changed = False
         self._news: dict[str, FeederNews] = {}
 
     def learn(self, number: int, voltages: Voltages, loss_w: FloatArray) -> None:
         """Take in the rehearsal of an interval. Drop the tangents that forbid its dispatch, and add missing ones."""
-        assert voltages.dispatch is not None, "a clearing knows its dispatch"
-        injection_w = voltages.dispatch.injection_w - loss_w
-        priced = _tangents(voltages, len(loss_w))
+        injection_w = _injection_w(voltages, loss_w)
+        priced = _priced_tangents(voltages, injection_w, self._planned_sites)
         true_w = {tangent.bound: tangent.excess_w(injection_w) for tangent in priced}
         kept = []
         exact = set()
@@ -88,10 +100,11 @@ class FeederLimits:
         self._has_changed |= bool(added) or len(kept) < len(self._tangents[number])
         self._tangents[number] = kept + added
 
-    def learn_extreme(self, number: int, voltages: Voltages, bus_count: int) -> None:
+    def learn_extreme(self, number: int, voltages: Voltages, loss_w: FloatArray) -> None:
         """Take in the further bounds that stores can reach in an interval."""
+        priced = _priced_tangents(voltages, _injection_w(voltages, loss_w), self._planned_sites)
         known = {tangent.bound for tangent in self._tangents[number]}
-        self._tangents[number] += (tangent for tangent in _tangents(voltages, bus_count) if tangent.bound not in known)
+        self._tangents[number] += (tangent for tangent in priced if tangent.bound not in known)
 
     def message(self, count: int) -> bytes:
         """Return the region's news about this many intervals."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -25,11 +25,11 @@ class KnownGrid:
     An interval with rows of `feeders` has a network of its own.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, planned_sites: Container[str] = ()) -> None:
         self._first: dict[object, Rehearsed] = {}
         self._limits: dict[object, _RowParts] = {}
         self._states: list[GridState] = []
-        self.feeders = FeederLimits()
+        self.feeders = FeederLimits(planned_sites)
         self._latest: Sequence[Rehearsed] = ()
 
     def learn(self, intervals: Sequence[Rehearsed]) -> None:

@@ -227,6 +227,9 @@ def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, keys):
     assert result.stored.iloc[-2].tolist() == pytest.approx([0.055] * 12, abs=3 * SLACK_MW)
     assert result.voltages.min().min() == pytest.approx(0.95, abs=0.001)
     assert result.totals["production_cost"] <= 42.98, "cars that charge at only 3 kW cost this much"
+    if "day_ahead" in keys:
+        is_dearer = result.day_ahead_prices["h12"] > result.day_ahead_prices["head"] + 1
+        assert result.voltages["h12"][is_dearer].max() < 0.951, "only a limit that binds has a price"
 
 
 def test_a_reservoir_keeps_its_water_for_peaks_that_daily_means_hide(monkeypatch):
