@@ -23,16 +23,16 @@ from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.day_grids import ComingGrids, DayGrids
 from coordinator.day_ahead.stand_ins import Expectation, StandIns, Trade, borders
+from coordinator.interval.party.changed_grid import with_feeders
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.ledger.formats.codec import Long, Record, Uint32
 from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.hub import Hub
-from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.errors import CertificateError, ProtocolError, RoundLimitError
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.regions import RegionGrid
+from topology.dc import Feeder
 
 Heard = Mapping[str, bytes]
 _Message = TypeVar("_Message", bound=Record)
@@ -114,7 +114,10 @@ def _attempt(
         knowledge = grids.joined({name: _decoded(ComingGrids, name, data) for name, data in heard.items()}, day.horizon)
     networks = _without_ties(knowledge, ties_out)
     lines = [borders(network, present) for network in networks]
-    stage = partial(_stage, present=present, is_plain=looking is None, prices_losses=prices_losses)
+    # All regions must count the same networks, so feeders that only this one knows to differ are kept apart.
+    unshared = [version.known for version in grids.versions] if grids else knowledge
+    feeders = [private.grid.network.feeders for private in unshared]
+    stage = partial(_stage, feeders=feeders, present=present, is_plain=looking is None, prices_losses=prices_losses)
     candidates: list[RegionDay] = []
     if expect is not None and any(lines):
         heard = yield Expectation.of(day, expect()).encode()
@@ -142,9 +145,15 @@ def _without_ties(knowledge: Sequence[RegionKnowledge], ties_out: Sequence[tuple
 
 
 def _stage(
-    day: RegionDay, networks: Sequence[RegionKnowledge], present: Sequence[str], *, is_plain: bool, prices_losses: bool
+    day: RegionDay,
+    networks: Sequence[RegionKnowledge],
+    feeders: Sequence[tuple[Feeder, ...]],
+    present: Sequence[str],
+    *,
+    is_plain: bool,
+    prices_losses: bool,
 ) -> Generator[bytes, Heard, Planned]:
-    hours = [_Coupling(known, number, known.grid, known.public, present) for number, known in enumerate(networks)]
+    hours = [_Coupling(known, number, feeders[number], present) for number, known in enumerate(networks)]
     stage = region_stage(day, present, networks[0].rules, is_plain=is_plain, prices_losses=prices_losses)
     reply: Any = None
     while True:
@@ -205,9 +214,12 @@ class _Coupling:
     """A region's part in the coupling of one interval. It keeps its flowgates from one rehearsal to the next."""
 
     def __init__(
-        self, known: RegionKnowledge, number: int, grid: RegionGrid, public: PublicNetwork, present: Sequence[str]
+        self, known: RegionKnowledge, number: int, feeders: tuple[Feeder, ...], present: Sequence[str]
     ) -> None:
-        self._known, self._number, self._grid, self._public = known, number, grid, public
+        self._known = known
+        self._number = number
+        self._grid = known.grid
+        self._public = public = known.public
         self._names = public.interconnection.region_names
         self._leader = present[0]
         self._absent = {
@@ -215,7 +227,7 @@ class _Coupling:
             for index, name in enumerate(self._names)
             if name not in present
         }
-        self._agent = RegionAgent(grid, known.rules, known.secret, known.asset)
+        self._agent = RegionAgent(with_feeders(known.grid, feeders), known.rules, known.secret, known.asset)
         self._agent.join(public)
         self._hub = Hub(public, known.rules, known.asset)
         self._rehearsals = 0

@@ -39,6 +39,7 @@ from gridaccord.scenario.day_ahead.reserves import counted_for
 from gridaccord.simulation.day.positions import with_strategies
 from topology.errors import suggestion
 from topology.validation import counted
+from topology.varying import FEEDER_SERIES
 
 Begin = Callable[[Collection[str]], Talk[Outcome]]
 
@@ -137,6 +138,11 @@ class DayInPlanning:
             self.warnings.append(f"the plan has the grid of genesis; raise the hub's protocol version to {needed}")
             changes = [()] * len(changes)
         versions = list(map(OwnGrid(self._known).version, changes))
+        unused = [":".join(key) for key in self._horizon[0].changes if key[0] in FEEDER_SERIES.values()]
+        if unused and self._known.grid.network.feeders:
+            self.warnings.append(
+                counted("series that do not change feeders (announce them with `gridaccord grid`)", unused)
+            )
         self._grids = DayGrids(versions, summaries)
         self._ties_out = [hub.ties_out(Interval(timed.start_s, timed.duration_s)) for timed in self._horizon]
         sites = [{*version.known.grid.network.site_ids} for version in versions]

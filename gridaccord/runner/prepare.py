@@ -24,7 +24,7 @@ from gridaccord.runner.run_market import store_market, stored_market, with_store
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
 from gridaccord.scenario.day_ahead.planning import plan_warnings
-from gridaccord.scenario.grid_changes import grid_changes
+from gridaccord.scenario.grid_changes import feeder_changes, grid_changes
 from gridaccord.scenario.groups import can_begin, check_fits, groups_of, runs_as_tree
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
 from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
@@ -57,6 +57,8 @@ def prepare(
     _check_silence(scenario, groups, len(market.regions), len(market.intervals))
     changes = grid_changes(market.case.grid, market.region_of_site, market.intervals, scenario.faults)
     has_changes, cut = bool(changes or market.outages), market.cut_of(market.network_of(market.case.grid))
+    if not market.is_before_0_5:
+        changes += tuple(feeder_changes(market.case.grid, market.region_of_site, market.intervals))
     check_fits(scenario, groups, has_changes=has_changes)
     is_tree, about_feeders = runs_as_tree(scenario, groups, cut, has_changes=has_changes)
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}

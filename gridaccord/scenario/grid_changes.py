@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import groupby
+from dataclasses import replace
+from itertools import compress, groupby
 
 from coordinator.interval.party.changed_grid import lines_of
-from coordinator.interval.statements.grids import BranchChange, GridChange, Limits
+from coordinator.interval.statements.grids import BranchChange, GridChange, Limits, ReactiveChange
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.horizon import switches_between_regions
 from gridaccord.scenario.scenario import Fault, FaultKind
+from topology.ac.feeders import market_network, with_reactive_of
 from topology.dc import DcNetwork, build_dc_network
 from topology.grid import Grid
-from topology.varying import of_network, varied_grid
+from topology.series import Key
+from topology.varying import QUANTITIES, Values, of_network, varied_grid
 
 
 def networks_of(
@@ -37,7 +41,7 @@ def grid_changes(
         values = of_network(interval.changes)
         values |= {("branch_in_service", one.id): 0.0 for one in grid.branches if one.id in out}
         values |= {("link_in_service", one.id): 0.0 for one in grid.links if one.id in out}
-        return {key: value for key, value in values.items() if key not in between}
+        return {key: value for key, value in values.items() if key not in between and not _is_of_feeder(key)}
 
     first, found = None, list[tuple[str, GridChange]]()
     for values, group in groupby(enumerate(intervals), values_in):
@@ -59,6 +63,39 @@ def grid_changes(
             )
             found.append((region, change))
     return tuple(found)
+
+
+def feeder_changes(
+    grid: Grid, region_of_site: Mapping[str, str], intervals: Sequence[MarketInterval]
+) -> Iterator[tuple[str, GridChange]]:
+    """Yield the changes with which feeders follow their reactive series, each with its region. Raises GridError."""
+
+    def values_in(interval: MarketInterval) -> Values:
+        return {key: value for key, value in interval.changes.items() if _is_of_feeder(key)}
+
+    first = None
+    for values, group in groupby(intervals, values_in):
+        if not values:
+            continue
+        same = list(group)
+        first = first or market_network(grid)
+        reactive = defaultdict[str, list[ReactiveChange]](list)
+        heads = defaultdict[str, dict[str, int]](dict)
+        for old, new in zip(first.feeders, with_reactive_of(first, varied_grid(grid, values)).feeders, strict=True):
+            region = region_of_site[new.bus_ids[1]]
+            entries = map(ReactiveChange, new.bus_ids, new.fixed_var.tolist(), new.var_per_w.tolist())
+            differs = (new.fixed_var != old.fixed_var) | (new.var_per_w != old.var_per_w)
+            reactive[region] += compress(entries, [False, *differs[1:]])
+            if new.held_pu != old.held_pu:
+                heads[region][new.bus_ids[0]] = new.held_pu
+        span = GridChange(f"feeders at {same[0].time}", same[0].start_s, same[-1].end_s)
+        for region, buses in reactive.items():
+            if buses or heads[region]:
+                yield region, replace(span, reactive=tuple(buses), heads=tuple(heads[region].items()))
+
+
+def _is_of_feeder(key: Key) -> bool:
+    return QUANTITIES[key[0]].owner == "feeder"
 
 
 def _branch_changes(

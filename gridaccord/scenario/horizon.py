@@ -18,7 +18,7 @@ from topology.dc import DcNetwork
 from topology.errors import suggestion
 from topology.grid import Branch, Case, ControllableLink, Grid
 from topology.series import WEIGHT, Key, Series
-from topology.varying import FEEDER_MVAR, QUANTITIES, REACTIVE_DEMAND, of_network, varied_grid
+from topology.varying import QUANTITIES, of_network, varied_grid
 
 _MOST_PARTS = 1440
 _CONSTANT_FOR_STORES = ("max_mwh", "charge_efficiency", "discharge_efficiency", "loss_per_h")
@@ -130,17 +130,15 @@ def check_feeders_stay(
     faults: Sequence[Fault],
     source: str,
 ) -> None:
-    """Raise ConfigurationError if a series or a fault would change the AC model of a feeder, which chains keep.
+    """Raise ConfigurationError if a series or a fault would change the branches of a feeder, which chains keep.
 
     The switches `between` regions may change.
     """
     inside = {branch for feeder in network.feeders for branch in feeder.branch_ids}
-    reason = "chains keep the model of a feeder while `voltage` is set"
+    reason = "chains keep the branches of a feeder while `voltage` is set"
     for quantity, name in of_network(intervals[0].changes) if inside else ():
-        is_inside = QUANTITIES[quantity].owner == "branch" and name in inside and (quantity, name) not in between
-        if quantity == FEEDER_MVAR or is_inside:
-            key = (REACTIVE_DEMAND if quantity == FEEDER_MVAR else quantity), name
-            raise _refusal(source, key, reason, "use `couple` or `sweep`")
+        if QUANTITIES[quantity].owner == "branch" and name in inside and (quantity, name) not in between:
+            raise _refusal(source, (quantity, name), reason, "use `couple` or `sweep`")
     for line in (one.line for one in faults if one.kind is FaultKind.LINE_OUTAGE):
         if line in inside and ("branch_in_service", line) not in between:
             raise ConfigurationError(f"faults: line {line} cannot fail, because {reason}; choose another line")

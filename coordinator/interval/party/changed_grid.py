@@ -15,7 +15,17 @@ import numpy as np
 from coordinator.interval.party.changed_public import are_valid, ends_of_links, ends_of_ties
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits
 from coordinator.market.coupling.wire import integers
-from topology.dc import RESISTANCE_LIMIT, SUSCEPTANCE_LIMIT_W_PER_RAD, UNLIMITED_W, DcNetwork, Security
+from topology.ac.feeder_flow import ONE_PU
+from topology.ac.feeder_rows import PLAUSIBLE_PU
+from topology.dc import (
+    FEEDER_LIMIT,
+    RESISTANCE_LIMIT,
+    SUSCEPTANCE_LIMIT_W_PER_RAD,
+    UNLIMITED_W,
+    DcNetwork,
+    Feeder,
+    Security,
+)
 from topology.errors import GridError, suggestion
 from topology.grid import ELECTRICITY
 from topology.region_files import MOST_ELEMENTS, encode_region
@@ -39,7 +49,8 @@ class ChangedGrid:
     """A region's grid after some changes. `grid` is the very object of genesis if its network is the same.
 
     `lines` includes the branches that are out of service. `ties` and `links` have the new limits at the region's ends.
-    `skipped` has the reason for each change that does not fit, by its name.
+    `skipped` has the reason for each change that does not fit, by its name. `feeders` have the new reactive power
+    and voltages. `grid` lacks these, because all that the region publishes follows from it.
     """
 
     grid: RegionGrid
@@ -47,6 +58,7 @@ class ChangedGrid:
     ties: Mapping[str, Limits]
     links: Mapping[str, Limits]
     skipped: Mapping[str, str]
+    feeders: tuple[Feeder, ...] = ()
 
 
 def lines_of(network: DcNetwork) -> dict[str, Line]:
@@ -76,7 +88,12 @@ def changed_grid(first: RegionGrid, public: Interconnection, changes: Sequence[G
             draft.apply(change)
         except GridError as error:
             skipped[change.name] = str(error)
-    return ChangedGrid(draft.grid() if changes else first, draft.lines, draft.ties, draft.links, skipped)
+    return ChangedGrid(draft.grid() if changes else first, draft.lines, draft.ties, draft.links, skipped, draft.feeders)
+
+
+def with_feeders(grid: RegionGrid, feeders: tuple[Feeder, ...]) -> RegionGrid:
+    """Return a grid with these feeders. It is the same object if it has them already."""
+    return grid if feeders is grid.network.feeders else replace(grid, network=replace(grid.network, feeders=feeders))
 
 
 class _Draft:
@@ -95,6 +112,7 @@ class _Draft:
         self._scales = {network.bus_ids[bus]: network.angle_scale(bus) for bus in connected}
         """The scale of the angles at each bus that has ever had a branch (see `topology.susceptances`)."""
         self.lines = dict(self._first_lines)
+        self.feeders = network.feeders
         self.ties: dict[str, Limits] = {}
         self.links: dict[str, Limits] = {}
 
@@ -128,6 +146,8 @@ class _Draft:
             if name not in own:
                 raise _unknown(source, "", "link", name, own)
             _check_limits(source, f"link {name}", limits)
+        if change.changes_feeders:
+            self.feeders = _changed_feeders(source, self.feeders, change)
         self._carriers |= carriers.maps[0]
         self._scales |= scales.maps[0]
         self.lines |= lines.maps[0]
@@ -219,6 +239,34 @@ class _Draft:
             security=None if before.security is None else Security(can_fail, limits[2], limits[3]),
             resistance=None if before.resistance is None else integers(one.resistance for one in models),
         )
+
+
+def _changed_feeders(source: str, feeders: Sequence[Feeder], change: GridChange) -> tuple[Feeder, ...]:
+    heads = {feeder.bus_ids[0] for feeder in feeders}
+    for bus, voltage_pu in change.heads:
+        if bus not in heads:
+            raise _unknown(source, "", "feeder with the head", bus, sorted(heads))
+        if abs(voltage_pu / ONE_PU - 1) >= PLAUSIBLE_PU:
+            raise GridError(source, f"bus {bus}", "its voltage is out of range", "give it in per unit, such as 1.02")
+    changed = tuple(
+        replace(
+            feeder,
+            held_pu=dict(change.heads).get(feeder.bus_ids[0], feeder.held_pu),
+            fixed_var=feeder.fixed_var.copy(),
+            var_per_w=feeder.var_per_w.copy(),
+        )
+        for feeder in feeders
+    )
+    place_of = {bus: (feeder, place) for feeder in changed for place, bus in enumerate(feeder.bus_ids) if place}
+    for entry in change.reactive:
+        if entry.bus not in place_of:
+            raise _unknown(source, "", "feeder with the bus", entry.bus, place_of)
+        if max(abs(entry.fixed_var), abs(entry.var_per_w)) >= FEEDER_LIMIT:
+            raise GridError(source, f"bus {entry.bus}", "its reactive power is out of range", "correct it")
+        feeder, place = place_of[entry.bus]
+        feeder.fixed_var[place] = entry.fixed_var
+        feeder.var_per_w[place] = entry.var_per_w
+    return changed
 
 
 def _changed_line(source: str, branch: BranchChange, lines: Mapping[str, Line]) -> Line:

@@ -9,7 +9,7 @@ from cachetools import LRUCache
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.party.changed_grid import changed_grid
+from coordinator.interval.party.changed_grid import changed_grid, with_feeders
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.region_party import UNUSABLE, RegionKnowledge
 from coordinator.interval.statements.grids import AS_AT_GENESIS, GridChange, GridSummary, Summaries, summary_topic
@@ -73,6 +73,7 @@ class OwnGrid:
         expect(len(summary) <= MESSAGE_MAX, self._number, "its grid has too many islands for a statement")
         problem = changed_public(known.public, ((self._number, summary),)).unusable.get(self._number)
         expect(problem is None, self._number, f"the others would refuse its grid ({problem})")
+        known = replace(known, grid=with_feeders(known.grid, changed.feeders))
         return Version(known, summary, tuple(changed.skipped.values()))
 
     def summaries(self, on_hub: HubIntervals, version: Version, interval: Interval) -> Summaries:

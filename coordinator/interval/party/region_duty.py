@@ -30,7 +30,7 @@ from coordinator.interval.party.rounding import is_same
 from coordinator.interval.party.suspended_market import schedule_without_offers
 from coordinator.interval.party.suspension_terms import can_suspend, open_ties, suspension_prices
 from coordinator.interval.party.transcript import Transcript
-from coordinator.interval.statements.grids import Summaries
+from coordinator.interval.statements.grids import GridChange, Summaries
 from coordinator.interval.statements.schedules import Metered, Schedule, TieMeters
 from coordinator.interval.statements.signed import digest_of
 from coordinator.interval.statements.suspension import NOBODY_SILENT, Suspension
@@ -78,7 +78,8 @@ class RegionDuty:
         self._grid = OwnGrid(known)
         self._rules = known.rules
         self._summaries: Summaries = ()
-        self._party = RegionParty(known)
+        self._feeder_changes: list[GridChange] = []
+        self._party = self._party_with(known)
         self._grid_fault = ""
         self.skipped: tuple[str, ...] = ()
         """Why changes of the grid were left out in the latest interval."""
@@ -87,6 +88,9 @@ class RegionDuty:
         self._ties_out: tuple[str, ...] = ()
         self._cleared_alone: tuple[_AloneKey, bytes | None] | None = None
         self._limited: tuple[object, bytes] | None = None
+
+    def _party_with(self, known: RegionKnowledge) -> RegionParty:
+        return RegionParty(known)
 
     @property
     def fault(self) -> str:
@@ -123,13 +127,16 @@ class RegionDuty:
 
     def _use_grid(self, on_hub: HubIntervals, here: RegionIntervals, interval: Interval) -> None:
         """Compute with the grids of this interval from now on. If they are new, the attempt begins afresh."""
-        version = self._grid.version(here.grids.at(interval.start_s))
+        changes = here.grids.at(interval.start_s)
+        version = self._grid.version(changes)
+        feeder_changes = [change for change in changes if change.changes_feeders]
         summaries, known, self.skipped = self._grid.summaries(on_hub, version, interval), version.known, version.skipped
-        if summaries != self._summaries:
+        if summaries != self._summaries or feeder_changes != self._feeder_changes:
+            self._feeder_changes = feeder_changes
             public = changed_public(known.public, summaries)
             if self._number in public.unusable:
                 public = changed_public(known.public, ((self._number, version.summary),))
-            self._party = RegionParty(replace(known, public=public.network))
+            self._party = self._party_with(replace(known, public=public.network))
             self._summaries, self._attempt, self._cleared_alone = summaries, None, None
         is_stuck = not (self._grid.is_on_hub(on_hub, here, interval) or on_hub.takes_summary(self._number, interval))
         self._grid_fault = f"the hub lacks the changed grid of {interval.start_s} s" if is_stuck else ""

@@ -60,19 +60,33 @@ class BranchChange(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class ReactiveChange(Record):
+    """The reactive power of a bus in a feeder, as in `topology.dc.Feeder`."""
+
+    bus: Id
+    fixed_var: Int64
+    var_per_w: Int64
+
+
+@dataclass(frozen=True, slots=True)
 class GridChange(Record):
     """The transaction `grid_change`. It applies to the intervals that start from `from_s` on, and before `until_s`.
 
     It replaces an earlier change of the same name in all intervals whose gate is still open. A change without content
     therefore withdraws the earlier one. `buses` are new electric buses, and `links` have new limits.
+
+    `heads` has new voltages for the heads of feeders, in 2**-48 pu. The hub learns neither of these nor of `reactive`.
     """
 
+    ADDED = 2
     name: Annotated[str, Size(1, NAME_BYTES_MAX)]
     from_s: Height
     until_s: Height = FOREVER_S
     buses: tuple[Id, ...] = ()
     branches: tuple[BranchChange, ...] = ()
     links: tuple[tuple[Id, Limits], ...] = ()
+    reactive: tuple[ReactiveChange, ...] = ()
+    heads: tuple[tuple[Id, Int64], ...] = ()
 
     def check(self) -> None:
         """Raise DecodeError if the change ends before it begins."""
@@ -80,8 +94,16 @@ class GridChange(Record):
             raise DecodeError("the change must end after it begins")
 
     @property
+    def changes_lines(self) -> bool:
+        return bool(self.buses or self.branches or self.links)
+
+    @property
+    def changes_feeders(self) -> bool:
+        return bool(self.reactive or self.heads)
+
+    @property
     def is_empty(self) -> bool:
-        return not (self.buses or self.branches or self.links)
+        return not (self.changes_lines or self.changes_feeders)
 
 
 @dataclass(frozen=True, slots=True)

@@ -78,6 +78,7 @@ class Rule(Enum):
     TARIFF_COMPONENTS = 4, "Tariffs have components. Invoices may cover a year, and state registers and instalments."
     FEEDER_CONTROLS = 4, "Schedules state taps and reactive power. No roof is curtailed for the slope of a load."
     REACTIVE_SETPOINTS = 4, "A schedule can give a resource a set point for reactive power."
+    REACTIVE_PROFILES = 4, "An operator can change the reactive power in feeders, and the voltages of their heads."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

@@ -25,10 +25,10 @@ from coordinator.node.setup.interval_files import read_public
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
 from gridaccord.terminal import echo
-from topology.dc import UNLIMITED_W
+from topology.dc import PU_BITS, UNLIMITED_W
 from topology.errors import suggestion
 from topology.region_files import read_region
-from topology.units import W_PER_MW
+from topology.units import RATIO_BITS, W_PER_MW
 
 if TYPE_CHECKING:
     from coordinator.node.network.client import Client
@@ -151,7 +151,9 @@ class _Region:
         self._check_names(given, before)
         branches = given.branch_changes(before, self._public.interconnection)
         links = tuple((one.id, one.limits) for one in given.links)
-        return GridChange(given.name, from_s, until_s, given.buses, branches, links)
+        reactive = tuple(entry.change for entry in given.reactive)
+        heads = tuple(entry.change for entry in given.heads)
+        return GridChange(given.name, from_s, until_s, given.buses, branches, links, reactive, heads)
 
     def _start_s(self, key: str, time: datetime) -> int:
         parameters = self._books.parameters
@@ -182,6 +184,9 @@ class _Region:
             raise ConfigurationError(
                 f"chain {name} has protocol version 1; raise it with `gridaccord signal ... version`"
             )
+        if wanted.changes_feeders and not Rule.REACTIVE_PROFILES.applies(self._views[self.name]):
+            problem = f"`reactive` and `heads` need protocol version {Rule.REACTIVE_PROFILES.since}"
+            raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
         planned, warnings = (*self.planned, Planned(Announced(0, self.open_s), wanted)), dict[str, int]()
         for at_s in self.moments(planned):
             before, after = self.version(at_s), self.version(at_s, planned)
@@ -258,6 +263,10 @@ def _described(one: GridChange) -> Iterator[str]:
             facts.append(f"{model.from_bus} to {model.to_bus}, {model.susceptance_w_per_rad / W_PER_MW:,.0f} MW/rad")
         yield f"  branch {branch.id}: {', '.join(facts + ([_range(branch.limits)] if branch.limits else []))}"
     yield from (f"  link {name}: {_range(limits)}" for name, limits in one.links)
+    for entry in one.reactive:
+        per_mw = entry.var_per_w / (1 << RATIO_BITS)
+        yield f"  bus {entry.bus}: takes {-entry.fixed_var / W_PER_MW:g} Mvar, and {per_mw:g} for each MW of its loads"
+    yield from (f"  head {bus}: {voltage_pu / (1 << PU_BITS):g} pu" for bus, voltage_pu in one.heads)
 
 
 def _range(limits: Limits) -> str:

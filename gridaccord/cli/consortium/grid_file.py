@@ -10,14 +10,21 @@ from typing import Annotated, Literal
 from pydantic import AliasChoices, AwareDatetime, Field, model_validator
 
 from coordinator.interval.party.changed_grid import ChangedGrid, lines_of
-from coordinator.interval.statements.grids import ID_BYTES_MAX, NAME_BYTES_MAX, BranchChange, BranchModel, Limits
+from coordinator.interval.statements.grids import (
+    ID_BYTES_MAX,
+    NAME_BYTES_MAX,
+    BranchChange,
+    BranchModel,
+    Limits,
+    ReactiveChange,
+)
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Strict
-from topology.dc import UNLIMITED_W, build_dc_network
+from topology.dc import PU_BITS, UNLIMITED_W, build_dc_network
 from topology.errors import suggestion
 from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid
 from topology.regions import Interconnection
-from topology.units import watts
+from topology.units import RATIO_BITS, watts
 
 _MOST_MW = 10**7
 Id = Annotated[str, Field(min_length=1, max_length=ID_BYTES_MAX // 4)]
@@ -68,6 +75,29 @@ class LinkEntry(Strict):
         return Limits(*(watts(self.min_mw), watts(self.max_mw)) * 2)
 
 
+class ReactiveEntry(Strict):
+    """All reactive demand of a bus in a feeder: a fixed part, and a part for each MW that its loads take."""
+
+    bus: Id
+    fixed_mvar: Power = 0.0
+    mvar_per_mw: Annotated[float, Field(ge=-4, le=4)]
+
+    @property
+    def change(self) -> ReactiveChange:
+        return ReactiveChange(self.bus, -watts(self.fixed_mvar), round(self.mvar_per_mw * (1 << RATIO_BITS)))
+
+
+class HeadEntry(Strict):
+    """The voltage at the head of feeders."""
+
+    bus: Id
+    voltage_pu: PerUnit
+
+    @property
+    def change(self) -> tuple[str, int]:
+        return self.bus, round(self.voltage_pu * (1 << PU_BITS))
+
+
 class ChangeFile(Strict):
     """A change of a region's grid. Without times, it holds from the first open interval on, and for ever."""
 
@@ -77,6 +107,8 @@ class ChangeFile(Strict):
     buses: tuple[Id, ...] = ()
     branches: tuple[BranchEntry, ...] = ()
     links: tuple[LinkEntry, ...] = ()
+    reactive: tuple[ReactiveEntry, ...] = ()
+    heads: tuple[HeadEntry, ...] = ()
     base_mva: Annotated[float, Field(ge=0.001, le=10**6)] = 100.0
     convention: Convention | None = None
 
@@ -84,9 +116,10 @@ class ChangeFile(Strict):
     def _changes_each_once(self) -> ChangeFile:
         if len(self.name.encode()) > NAME_BYTES_MAX or not self.name.isprintable():
             raise ValueError(f"name: give one line of at most {NAME_BYTES_MAX} bytes")
-        if not (self.buses or self.branches or self.links):
-            raise ValueError("nothing changes; give buses, branches or links")
+        if not (self.buses or self.branches or self.links or self.reactive or self.heads):
+            raise ValueError("nothing changes; give buses, branches, links, reactive or heads")
         ids = [*(f"bus {one}" for one in self.buses), *(f"branch {one.id}" for one in self.branches)]
+        ids += [f"bus {entry.bus}" for entry in self.reactive] + [f"head {entry.bus}" for entry in self.heads]
         ((name, count),) = Counter([*ids, *(f"link {one.id}" for one in self.links)]).most_common(1)
         if count > 1:
             raise ValueError(f"{name} is listed twice; merge the entries")

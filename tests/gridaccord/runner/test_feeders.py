@@ -2,9 +2,11 @@
 
 import pytest
 
+import gridaccord as ga
 from gridaccord.results.collect import read_run
 from tests.gridaccord.runner.support import METERS, run, scenario_file
 from tests.gridaccord.runner.test_groups import rows
+from tests.gridaccord.ways_in.test_voltage import saved
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
@@ -56,3 +58,19 @@ def test_a_group_passes_on_the_curve_of_a_lane_whose_voltage_limit_binds(tmp_pat
     expected = {"station": 100, "near": 77.80, "middle": 43.27, "far": 0}
     assert dict(rows(tmp_path, "prices", "bus", "lmp_eur_per_mwh")) == pytest.approx(expected, abs=0.5)
     assert dict(rows(tmp_path, "voltages", "bus", "voltage_pu"))["far"] == pytest.approx(1.05, abs=1e-4)
+
+
+@pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+@pytest.mark.parametrize("keys", [{"day_ahead": True}, {"groups": 10}], ids=["day ahead", "tree"])
+def test_a_run_follows_reactive_profiles_without_telling_the_hub(tmp_path, keys):
+    case = saved(tmp_path, demand_mvar__far=[0.004, 0, 0], voltage_pu__supply=[1, 1, 1.01])
+    study = ga.Study(case, voltage=True, devices={"meters": METERS}, **keys)
+    result = ga.run(study.scenario, tmp_path / "run", in_process=True, ac=True)
+    assert result.verified, [*result.verification.failures]
+    roof_kw = list(1000 * result.dispatch["roof-far"])
+    assert roof_kw[:2] == pytest.approx([28.156, 26.512], abs=0.02), "as in PYPOWER's power flow"
+    assert roof_kw[2] < 18
+    assert ga.read_tables(result.folder)["ac_intervals"]["highest_voltage_pu"].to_pylist() == pytest.approx(
+        [1.05] * 3, abs=1e-4
+    )
+    assert not any(ended.summaries for ended in read_run(result.folder).hub.ended)

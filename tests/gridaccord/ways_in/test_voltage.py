@@ -82,12 +82,9 @@ def test_what_cannot_work_is_refused_by_name(tmp_path, grid, keys, problem):
         ga.Study(saved(tmp_path, grid), voltage=True, **keys).simulate()
 
 
-@pytest.mark.parametrize("series", ["demand_mvar__far", "rating__2"])
-def test_chains_refuse_a_feeder_that_changes(tmp_path, series):
-    study = ga.Study(saved(tmp_path, **{series: [0.1, 0.2]}), voltage=True)
-    with pytest.raises(
-        ga.GridAccordError, match=rf"while `voltage` is set.*ignore_series: \[{series.split('__')[0]}\]"
-    ):
+def test_chains_refuse_a_feeder_whose_branches_change(tmp_path):
+    study = ga.Study(saved(tmp_path, rating__2=[0.1, 0.2]), voltage=True)
+    with pytest.raises(ga.GridAccordError, match=r"while `voltage` is set.*ignore_series: \[rating\]"):
         prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
 
 

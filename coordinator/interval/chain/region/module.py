@@ -126,7 +126,11 @@ def _on_outage(context: Context, content: bytes) -> None:
 def _on_grid_change(context: Context, content: bytes) -> None:
     """Store a change of the grid. It affects only intervals whose gate is still open."""
     books, change = RegionIntervals(context), GridChange.decode(content)
-    _check_changeable(context)
+    has_profiles = Rule.REACTIVE_PROFILES.applies(context.view)
+    if change.changes_feeders and not has_profiles:
+        raise DecodeError(f"a change of feeders needs protocol version {Rule.REACTIVE_PROFILES.since}")
+    if change.changes_lines or not has_profiles:
+        _check_changeable(context)
     parameters, open_s = books.parameters, books.first_open_s
     if not context.signer or context.signer != parameters.operator:
         raise Rejected("not_operator", f"only the grid operator may change the grid, and {context.signer} is not it")

@@ -80,8 +80,11 @@ class MemberDuty(RegionDuty):
 
     def __init__(self, known: RegionKnowledge, tree: PublicTree, transcript: Transcript) -> None:
         """`transcript` has the statements on the chain of the region's group."""
+        self._tree = tree
         super().__init__(known, transcript, tree.places[known.grid.name][1])
-        self._party = MemberParty(known, tree)
+
+    def _party_with(self, known: RegionKnowledge) -> MemberParty:
+        return MemberParty(known, self._tree)
 
     def drafts(self, messages: Mapping[Topic, bytes]) -> Drafts:
         """Return the messages, ready to be compared with those of other validators."""
