@@ -35,6 +35,8 @@ MOST_REHEARSALS = 6
 _ROUNDING_W = 2000
 _NOTABLE_RISE = 0.005
 """Regions decide again if new limits or losses raise the cost by this share."""
+_EXPLORING_DIVISOR = 8
+"""Stores explore their feeders at this part of the cap and the floor. At the cap, they would outbid distant houses."""
 Say = Callable[[str], None]
 """Receives a line about each step that begins."""
 
@@ -159,7 +161,7 @@ def _explore_feeders(
     stores = {store.name for store in day.assets.stores if day.site_of[store.name] in inside}
     if any((yield b"stores" if stores else b"").values()):
         for price in (rules.price_cap_micro_per_mwh, rules.price_floor_micro_per_mwh):
-            for number, rehearsed in enumerate((yield extreme_rehearsal(day, stores, price // 2))):
+            for number, rehearsed in enumerate((yield extreme_rehearsal(day, stores, price // _EXPLORING_DIVISOR))):
                 if rehearsed.voltages is not None:
                     limits.learn_extreme(number, rehearsed.voltages, rehearsed.loss_w)
     limits.receive((yield limits.message(day.horizon)), day.horizon)

@@ -41,11 +41,15 @@ class FeederNews(Record):
 
 
 class Tangent(NamedTuple):
-    """The limit `slopes @ injection <= limit_w` on the buses of a region. `bound` is a feeder and one of its bounds."""
+    """The limit `slopes @ injection <= limit_w` on the buses of a region. `bound` is a feeder and one of its bounds.
+
+    Plans stay `margin_w` below the limit. Stores follow their positions, so a small error would make houses shed.
+    """
 
     bound: tuple[str, int]
     slopes: FloatArray
     limit_w: float
+    margin_w: float = 0.0
 
     def excess_w(self, injection_w: FloatArray) -> float:
         return float(self.slopes @ injection_w - self.limit_w)
@@ -65,7 +69,8 @@ def _priced_tangents(voltages: Voltages, injection_w: FloatArray, planned_sites:
             slopes = np.zeros(len(injection_w))
             slopes[placed.bus] = np.where(is_planned, active_slopes[1:], priced)
             slack_w = row.limit_w - priced @ injection_w[placed.bus]
-            tangents.append(Tangent((placed.feeder.name, row.bound), slopes, float(slopes @ injection_w + slack_w)))
+            tangent = Tangent((placed.feeder.name, row.bound), slopes, float(slopes @ injection_w + slack_w))
+            tangents.append(tangent._replace(margin_w=2 * tangent.tolerance_w(injection_w) * any(is_planned)))
     return tangents
 
 
@@ -130,6 +135,8 @@ class FeederLimits:
         for owner, news in self._news.items():
             for place in range(news.counts[number]):
                 bounds = Bounds(f"{FEEDER_ROW}{owner}/{place}", -NO_LIMIT_W, 0)
-                tangent = self._tangents[number][place] if owner == region else None
-                rows[bounds] = (tangent.slopes, -tangent.limit_w) if tangent else (np.zeros(bus_count), 0.0)
+                rows[bounds] = np.zeros(bus_count), 0.0
+                if owner == region:
+                    tangent = self._tangents[number][place]
+                    rows[bounds] = tangent.slopes, tangent.margin_w - tangent.limit_w
         return rows
