@@ -100,7 +100,12 @@ def region_stage(
     disclosures = read_disclosures(messages, day.region, rules)
     turn = yield from _turns(day.region, order, messages, disclosures, None, rules, say, is_plain)
     for _ in range(MOST_REHEARSALS - 1):
-        known.learn((yield rehearsal(day, own_plan(day, turn.encode()))))
+        plan = own_plan(day, turn.encode())
+        if has_feeders and day.reserves is not None:
+            # Positions may differ from the plan, and a tangent is true only near what has been rehearsed.
+            sold = yield from price_day(day, order[0], disclosures, turn.plans, (known.networks, known.states), rules)
+            plan = with_positions(plan, sold.positions)
+        known.learn((yield rehearsal(day, plan)))
         has_new_tangents = has_feeders and known.feeders.receive(
             (yield known.feeders.message(day.horizon)), day.horizon
         )
