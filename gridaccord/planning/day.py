@@ -37,6 +37,7 @@ from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.day_ahead.reserves import counted_for
 from gridaccord.simulation.day.positions import with_strategies
+from topology.ac.demand_parts import with_parts_apart
 from topology.errors import suggestion
 from topology.validation import counted
 from topology.varying import FEEDER_SERIES
@@ -87,6 +88,8 @@ class DayInPlanning:
     def __init__(
         self, organization: str, known: RegionKnowledge, request: Request, views: Views, course: Course, say: Say
     ) -> None:
+        if known.grid.network.feeders and request.forecast.case.reactive.parts:
+            request = replace(request, forecast=replace(request.forecast, case=with_parts_apart(request.forecast.case)))
         self._known = known
         self._request = request
         self._views = views

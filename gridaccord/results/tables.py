@@ -773,6 +773,22 @@ OPTIONAL_TABLES = (
         ),
     ),
     Table(
+        "taps",
+        "interval and tap changer in a feeder, with the key `voltage`",
+        (_INTERVAL, _REGION, _BRANCH[0], Column("position", _REAL, "", "the position that the schedule states")),
+    ),
+    Table(
+        "reactive_power",
+        "interval and resource in a feeder that varies its reactive power, with the key `voltage`",
+        (
+            _INTERVAL,
+            _REGION,
+            _RESOURCE,
+            Column("reactive_mvar", _REAL, "Mvar", "the injection that the schedule states"),
+            Column("is_set_point", _FLAG, "", "whether the market chose it. Otherwise the resource's own control does"),
+        ),
+    ),
+    Table(
         "emissions",
         "interval and unit that emits",
         (_INTERVAL, _REGION, _RESOURCE, Column("co2_t", _REAL, "t", "CO2 that its schedule emits")),

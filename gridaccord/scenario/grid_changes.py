@@ -14,9 +14,10 @@ from gridaccord.scenario.horizon import switches_between_regions
 from gridaccord.scenario.scenario import Fault, FaultKind
 from topology.ac.feeders import market_network, with_reactive_of
 from topology.dc import DcNetwork, build_dc_network
+from topology.errors import GridError
 from topology.grid import Grid
 from topology.series import Key
-from topology.varying import QUANTITIES, Values, of_network, varied_grid
+from topology.varying import QUANTITIES, SET_POINT, Values, of_network, varied_grid
 
 
 def networks_of(
@@ -82,6 +83,10 @@ def feeder_changes(
         reactive = defaultdict[str, list[ReactiveChange]](list)
         heads = defaultdict[str, dict[str, int]](dict)
         for old, new in zip(first.feeders, with_reactive_of(first, varied_grid(grid, values)).feeders, strict=True):
+            for inverter in (inverter for inverter in new.inverters if inverter not in old.inverters):
+                problem = f"chains keep the set point of {inverter.id}, which is no head, but a series changes it"
+                remedy = f"use `couple` or `sweep`, or add `ignore_series: [{SET_POINT}]` to the scenario"
+                raise GridError(grid.name, "voltage", problem, remedy)
             region = region_of_site[new.bus_ids[1]]
             entries = map(ReactiveChange, new.bus_ids, new.fixed_var.tolist(), new.var_per_w.tolist())
             differs = (new.fixed_var != old.fixed_var) | (new.var_per_w != old.var_per_w)

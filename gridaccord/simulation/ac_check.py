@@ -1,19 +1,25 @@
-"""Gives the dispatches of a simulation to the AC check."""
+"""Gives the dispatches of a market to the AC check."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import UTC, datetime
-from itertools import compress
 from typing import Any
 
 import numpy as np
 
+from actors.fleet.plan import LOAD
 from coordinator.market.sites import injection_at_buses
+from coordinator.market.voltages import Voltages
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.day_ahead.inputs import store_name
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.setting import Setting
 from topology.ac import power_flow
 from topology.ac.check import COLUMNS, AcCheck, Rows, summary
+from topology.arrays import FloatArray, IntArray
+from topology.dc import DcNetwork
+from topology.grid import Case
 from topology.units import W_PER_MW
 
 
@@ -43,20 +49,36 @@ class SimulatedAcCheck:
 
     def _dispatch(self, cleared: Dispatch) -> power_flow.Dispatch:
         setting = self._setting
-        grid = setting.market.case.grid
         network = cleared.network
         assert network is not None
         site_w = np.bincount(setting.site, cleared.power_w, len(network.site_ids)).astype(np.int64)
         injection_w = injection_at_buses(network, site_w).astype(np.float64)
         np.subtract.at(injection_w, network.link_from, cleared.link_w)
         np.add.at(injection_w, network.link_to, cleared.link_w)
-        power_mw = dict(zip(setting.tables.names, (cleared.power_w / W_PER_MW).tolist(), strict=True))
-        # The schedule of a load includes the shunt conductance of its bus.
-        demand_mw = {bus.id: -bus.shunt_mw for bus in grid.buses}
-        for name, bus in compress(zip(power_mw, setting.tables.sites, strict=True), setting.is_load):
-            demand_mw[bus] -= power_mw[name]
-        return power_flow.Dispatch(
-            dict(zip(network.bus_ids, (injection_w / W_PER_MW).tolist(), strict=True)),
-            demand_mw,
-            {unit: power_mw.get(name, 0.0) for unit, name in grid.resource_names.items()},
-        )
+        powers = zip(setting.tables.names, setting.tables.sites, cleared.power_w.tolist(), strict=True)
+        return ac_dispatch(setting.market.case, network, injection_w, powers, cleared.voltages)
+
+
+def ac_dispatch(
+    case: Case,
+    network: DcNetwork,
+    injection_w: FloatArray | IntArray,
+    powers: Iterable[tuple[str, str, float]],
+    voltages: Voltages | None,
+) -> power_flow.Dispatch:
+    """Return a market's outcome as the power flow takes it. `powers` has the name, site and W of each resource."""
+    # The schedule of a load includes the shunt conductance of its bus.
+    demand_mw = {bus.id: -bus.shunt_mw for bus in case.grid.buses}
+    power_mw = {}
+    for name, site, power_w in powers:
+        power_mw[name] = power_w / W_PER_MW
+        if name.startswith(LOAD):
+            demand_mw[site] -= power_mw[name]
+    names = {store.id: store_name(store) for store in case.stores} | dict(case.grid.resource_names)
+    return power_flow.Dispatch(
+        dict(zip(network.bus_ids, (injection_w / W_PER_MW).tolist(), strict=True)),
+        demand_mw,
+        {unit: power_mw.get(name, 0.0) for unit, name in names.items()},
+        {unit: var / W_PER_MW for unit, var in voltages.reactive_var.items()} if voltages else {},
+        voltages.tap_positions if voltages else {},
+    )

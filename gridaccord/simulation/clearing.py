@@ -19,6 +19,7 @@ from coordinator.market.direct import clearing as direct
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.limits import LimitResult, Limits
 from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepOwners, tabulate
+from coordinator.market.voltages import Voltages
 from gridaccord.simulation.book import Book, Columns, accepted_columns_w
 from gridaccord.simulation.market import RegionalMarket
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -42,6 +43,11 @@ class Dispatch:
     coupling: Outcome | None = None
     network: DcNetwork | None = None
     rows: Sequence[Limits] = ()
+
+    @property
+    def voltages(self) -> Voltages | None:
+        """The voltages, taps and reactive power in feeders, if the market keeps their limits."""
+        return next((limits for limits in self.rows if isinstance(limits, Voltages)), None)
 
     def objective_per_h(self, book: Book, rules: MarketRules) -> float:
         """Return the cost of the accepted offers, with the penalties for shed and curtailed power and for overloads."""

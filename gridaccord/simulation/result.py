@@ -14,7 +14,6 @@ from rich.progress import track
 
 from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
-from coordinator.market.voltages import Voltages
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold
@@ -127,6 +126,10 @@ class StudyResult:
     """The MWh that did not fit into each store."""
     energy_values: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The water value of each store: what one more stored MWh is worth in the interval."""
+    taps: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The position of each tap changer in a feeder. This frame and the next need the key `voltage`."""
+    reactive_power: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The Mvar that each unit or store in a feeder injects, if it has a range or a curve, or holds a voltage."""
     ac: AcResult | None = field(repr=False, default=None)
     """The AC check of the dispatch. This needs `simulate(ac=True)`."""
 
@@ -154,8 +157,8 @@ class _Causes:
         self._references.append(self._reference)
         if cleared.rows and (added := loss_and_voltage_prices(network, cleared.rows)).any():
             self._added[number] = added
-        for one in (one for one in cleared.rows if isinstance(one, Voltages)):
-            self.voltage_pu[number] = one.voltage_pu(network.bus_count)
+        if stated := cleared.voltages:
+            self.voltage_pu[number] = stated.voltage_pu(network.bus_count)
 
     def parts(self, lmp: FloatArray, is_shown: BoolArray, index: pd.Index, buses: Sequence[str]) -> pd.DataFrame:
         energy, added = np.take_along_axis(lmp, np.array(self._references), axis=1), np.zeros((2, *lmp.shape))
@@ -177,6 +180,8 @@ class _History:
         self.connections: list[dict[str, tuple[int, int]]] = []
         self.zonal: list[ZonalResult] = []
         self.sold: list[Sold] = []
+        self.taps: list[Mapping[str, float]] = []
+        self.reactive_var: list[Mapping[str, int]] = []
         self.causes = _Causes()
         self._ac_check = SimulatedAcCheck(setting) if ac else None
         self._ac_rows: list[Rows] = []
@@ -188,6 +193,9 @@ class _History:
         self.limits += ((self.count, limit) for limit in outcome.cleared.limits)
         self.zonal += [outcome.zonal] if outcome.zonal else []
         self.sold += [outcome.sold] if outcome.sold else []
+        stated = outcome.cleared.voltages
+        self.taps.append(stated.tap_positions if stated else {})
+        self.reactive_var.append(stated.reactive_var if stated else {})
         self.causes.add(outcome.cleared)
         for key in (*_KEPT, *_OF_STORES):
             values = getattr(outcome, key)
@@ -295,6 +303,8 @@ def _result(simulation: Simulation, history: _History) -> StudyResult:
         **(_zonal_frames(zonal, index, lines[: len(branches)]) if len(zonal) == len(index) else {}),
         **of_stages,
         voltages=voltages,
+        taps=pd.DataFrame(history.taps, index).rename_axis(columns="branch"),
+        reactive_power=pd.DataFrame(history.reactive_var, index).rename_axis(columns="unit") / W_PER_MW,
         ac=history.ac_result(index),
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )

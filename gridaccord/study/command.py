@@ -18,7 +18,14 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, L
 from gridaccord.study import display
 from gridaccord.study.coupled import IntervalResult
 from gridaccord.study.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
-from gridaccord.study.output import AC_COLUMNS, STORE_COLUMNS, ResultFolder, claim_folder, store_records
+from gridaccord.study.output import (
+    AC_COLUMNS,
+    CONTROL_COLUMNS,
+    STORE_COLUMNS,
+    ResultFolder,
+    claim_folder,
+    store_records,
+)
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
 from gridaccord.terminal import echo
@@ -249,9 +256,10 @@ def clear(
         else list(study.day_ahead.plan_rows(interval if interval.time else study.intervals[0])),
     )
     if as_json:
-        _print_json(display.clear_json(report, content.grid.name) | _ac_json(study))
+        _print_json(display.clear_json(report, content.grid.name) | study.controls | _ac_json(study))
     else:
         display.show_clear(report, content.grid.name)
+        display.show_controls(study.controls)
         _show_ac(study)
 
 
@@ -356,16 +364,20 @@ def _run_scenario(
     documents: list[display.Json] = []
     more_columns = (SOLD_COLUMNS if settings.day_ahead else {}) | (STORE_COLUMNS if study.has_stores else {})
     more_columns |= AC_COLUMNS if ac else {}
+    more_columns |= CONTROL_COLUMNS if study.has_controls else {}
     with ResultFolder(target, more_columns) if target is not None else nullcontext() as written:
 
         def coupled() -> Iterator[IntervalResult]:
             for result in map(study.couple, intervals):
                 show_line(display.interval_line(result))
                 if as_json:
-                    documents.append(display.interval_json(result) | {"stores": store_records(study.store_rows)})
+                    documents.append(
+                        display.interval_json(result) | {"stores": store_records(study.store_rows)} | study.controls
+                    )
                 if written is not None:
                     stores = {"stores": study.store_rows} if study.has_stores else {}
-                    written.add(result, {**study.sold, **stores, **study.ac_rows})
+                    controls = {table: values.items() for table, values in study.controls.items()}
+                    written.add(result, {**study.sold, **stores, **controls, **study.ac_rows})
                 yield result
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))

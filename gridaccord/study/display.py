@@ -390,6 +390,14 @@ def interval_line(result: IntervalResult) -> str:
     return f"{start} {result.seconds:>6.3f}  {prices}  {ties or '-'}{note}"
 
 
+def show_controls(controls: Mapping[str, Mapping[str, float]]) -> None:
+    """Print the positions of tap changers, and the reactive power of the units that use any."""
+    pairs = {f"tap of {branch}": f"{position:g}" for branch, position in controls.get("taps", {}).items()}
+    pairs |= {f"Mvar of {unit}": f"{mvar:.6f}" for unit, mvar in controls.get("reactive_power", {}).items() if mvar}
+    if pairs:
+        _show_pairs(_console(), pairs)
+
+
 def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[str]) -> None:
     """Print the totals of a scenario."""
     console = _console()

@@ -33,6 +33,8 @@ _COLUMNS: Mapping[str, str] = {
 }
 STORE_COLUMNS = {"stores": "time store bus stored_mwh spilled_mwh missing_mwh energy_value"}
 """The table of a market in which stores take part."""
+CONTROL_COLUMNS = {"taps": "time branch position", "reactive_power": "time unit reactive_mvar"}
+"""The tables of a market whose feeders have controls."""
 AC_COLUMNS = {table: " ".join(("time", *columns)) for table, columns in check.COLUMNS.items()}
 
 _FORMAT = Format("study")

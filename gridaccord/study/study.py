@@ -30,6 +30,7 @@ from topology.ac.check import Rows
 from topology.case_files import BY_AREA
 from topology.dc import Convention, build_dc_network
 from topology.grid import Case, Outages
+from topology.units import W_PER_MW
 from topology.varying import varied_grid
 
 
@@ -107,6 +108,8 @@ class Study:
         """With two stages: the rows of the `SOLD_COLUMNS` in the interval that was coupled last."""
         self.store_rows: list[Sequence[str | float | None]] = []
         """The rows of the `STORE_COLUMNS` in the same interval."""
+        self.controls: dict[str, dict[str, float]] = {}
+        """If the study `has_controls`: the values for the `CONTROL_COLUMNS` in the same interval, by id."""
         self.ac_rows: Rows = {}
         """With `ac`: the rows of the AC check in the same interval."""
         self._offers: list[Offer] = []
@@ -115,6 +118,11 @@ class Study:
     def has_stores(self) -> bool:
         """Whether any store takes part in the market."""
         return bool(self._simulation.setting.market.parameters.stores)
+
+    @property
+    def has_controls(self) -> bool:
+        """Whether any feeder has a tap changer, or a resource that varies its reactive power."""
+        return any(feeder.taps or feeder.inverters for feeder in self._cut.network.feeders)
 
     @property
     def totals(self) -> dict[str, float]:
@@ -177,6 +185,10 @@ class Study:
         named = zip(tables.names, tables.sites, outcome.book.curves(), strict=True)
         self._offers = offers = self._shown(curve.offer(name, site) for name, site, curve in named)
         self.store_rows = [*self._store_rows(outcome)]
+        self.controls = {}
+        if self.has_controls and (stated := outcome.cleared.voltages):
+            reactive_mvar = {unit: var / W_PER_MW for unit, var in stated.reactive_var.items()}
+            self.controls = {"taps": stated.tap_positions, "reactive_power": reactive_mvar}
         if self.ac_check:
             self.ac_rows = self.ac_check.add(self.intervals[number], outcome.cleared)
         if outcome.sold:

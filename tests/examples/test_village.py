@@ -43,3 +43,17 @@ def test_the_report_draws_each_bus_and_names_who_was_curtailed(noon, tmp_path):
     assert not re.search(r"\d MW<", text)
     assert 'data-figure="congested_h" data-value="1"' in text
     assert re.search(r"\d voltage limits? bind", text)
+
+
+def test_cars_and_roofs_deliver_on_chains_what_they_sold_a_day_ahead(tmp_path):
+    """The vans must charge in the two sunny hours before they leave."""
+    file = Path(__file__).parents[2] / "examples/village/cars.yaml"
+    study = ga.Study(file, start="2030-06-21T15:00:00+02:00", intervals=3)
+    result = ga.run(study.scenario, tmp_path / "run", in_process=True, ac=True)
+    assert result.verified, [*result.verification.failures]
+    assert read_ac_summary(result.folder)["within_limits"]
+    sold = study.simulate().positions
+    for kind in ("roof", "vehicle"):
+        given_mw, sold_mw = (list(frame.filter(like=kind).sum(axis=1)) for frame in (result.dispatch, sold))
+        assert given_mw == pytest.approx(sold_mw, abs=0.002)
+    assert sum(given_mw) < -0.07

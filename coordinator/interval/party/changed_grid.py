@@ -16,7 +16,7 @@ from coordinator.interval.party.changed_public import are_valid, ends_of_links, 
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits
 from coordinator.market.coupling.wire import integers
 from topology.ac.feeder_flow import ONE_PU
-from topology.ac.feeder_rows import PLAUSIBLE_PU
+from topology.ac.feeder_state import PLAUSIBLE_PU
 from topology.dc import (
     FEEDER_LIMIT,
     RESISTANCE_LIMIT,

@@ -9,22 +9,21 @@ from bisect import bisect_right
 from collections.abc import Callable
 from pathlib import Path
 
-from actors.fleet.plan import LOAD
 from gridaccord.results.collect import RunRecord, complete_manifest
 from gridaccord.results.errors import RunError
-from gridaccord.results.interval_outcome import IntervalOutcome
+from gridaccord.results.interval_outcome import IntervalOutcome, stated_voltages
 from gridaccord.results.tables import AC_TABLES, FOLDER, Row, write_tables
 from gridaccord.runner.run_folder import RunFolder
-from gridaccord.runner.run_market import stored_case
+from gridaccord.runner.run_market import stored_case, stored_market
 from gridaccord.scenario.cases import MarketInterval, market_intervals
 from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import read_scenario
+from gridaccord.simulation.ac_check import ac_dispatch
 from topology.ac.check import AcCheck
 from topology.ac.demand_parts import with_parts_apart
 from topology.ac.power_flow import Dispatch
 from topology.case_files import read_case
-from topology.grid import Case, Grid
-from topology.units import W_PER_MW
+from topology.grid import Case
 
 _INTERVALS_PER_LINE = 24
 
@@ -51,7 +50,7 @@ def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> d
         timed = intervals[max(0, bisect_right(starts_s, ended.interval.start_s) - 1)]
         whole = then.study.grid
         closed = {*whole.network.without_branches(whole.branches_of(ended.ties_out)).branch_ids}
-        dispatch = _dispatch(then, case.grid, record.outcomes[ended.interval])
+        dispatch = _dispatch(then, case, record.outcomes[ended.interval])
         for table, solved in check.rows(timed.changes, timed.demand_mw, closed, dispatch).items():
             rows[table] += [(start_ms, *row) for row in solved]
     rows["ac_assumptions"] += check.assumptions.items()
@@ -81,18 +80,17 @@ def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:
         raise RunError(
             f"{scenario.case}: the case or the scenario has changed since the run; restore it for the AC check"
         )
+    if scenario.day_ahead:  # Real time has other series than the forecast.
+        return case, stored_market(folder, scenario).intervals
     return case, market_intervals(case, str(scenario.case))
 
 
-def _dispatch(record: RunRecord, grid: Grid, outcome: IntervalOutcome) -> Dispatch:
-    # The schedule of a load includes the shunt conductance of its bus.
-    demand_mw, power_mw = {bus.id: -bus.shunt_mw for bus in grid.buses}, {}
-    for region in record.regions:
-        for row in region.schedules[outcome.interval].schedule.rows:
-            power_mw[row.resource] = row.power_w / W_PER_MW
-            if row.resource.startswith(LOAD):
-                demand_mw[region.resources[row.resource].bus] -= power_mw[row.resource]
-    injection_mw = dict(zip(record.study.grid.network.bus_ids, (outcome.injection_w / W_PER_MW).tolist(), strict=True))
-    return Dispatch(
-        injection_mw, demand_mw, {unit: power_mw.get(name, 0.0) for unit, name in grid.resource_names.items()}
+def _dispatch(record: RunRecord, case: Case, outcome: IntervalOutcome) -> Dispatch:
+    network = record.study.grid.network
+    schedules = [region.schedules[outcome.interval].schedule for region in record.regions]
+    powers = (
+        (row.resource, region.resources[row.resource].bus, row.power_w)
+        for region, schedule in zip(record.regions, schedules, strict=True)
+        for row in schedule.rows
     )
+    return ac_dispatch(case, network, outcome.injection_w, powers, stated_voltages(network, schedules))

@@ -17,6 +17,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
+from coordinator.market.voltages import Voltages
 from gridaccord.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
 from gridaccord.results.collect.own_rows import TieFlow, agreed_ties, own_rows, region_row
 from gridaccord.results.collect.record import RunRecord, complete_manifest, read_run
@@ -48,6 +49,7 @@ from gridaccord.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.results.suspects import misfit_rows, read_registers, suspect_rows
 from gridaccord.results.tables import DAY_AHEAD_TABLES, FOLDER, OPTIONAL_TABLES, PRODUCTION, TABLES, Row, write_tables
 from topology.ac.feeder_flow import ONE_PU
+from topology.dc import Control
 from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import tie_name
 from topology.units import W_PER_MW
@@ -83,7 +85,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "rounds": list(_round_rows(record.hub)),
         "offers": [row for region in record.regions for row in _offer_rows(region)],
         "connection_limits": [row for region in record.regions for row in _connection_rows(region)],
-        "voltages": [*_voltage_rows(record)],
+        **_feeder_rows(record),
         "bills": [row for region in record.regions for row in _bill_rows(region)],
         "contracts": [row for region in record.regions for row in contract_rows(region)],
         "responses": [row for region in record.regions for row in response_rows(region)],
@@ -220,16 +222,25 @@ def _connection_rows(region: RegionHistory) -> Iterator[Row]:
                 yield (_start_ms(interval), region.name, row.name, first.bus, first.owner, *powers, row.is_below_floor)
 
 
-def _voltage_rows(record: RunRecord) -> Iterator[Row]:
+def _feeder_rows(record: RunRecord) -> dict[str, list[Row]]:
+    rows: dict[str, list[Row]] = {"voltages": [], "taps": [], "reactive_power": []}
     for region, grid in zip(record.regions, record.folder.grids, strict=True):
-        for interval, found in sorted(region.schedules.items()) if grid.network.feeders else ():
-            voltages = stated_voltages(grid.network, [found.schedule])
-            for own in voltages.feeders if voltages else ():
-                buses, limits_pu = own.feeder.bus_ids, (own.feeder.limit_pu[::-1].T / ONE_PU).round(12).tolist()
-                for bus, size_pu, limits in zip(
-                    buses, own.voltage_pu.tolist(), [[None] * 2, *limits_pu[1:]], strict=True
-                ):
-                    yield (_start_ms(interval), region.name, buses[1], bus, size_pu, *limits)
+        for interval, signed in sorted(region.schedules.items()) if grid.network.feeders else ():
+            if stated := stated_voltages(grid.network, [signed.schedule]):
+                for table, row in _stated_rows(stated):
+                    rows[table].append((_start_ms(interval), region.name, *row))
+    return rows
+
+
+def _stated_rows(stated: Voltages) -> Iterator[tuple[str, Row]]:
+    yield from (("taps", row) for row in stated.tap_positions.items())
+    for placed in stated.feeders:
+        buses = placed.feeder.bus_ids
+        limits_pu = (placed.feeder.limit_pu[::-1].T / ONE_PU).round(12).tolist()
+        for bus, size_pu, limits in zip(buses, placed.voltage_pu.tolist(), [[None] * 2, *limits_pu[1:]], strict=True):
+            yield "voltages", (buses[1], bus, size_pu, *limits)
+        for inverter, var in zip(placed.feeder.inverters, placed.settings.reactive_var, strict=True):
+            yield "reactive_power", (inverter.resource, var / W_PER_MW, inverter.control is Control.RANGE)
 
 
 def _region_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:

@@ -12,15 +12,19 @@ from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.pricing.settlement import worth_of_part
 from coordinator.commitment.rehearsal.feeder_limits import FeederNews
 from coordinator.commitment.turn import MessageError
+from coordinator.day_ahead.day_grids import DayGrids
 from coordinator.day_ahead.stand_ins import Trade
 from coordinator.day_ahead.talking import Outcome, talk
+from coordinator.interval.party.own_grid import OwnGrid
 from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.interval.statements.grids import GridChange
 from coordinator.ledger.formats.codec import has_additions
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from gridaccord import Study
+from gridaccord.cli.consortium.grid_file import ReactiveEntry
 from gridaccord.runner.day_ahead import make_plans
 from gridaccord.scenario.day_ahead.look_ahead import looking_ahead
 from gridaccord.scenario.market import ScenarioMarket, market_of
@@ -46,11 +50,12 @@ def talked(
     spoil: Spoil = lambda number, region, said: said,
     foresight: Mapping[str, int] | None = None,
     trades: Mapping[str, list[Trade]] | None = None,
+    changes: Mapping[str, list[tuple[GridChange, ...]]] | None = None,
 ) -> dict[str, Outcome]:
     """Carry the messages as the hub does. A region that fails or falls silent has no outcome.
 
     With `foresight`, the day has two intervals, and each region has a forecast for this many more.
-    With `trades`, only these regions join, and they expect these.
+    With `trades`, only these regions join, and they expect these. `changes` has those of each interval.
     """
     grid, rules = given.case.grid, MarketRules()
     cut = cut_network(given.network_of(grid), tuple(given.region_of_site[bus.id] for bus in grid.buses))
@@ -70,6 +75,9 @@ def talked(
         talks[name] = talk(
             known[name], given.region_days(0, 2)[name], [()] * (2 + count), known, partial(looking, name)
         )
+    for name, announced in (changes or {}).items():
+        grids = DayGrids([*map(OwnGrid(known[name]).version, announced)], ())
+        talks[name] = talk(known[name], days[name], [()] * len(announced), known, grids=grids)
     if trades:
         ties_out = [()] * len(given.intervals)
         talks = {name: talk(known[name], days[name], ties_out, trades, expect=trades[name].copy) for name in trades}
@@ -150,11 +158,15 @@ def lane_market() -> ScenarioMarket:
 
 
 def test_a_feeder_sells_what_its_voltage_allows_and_keeps_the_rent() -> None:
-    priced = talked(lane_market())["lane"].planned.priced
-    sold_w = {position.name: position.power_w[0] for position in priced.positions}
-    assert sold_w["unit-roof-far"] == pytest.approx(26_512, abs=20), "as in PYPOWER's power flow"
+    entry = ReactiveEntry(bus="far", fixed_mvar=0.001, mvar_per_mw=1.5)
+    changes = {"town": [(), ()], "lane": [(), (GridChange("motor", 0, reactive=(entry.change,)),)]}
+    priced = talked(lane_market(), changes=changes)["lane"].planned.priced
+    sold_w = {position.name: position.power_w for position in priced.positions}
+    assert sold_w["unit-roof-far"] == pytest.approx((26_512, 28_156), abs=20), "as in PYPOWER's power flow"
     worth = worth_of_part(priced.terms, priced.terms.parts[priced.terms.regions.index("lane")], 0)
-    assert worth == pytest.approx(sum(sold_w.values()) * 100e6, rel=1e-3), "the price at the head is 100"
+    assert worth == pytest.approx(sum(powers_w[0] for powers_w in sold_w.values()) * 100e6, rel=1e-3), (
+        "the price at the head is 100"
+    )
 
 
 def test_a_region_is_left_out_if_its_feeders_have_rows_for_another_day() -> None:

@@ -197,3 +197,9 @@ def test_chains_of_version_1_know_no_changes(monkeypatch: pytest.MonkeyPatch) ->
         ["not_operator"],
     )
     assert net.books.topology(HOUR) == TOPOLOGY
+
+
+def test_chains_of_version_3_know_no_reactive_profiles(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", partial(IntervalChain, version=3))
+    change = GridChange("x", 0, heads=(("a", 1 << 48),))
+    assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == ["malformed"]

@@ -13,7 +13,7 @@ from gridaccord.sweep.sweeping import run_combination
 from tests.gridaccord.support import gridaccord, hour, rows
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.csv_folder import write_csv_folder
-from topology.grid import ReactiveData, SeriesRow
+from topology.grid import ReactiveData, ReactiveRange, SeriesRow, TapChanger, UnitData
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 
@@ -120,3 +120,32 @@ def test_couple_says_where_the_intervals_before_a_failure_are(tmp_path):
     assert "T02:00" in ran.err
     assert "out has the 2 intervals before it" in ran.err
     assert len(rows(tmp_path / "out" / "intervals.csv")) == 2
+
+
+def controlled_lane():
+    """Return a lane whose roofs need both the one step of its tap changer and all kvar of the last inverter."""
+    grid = sunny_lane(far_mw=0.06)
+    grid.voltage.taps["1"] = TapChanger("near", 0.99, 1.005, 0.01, -1, 1)
+    grid.voltage.units["roof-far"] = UnitData.fixed(0.0)
+    grid.voltage.ranges["roof-far"] = ReactiveRange(-0.004, 0.004)
+    return grid
+
+
+def test_results_and_the_ac_check_have_the_taps_and_the_reactive_power(tmp_path):
+    case = saved(tmp_path, controlled_lane(), demand__far=[0.002])
+    result = ga.Study(case, voltage=True, day_ahead=True).simulate(ac=True)
+    assert (result.taps["1"].item(), result.reactive_power["roof-far"].item()) == (1, -0.004)
+    assert result.ac.intervals.highest_voltage_pu.item() == pytest.approx(1.05, abs=5e-5)
+    assert result.positions["roof-far"].item() == pytest.approx(result.dispatch["roof-far"].item(), abs=2e-5)
+    ran = gridaccord("couple", case, "--voltage", "--json", "--output", tmp_path / "out")
+    assert ran.json["scenarios"][0]["interval_results"][0]["taps"] == {"1": 1}
+    assert rows(tmp_path / "out" / "reactive_power.csv")[0]["reactive_mvar"] == "-0.004000"
+    assert "Mvar of roof-far  -0.004000" in gridaccord("clear", case, "--voltage").out
+
+
+def test_chains_refuse_a_series_that_changes_the_set_point_of_a_small_generator(tmp_path):
+    grid = sunny_lane()
+    grid.voltage.units["roof-far"] = UnitData(1.0, -0.004, 0.004)
+    study = ga.Study(saved(tmp_path, grid, **{"voltage_pu__roof-far": [1, 1.01]}), voltage=True)
+    with pytest.raises(ga.GridAccordError, match=r"of roof-far.*ignore_series: \[voltage_pu\]"):
+        prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)

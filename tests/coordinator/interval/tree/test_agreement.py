@@ -120,5 +120,8 @@ def test_the_audit_refuses_a_group_that_departs_from_the_hub_above():
 
 def test_a_region_in_a_tree_refuses_changes_of_its_grid():
     region = TreeNet(ring(), TREE).chains["A"]
-    requests = (OUTAGE, Outage("tie-L1", OPENS_S, True).encode()), (GRID_CHANGE, GridChange("works", OPENS_S).encode())
+    requests = (
+        (OUTAGE, Outage("tie-L1", OPENS_S, True).encode()),
+        (GRID_CHANGE, GridChange("works", OPENS_S, buses=("new",)).encode()),
+    )
     assert region.block(*requests, signer="bob") == ["in_tree", "in_tree"]
