@@ -56,6 +56,8 @@ def test_controllers_give_the_voltages_of_runpp(tmp_path):
     assert [*ac_voltages_pu(case).values()][:-1] == pytest.approx(expected_pu, abs=5e-5)
     assert not case.reactive.unmodelled
     assert converted(case, tmp_path).reactive == case.reactive
+    stated_pu = ga.Study(case, voltage=True).simulate().voltages.iloc[0]
+    assert [stated_pu[str(bus)] for bus in range(1, 24)] == pytest.approx(expected_pu[1:], abs=1e-4)
 
 
 def test_an_earlier_release_names_what_it_does_not_read():
@@ -230,3 +232,15 @@ def test_a_strategy_finds_a_battery_by_its_id():
     listed = ga.Study(path, intervals=4, strategies=[{"units": ["storage_0"], "class": f"{__name__}:NeverSells"}])
     for result in (live, listed.simulate()):
         assert result.dispatch["storage_0"].tolist() == pytest.approx([-0.01, -0.01, 0, 0], abs=1e-4)
+
+
+@pytest.mark.slow
+def test_a_run_has_a_fixed_battery_apart(tmp_path):
+    with_fixed_battery(tmp_path)
+    scenario = saved(
+        tmp_path / "day.yaml", "name: Day\ncase: net.json\nvoltage: true\ndevices: {meters: 9, flexible_share: 0}"
+    )
+    ran = gridaccord("run", scenario, "--in-process", "--ac", "--json", "-o", tmp_path / "out")
+    assert ran.code == 0, ran.err
+    rows = ga.read_tables(tmp_path / "out")["ac_buses"].to_pylist()
+    assert [row["supplied_mvar"] for row in rows if row["bus"] == "1"] == [-2, 1]  # The last hour has no power.
