@@ -78,7 +78,7 @@ function durationAxis(axis, size, x, count, each) {
   for (const mark of ticks(0, count * each, Math.min(8, size.width / 80))) {
     if (mark > count * each + 1e-9) continue;
     axis.append(svg("line", { x1: x(mark / each), x2: x(mark / each), y1: bottom, y2: bottom + 4 }));
-    axis.append(svg("text", { x: x(mark / each), y: bottom + 17, "text-anchor": mark ? "middle" : "start" }, short(Number((mark * (options.factor ?? 1)).toPrecision(12)))));
+    axis.append(svg("text", { x: x(mark / each), y: bottom + 17, "text-anchor": mark ? "middle" : "start" }, short(mark)));
   }
   axis.append(svg("text", { x: size.width - size.right, y: bottom + 32, "text-anchor": "end" }, "hours"));
 }

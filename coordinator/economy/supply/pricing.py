@@ -102,7 +102,7 @@ class Quantity(Record):
 
 @dataclass(frozen=True, slots=True)
 class Usage(Record):
-    """What a customer has used in a period. `days` is empty if the customer was not supplied."""
+    """The usage of a customer in a period. `days` is empty if the customer was not supplied."""
 
     ADDED: ClassVar[int] = 1
     customer: Id
