@@ -3,15 +3,19 @@
     python simbench_days.py FOLDER [GRID ...]
 
 It needs pandapower and simbench. The grids are those of scenario 2, with their stores. SimBench has no market, so
-generators become controllable and cost nothing, and the grid above costs 100 per MWh.
+generators become controllable and cost nothing, and the grid above costs 100 per MWh. The sunny days of some grids
+are also saved with reactive ranges, and with controllers. Their voltages may then be at most 1.05 pu.
 """
 
 import sys
+from copy import deepcopy
 from pathlib import Path
+from typing import Any
 
 import pandapower
 import pandas as pd
 import simbench
+from pandapower import control
 
 GRIDS = (
     *(f"LV-{name}-" for name in ("rural1", "rural2", "rural3", "semiurb4", "semiurb5", "urban6")),
@@ -19,7 +23,27 @@ GRIDS = (
     "MVLV-rural-1.108",
     "MVLV-semiurb-3.202",
 )
+WITH_CONTROLS = ("LV-rural1-", "LV-rural2-", "MV-rural-", "MV-semiurb-")
 QUARTERS = 96
+MVAR_PER_MW = 0.33
+"""That is a power factor of 0.95."""
+
+
+def add_ranges(net: Any) -> None:
+    net.sgen["max_q_mvar"] = MVAR_PER_MW * net.sgen.p_mw
+    net.sgen["min_q_mvar"] = -net.sgen.max_q_mvar
+
+
+def add_controllers(net: Any) -> None:
+    """Give each transformer a tap controller, and the six largest generators Q(U) and Q(P) curves in turn."""
+    net.trafo["tap_changer_type"] = "Ratio"
+    control.DiscreteTapControl(net, list(net.trafo.index), 1.0, 1.03)
+    for rank, (unit, size_mw) in enumerate(net.sgen.p_mw.nlargest(6).items()):
+        source = ("sgen", "p_mw", unit) if rank % 2 else ("res_bus", "vm_pu", net.sgen.bus[unit])
+        inputs = [0.3 * size_mw, size_mw] if rank % 2 else [1.02, 1.08]
+        curve = control.Characteristic(net, inputs, [0, -MVAR_PER_MW * size_mw])
+        control.CharacteristicControl(net, "sgen", "q_mvar", unit, *source, curve.index, tol=size_mw / 1000)
+
 
 folder = Path(sys.argv[1])
 folder.mkdir(parents=True, exist_ok=True)
@@ -37,4 +61,11 @@ for grid in sys.argv[2:] or GRIDS:
     pandapower.create_poly_costs(net, net.sgen.index, "sgen", 0)
     for name, day in days.items():
         net.profiles = {kind: table[day * QUARTERS : (day + 1) * QUARTERS] for kind, table in year.items()}
-        pandapower.to_json(net, str(folder / f"{grid.rstrip('-')}-{name}.json"))
+        stem = f"{grid.rstrip('-')}-{name}"
+        pandapower.to_json(net, str(folder / f"{stem}.json"))
+        if name == "sunny" and grid in WITH_CONTROLS:
+            for variant, add in (("ranges", add_ranges), ("controllers", add_controllers)):
+                changed = deepcopy(net)
+                changed.bus["max_vm_pu"] = net.bus.max_vm_pu.clip(upper=1.05)
+                add(changed)
+                pandapower.to_json(changed, str(folder / f"{stem}-{variant}.json"))
