@@ -95,7 +95,7 @@ def main(python: str, folder: Path, days: str = "*") -> None:
     ]
     for row in rows:
         if row["solved"]:
-            more, ratio = (values([row], key)[0] for key in ("more", "ratio"))
+            more, ratio = (*values([row], "more"), *values([row], "ratio"))
             share, least_ratio = (0.01, 10) if str(row["day"]).endswith("ranges") else (0.001, 20)
             name = f"{row['day']}: at most {share:.1%} more curtailed, in 1/{least_ratio} of the OPF's CPU time"
             criteria.append(Criterion(name, more <= share and ratio >= least_ratio, f"{more:z.2%}, 1/{ratio:.0f}"))

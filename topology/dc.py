@@ -262,6 +262,10 @@ class Feeder:
         return bool(self.taps or self.inverters)
 
     @cached_property
+    def has_ranges(self) -> bool:
+        return any(inverter.control is Control.RANGE for inverter in self.inverters)
+
+    @cached_property
     def inverter_buses(self) -> IntArray:
         return np.array([inverter.bus for inverter in self.inverters], dtype=np.int64)
 

@@ -165,7 +165,8 @@ class Voltages(Limits):
     dispatch: FeederDispatch | None = None
     """The dispatch at all buses of the network, once `at` has given it."""
     _trackers: dict[int, Tracker] = field(default_factory=dict, repr=False, compare=False)
-    _set_points: dict[tuple[object, ...], tuple[int, ...]] = field(default_factory=dict, repr=False, compare=False)
+    _set_points: dict[str, tuple[object, tuple[int, ...]]] = field(default_factory=dict, repr=False, compare=False)
+    """The last dispatch for which each feeder has chosen set points, and these."""
 
     @staticmethod
     def none_yet(feeders: Iterable[Feeder], bus_ids: Sequence[str], line_ids: Sequence[str]) -> Voltages:
@@ -208,15 +209,16 @@ class Voltages(Limits):
         """Return the power in a feeder. Until it has rows, its set points follow the dispatch."""
         assert self.dispatch is not None, "`at` gives the dispatch first"
         power = self._power_of(placed)
-        if all(inverter.control is not Control.RANGE for inverter in placed.feeder.inverters):
+        if not placed.feeder.has_ranges:
             return power
         if placed.passes:
             return power._replace(set_var=placed.settings.reactive_var)
         steps = self.dispatch.steps(placed.bus)
-        key = placed.feeder.name, power.injection_w.tobytes(), np.array(steps).tobytes()
-        if key not in self._set_points:
-            self._set_points[key] = set_points_var(tracker, power, steps, _minimize)
-        return power._replace(set_var=self._set_points[key])
+        name = placed.feeder.name
+        key = np.concatenate([power.injection_w, power.demand_w, *steps]).tobytes(), power.inverter_w
+        if name not in self._set_points or self._set_points[name][0] != key:
+            self._set_points[name] = key, set_points_var(tracker, power, steps, _minimize)
+        return power._replace(set_var=self._set_points[name][1])
 
     def _solving(self, step: Callable[[Tracker, FeederRows], FeederRows]) -> tuple[FeederRows, ...]:
         """Return the feeders after a step that needs their power flows. Raises SolverError."""

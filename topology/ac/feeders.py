@@ -27,7 +27,7 @@ from topology.dc import (
     flow_limits_w,
 )
 from topology.errors import GridError
-from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid, Ratings, ReactiveData, UnitData
+from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid, Ratings, ReactiveData, Resource, UnitData
 from topology.units import RATIO_BITS, W_PER_MW, watts
 from topology.validation import counted
 
@@ -85,15 +85,36 @@ def feeder_warnings(grid: Grid, network: DcNetwork) -> Iterator[str]:
     acting = {tap.branch for feeder in network.feeders for tap in feeder.taps}
     acting |= {inverter.id for feeder in network.feeders for inverter in feeder.inverters}
     netted = netted_loads((bus for bus in grid.buses if bus.id in inside), data)
+    weak = _weak_heads(grid, data, network.feeders)
     for problem, buses in {
         "buses in no feeder, whose voltages the market ignores": [bus for bus in free if bus not in inside],
         "buses of feeders with assumed limits of voltage": [one for one in free if one in assumed],
         "loads in feeders with an assumed power factor": [one for one in loads if data.bus(one).demand_mvar is None],
         f"loads in feeders with more than {MOST_VAR_PER_W} var per W, whose reactive power counts as fixed": netted,
+        "heads of feeders that may exceed their reactive limits, which only the AC check tests": weak,
         "tap changers and inverters that act in no feeder": sorted({*data.taps, *data.ranges, *data.curves} - acting),
     }.items():
         if buses:
             yield counted(problem, buses)
+
+
+def _weak_heads(grid: Grid, data: ReactiveData, feeders: Sequence[Feeder]) -> list[str]:
+    """Return the heads with fewer Mvar than their feeders have MVA, and those held by a generator with any limit."""
+    joined = controls(grid, data)
+    size_mva = {bus.id: abs(complex(bus.demand_mw, demand_mvar(bus, data, bus.demand_mw))) for bus in grid.buses}
+    needed_mvar = dict.fromkeys((feeder.bus_ids[0] for feeder in feeders), 0.0)
+    for unit in grid.resources:
+        size_mva[unit.bus] = size_mva.get(unit.bus, 0.0) + max(unit.max_mw, -unit.min_mw)
+        if unit.bus in needed_mvar and _holds(data.units, unit.id) and _is_generator(unit):
+            needed_mvar[unit.bus] = np.inf
+    for feeder in feeders:
+        needed_mvar[feeder.bus_ids[0]] += sum(size_mva[bus] for bus in feeder.bus_ids[1:])
+    return [bus for bus, mvar in needed_mvar.items() if min(-joined[bus].min_mvar, joined[bus].max_mvar) < mvar]
+
+
+def _is_generator(unit: Resource) -> bool:
+    """A slack or a unit of 0 MW stands for the grid above."""
+    return bool(unit.max_mw) and not unit.slack
 
 
 def _holds(joined: Mapping[str, UnitData], bus: str) -> bool:
@@ -116,10 +137,10 @@ def _feeders(grid: Grid, data: ReactiveData) -> Iterator[Feeder]:
 
 
 def _has_small_generators(grid: Grid, data: ReactiveData, joined: Mapping[str, UnitData]) -> BoolArray:
-    """Return where only small generators hold the voltage. A slack or a unit of 0 MW stands for the grid above."""
+    """Return where only small generators hold the voltage."""
     small = {bus for bus, unit in joined.items() if max(-unit.min_mvar, unit.max_mvar) <= _SMALL_MVAR}
     holding = (unit for unit in grid.resources if unit.in_service and _holds(data.units, unit.id))
-    small -= {unit.bus for unit in holding if unit.slack or not unit.max_mw}
+    small -= {unit.bus for unit in holding if not _is_generator(unit)}
     return np.array([bus.id in small for bus in grid.buses])
 
 

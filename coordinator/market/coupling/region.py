@@ -583,8 +583,7 @@ class RegionAgent(OfferingRegion):
                 )
             if self._losses is not None:
                 vote.loss_rows.extend(self._losses.proposal(flow_w, self._rules))
-            # A violated row mostly means that too few offers are published. Such a dispatch must not move the rows.
-            if not (vote.misplaced_steps and self._stated.violation_w):
+            if not (vote.misplaced_steps and self._stated.needs_all_offers):
                 vote.stated_rows.extend(self._stated.proposal(flow_w, self._rules))
             vote.accept &= not (vote.loss_rows or vote.stated_rows)
         for line in sorted({*self._loaded_lines(own_w, margin).tolist(), *more}):

@@ -40,6 +40,7 @@ from topology.regions import Interconnection, RegionCut, RegionGrid
 
 FIRST_SOLVES = 32
 """A feeder spends so many solves on making the steps of its first curve exact. Each objection adds as many."""
+_ROUNDS_WITH_NEW_SET_POINTS = 4
 
 
 def is_feeder(region: RegionGrid, outline: Outline) -> bool:
@@ -127,6 +128,7 @@ class FeederRegion(MemberRegion):
         price = float(round(min(max(expected, rules.price_floor_micro_per_mwh), rules.price_cap_micro_per_mwh)))
         most_w = np.where(self._tie_sign > 0, whole.tie_flow_max_w[ties], -whole.tie_flow_min_w[ties]).sum()
         self._kinds = list(self._first_kinds)
+        self._expected_price = price
         self._draw_curve(price, int(most_w), margin=1)
         return self._submission(price)
 
@@ -212,6 +214,11 @@ class FeederRegion(MemberRegion):
             return self._submission(price)
         if not is_balanced:
             return ACCEPT
+        if self._has_stale_set_points(price):
+            self._kinds = list(self._first_kinds)
+            self._expected_price = price
+            self._draw_curve(price, export_w, margin=1)
+            return self._submission(price)
         dispatch = curve.dispatch(export_w, price)
         self._follow_curve(result, dispatch)
         if not any([self._take_better_rows(dispatch), self._refine_losses()]):
@@ -221,6 +228,13 @@ class FeederRegion(MemberRegion):
         # The margin grows, so that the rows end up fitting the group's export, even if they move the price.
         self._draw_curve(price, export_w, margin=MICRO * 2.0**state.round)
         return self._submission(price)
+
+    def _has_stale_set_points(self, price: float) -> bool:
+        """Return whether rows have fixed reactive set points for a price at which other offers are accepted."""
+        is_fixed = any(map(len, self._kinds)) and any(feeder.has_ranges for feeder in self._network.feeders)
+        offered = self._current.steps.price_micro_per_mwh
+        differs = (np.sign(offered - round(price)) != np.sign(offered - round(self._expected_price))).any()
+        return is_fixed and bool(differs) and self._current.round < _ROUNDS_WITH_NEW_SET_POINTS
 
     def _follow_curve(self, result: Result, dispatch: Dispatch) -> None:
         """Compute the region's clearing. Rows that count the tie-lines move the LMP at its boundary bus."""

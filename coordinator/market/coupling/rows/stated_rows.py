@@ -92,6 +92,15 @@ class StatedRows:
         """The sum of the rows' violations."""
         return sum(exact_sum(own.limits.violation_w) for own in self.kinds)
 
+    @property
+    def needs_all_offers(self) -> bool:
+        """Whether a dispatch that lacks some offers must not move the rows.
+
+        A violated row mostly means that too few offers are published. And the first rows fix the reactive set points.
+        """
+        is_first = not any(len(kind.limits) for kind in self.kinds)
+        return bool(self.violation_w) or (is_first and any(feeder.has_ranges for feeder in self._network.feeders))
+
     def proposal(self, flow_w: IntArray, rules: MarketRules) -> list[pb.StatedRow]:
         """Return all rows anew, unless they are final at these flows. Raises SolverError."""
         better = [own.limits.search(self._network, rules)(own.limits, flow_w.astype(float)) for own in self.kinds]

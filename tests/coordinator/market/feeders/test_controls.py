@@ -16,6 +16,7 @@ from tests.coordinator.market.feeders.test_always_clears import battery_feeder
 from tests.coordinator.market.test_never_refused import alone, flat, tree
 from tests.coordinator.market.test_voltages import peer_flow, with_feeder
 from tests.support.feeders import feeder_market, sunny_lane
+from topology.ac.feeders import feeder_warnings
 from topology.case_files import read_case
 from topology.dc import Settings
 from topology.errors import GridError
@@ -116,6 +117,20 @@ def test_a_small_generator_holds_its_voltage_while_it_can():
     market = lane(0.01, units={"supply": UnitData(), "roof-far": UnitData(1.03, -0.02, 0.02)})
     clearing = alone(market)[1]
     assert peer_flow(market, clearing.accepted_w, clearing.voltages)[0][3] == pytest.approx(1.03, abs=1.3e-4)
+
+
+@pytest.mark.parametrize(("most_mvar", "slack", "warns"), [(0.005, True, True), (1, True, False), (1, False, True)])
+def test_a_head_that_may_lack_reactive_power_is_named(most_mvar, slack, warns):
+    market = lane(units={"supply": UnitData(1, -most_mvar, most_mvar)})
+    supply, *roofs = market.grid.resources
+    grid = replace(market.grid, resources=(replace(supply, slack=slack), *roofs))
+    assert any("reactive limits" in line for line in feeder_warnings(grid, market.network)) == warns
+
+
+@pytest.mark.slow
+def test_a_curve_gets_new_set_points_if_the_price_is_not_the_expected_one():
+    market = battery_feeder(36)
+    assert tree(market)[0] == pytest.approx(alone(market)[0], rel=1e-5)
 
 
 def test_a_tap_changer_that_would_hunt_stops_beside_its_band():
