@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -63,22 +63,28 @@ def waits_for_offers(on_hub: HubIntervals, here: RegionIntervals, gate: Interval
 
 
 def fills_gap(on_hub: HubIntervals, here: RegionIntervals, interval: Interval, rows: Sequence[Metered]) -> bool:
-    """Return whether a bill deviates from the schedule mainly because it spreads a gap in the readings.
+    """Return whether a bill spreads a gap in the readings that has most of its interval's energy or deviation.
 
     Meters that are never read for each interval have no gaps. Their deviations are ordinary ones.
     """
-    spread = [row for row in rows if row.substituted and not row.estimated_wh]
-    if not spread or not prices_every_interval(on_hub, here) or not here.applies(Rule.SUSPENSION, interval):
+    estimated = [row.resource for row in rows if row.substituted and not row.estimated_wh]
+    if not estimated or not prices_every_interval(on_hub, here) or not here.applies(Rule.SUSPENSION, interval):
         return False
-    billed_wh = {row.resource: row.energy_wh for row in rows}
+    positions = here.positions(interval)
+    energies_wh = {name: position.metered_wh for name, position in positions.items()}
+    energies_wh.update((row.resource, row.energy_wh) for row in rows)
     deviations_wh = {
-        name: abs(billed_wh.get(name, position.metered_wh) - scheduled_wh(position.power_w, interval.duration_s))
-        for name, position in here.positions(interval).items()
+        name: abs(energies_wh[name] - scheduled_wh(position.power_w, interval.duration_s))
+        for name, position in positions.items()
     }
-    if 2 * sum(deviations_wh[row.resource] for row in spread) <= sum(deviations_wh.values()):
+    spread = [name for name in estimated if deviations_wh[name]]
+    if not (_has_most(spread, energies_wh) or _has_most(spread, deviations_wh)):
         return False
-    largest = max(spread, key=lambda row: deviations_wh[row.resource])
-    return not _is_never_measured(here, largest.resource, interval)
+    return not _is_never_measured(here, max(spread, key=deviations_wh.__getitem__), interval)
+
+
+def _has_most(names: Sequence[str], energies_wh: Mapping[str, int]) -> bool:
+    return 2 * sum(abs(energies_wh[name]) for name in names) > sum(map(abs, energies_wh.values()))
 
 
 def _is_never_measured(here: RegionIntervals, name: str, until: Interval) -> bool:

@@ -52,7 +52,7 @@ class Cargo(IntEnum):
     EXPORTED = 9
     """To the hub: a change of the net injection in these bills, in Wh."""
     SHIFTED = 10
-    """To the hub: a change of the sum that the region lacks for a fully coupled interval with a gap in its readings."""
+    """To the hub: the readings have a gap. In a fully coupled interval, also a change of the sum that is lacking."""
 
     @property
     def is_of_bill(self) -> bool:

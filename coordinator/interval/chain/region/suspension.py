@@ -52,7 +52,7 @@ _SUM = b"unsettled_sum"
 class Unsettled(Record):
     """The schedule's transfer, the sum that the region should receive by its bills, and the hub's award of it.
 
-    With `is_gap`, the interval was fully coupled, and the sum leaves out the transfer and the metered exchange.
+    With `was_fully_coupled`, the sum leaves out the transfer and the metered exchange.
     """
 
     transfer: Int64
@@ -60,7 +60,8 @@ class Unsettled(Record):
     awarded: Int128 = 0
     adjustment: Int128 = 0
     exported_wh: Int128 = 0
-    is_gap: bool = False
+    was_fully_coupled: bool = False
+    has_gap: bool = False
 
     @property
     def open_micro(self) -> int:
@@ -99,8 +100,9 @@ def ship_bill(books: RegionIntervals, topic: Topic, positions: Collection[Positi
     """Tell the hub how a bill has changed the sum that the region should receive."""
     interval = topic.interval
     before = unsettled(books, interval)
-    if before is None and topic.attempt == FILLS_GAP and Rule.SUSPENSION.applies(books.context.view):
-        before = Unsettled(0, is_gap=True)
+    fills_gap = topic.attempt == FILLS_GAP
+    if before is None and fills_gap and Rule.SUSPENSION.applies(books.context.view):
+        before = Unsettled(0, was_fully_coupled=True)
     if before is None:
         return
     is_suspended = books.is_suspended(interval)
@@ -116,8 +118,8 @@ def ship_bill(books: RegionIntervals, topic: Topic, positions: Collection[Positi
     )
     worth = divide_half_even(exact, WATT_SECONDS_PER_MWH << PRICE_BITS)
     stated = before.transfer + worth - money(books.records, EXCHANGED_KEY + interval.encode())
-    exported_wh = 0 if before.is_gap else sum(position.metered_wh for position in positions)
-    after = replace(before, stated=stated, exported_wh=exported_wh)
+    exported_wh = 0 if before.was_fully_coupled else sum(position.metered_wh for position in positions)
+    after = replace(before, stated=stated, exported_wh=exported_wh, has_gap=before.has_gap or fills_gap)
     _state(books, interval, before, after)
     if after.adjustment:
         _adjust_bills(books, interval, after, 0)
@@ -128,7 +130,7 @@ def ship_bill(books: RegionIntervals, topic: Topic, positions: Collection[Positi
 def book_exchange(books: RegionIntervals, interval: Interval, amount: int) -> None:
     """Book the amount that the region receives for metered exchange."""
     before = unsettled(books, interval)
-    if before is not None and not before.is_gap:
+    if before is not None and not before.was_fully_coupled:
         return  # The hub's award includes this amount.
     if Rule.SUSPENSION.applies(books.context.view) and not books.parameters.stepper:
         set_sum(books.records, EXCHANGED_KEY + interval.encode(), amount)
@@ -141,9 +143,9 @@ def book_exchange(books: RegionIntervals, interval: Interval, amount: int) -> No
 def _state(books: RegionIntervals, interval: Interval, before: Unsettled, after: Unsettled) -> None:
     """Store a new sum, and ship the changes."""
     _replace(books, interval, before, after)
-    changes = {}
+    changes = {Cargo.SHIFTED: 0} if after.has_gap != before.has_gap else {}
     if after.stated != before.stated:
-        changes[Cargo.SHIFTED if after.is_gap else Cargo.BILLED] = (after.stated or 0) - (before.stated or 0)
+        changes[Cargo.SHIFTED if after.was_fully_coupled else Cargo.BILLED] = (after.stated or 0) - (before.stated or 0)
     if after.exported_wh != before.exported_wh:
         changes[Cargo.EXPORTED] = after.exported_wh - before.exported_wh
     for cargo, amount in changes.items():

@@ -78,7 +78,7 @@ def _with_shipment(stake: Stake, shipment: Shipment) -> Stake:
     if shipment.cargo is Cargo.EXPORTED:
         return replace(stake, exported_wh=stake.exported_wh + shipment.amount)
     if shipment.cargo is Cargo.SHIFTED:
-        return replace(stake, shifted=stake.shifted + shipment.amount)
+        return replace(stake, shifted=stake.shifted + shipment.amount, has_gap=True)
     return replace(stake, stated=(stake.stated or 0) + shipment.amount)
 
 

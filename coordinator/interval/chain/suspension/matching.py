@@ -31,6 +31,7 @@ class Stake(Record):
     """The sum that it gets from the matching."""
     adjustment: Int128 = 0
     """The sum that its owners get beyond their bills."""
+    has_gap: bool = False
 
     @property
     def claim(self) -> int:
@@ -61,7 +62,7 @@ def matched(spell: Sequence[Stakes], *, adjusts: bool = True) -> list[Stakes]:
     for place in {*range(len(spell))} - {*complete}:
         results[place] = _left_open(results[place], _received(results[place]))
     shortfall = sum(map(_received, results)) - sum(map(_received, spell))
-    # A region with a gap is the first to bear a shortfall, and the last to get a surplus.
+    # Fully coupled intervals are the first to bear a shortfall, and the last to get a surplus.
     complete.sort(key=lambda place: _is_only_gap(spell[place]) != (shortfall > 0))
     for remedy in (_adjusted, _left_open) if adjusts else (_left_open,):
         for place in complete:
@@ -99,10 +100,9 @@ def _underpaid_exports(stakes: Stakes, surplus: int) -> list[int]:
 
 def _adjustment_limit(stake: Stake, sign: int, had_market: bool) -> int:
     """Return the most that a region bears of a shortfall (sign 1), or keeps of a surplus (sign -1)."""
-    if stake.was_coupled or stake.stated is None:
-        return max(0, sign * stake.shifted)
-    surcharge = -stake.stated if sign > 0 else 0
-    return max(0, surcharge, sign * stake.claim if had_market else 0)
+    surcharge = -(stake.stated or 0) if sign > 0 and not stake.was_coupled else 0
+    bears_claim = stake.has_gap or (had_market and not stake.was_coupled)
+    return max(0, surcharge, sign * stake.claim if bears_claim else 0)
 
 
 def _left_open(stakes: Stakes, shortfall: int) -> Stakes:

@@ -175,7 +175,8 @@ def _shipped_stake(sums: _Totals, interval: Interval, was_coupled: bool, prepaid
     adjustment = sums[Cargo.ADJUSTMENT, interval]
     received = sums[Cargo.AWARD, interval] + adjustment - (0 if stated is None else prepaid)
     exported_wh = sums[Cargo.EXPORTED, interval]
-    return Stake(was_coupled, prepaid, stated, exported_wh, sums[Cargo.SHIFTED, interval], received, adjustment)
+    shifted = sums.get((Cargo.SHIFTED, interval))
+    return Stake(was_coupled, prepaid, stated, exported_wh, shifted or 0, received, adjustment, shifted is not None)
 
 
 def _prepaid(hub: HubHistory, interval: Interval) -> Counter[str]:
@@ -200,7 +201,7 @@ def _adjustments(stakes: Sequence[Stake], shortfall: int) -> list[Fraction]:
     limits = []
     for stake in stakes:
         is_suspended = stake.stated is not None and not stake.was_coupled
-        rest = stake.claim * had_market if is_suspended else stake.shifted
+        rest = stake.claim if stake.has_gap or (is_suspended and had_market) else 0
         imports = -(stake.stated or 0) if is_suspended and shortfall > 0 else 0
         limits.append(max(0, sign * rest, imports))
     return _divided(-sign * min(abs(shortfall), sum(limits)), limits)

@@ -13,14 +13,17 @@ from coordinator.escrow.ledger.handlers import RegionChange
 from coordinator.interval.chain.suspension.accounts import find_account
 from coordinator.interval.chain.suspension.debts import unpaid_micro
 from coordinator.interval.chain.suspension.matching import Stake, matched
+from coordinator.interval.party.absence import fills_gap
 from coordinator.interval.statements.schedules import Metered
 from coordinator.market.offers import MICRO
 from tests.coordinator.interval.interval_chain import COLLATERAL
-from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal
+from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal, takes
 from tests.gridaccord.results.run_folders import TIE_METERS
 
 _AMOUNTS = st.integers(-(10**12), 10**12)
-_STAKES = st.builds(Stake, st.booleans(), _AMOUNTS, st.none() | _AMOUNTS, _AMOUNTS, st.just(0) | _AMOUNTS)
+_STAKES = st.builds(
+    Stake, st.booleans(), _AMOUNTS, st.none() | _AMOUNTS, _AMOUNTS, st.just(0) | _AMOUNTS, has_gap=st.booleans()
+)
 _SPELLS = st.lists(st.tuples(_STAKES, _STAKES, _STAKES), min_size=1, max_size=3)
 
 
@@ -166,6 +169,21 @@ def test_a_gap_that_reaches_into_a_coupled_hour_is_paid_once(tmp_path: Path) -> 
     assert valley.failures() == []
 
 
+@pytest.mark.slow
+def test_a_gap_counts_if_it_has_most_of_the_energy_or_of_the_deviation(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    valley.trade(0, engine=sells(900, 10), mill=takes(500))
+
+    def counts(engine_kwh: int, square_kwh: int) -> bool:
+        rows = (Metered("engine", 1000 * engine_kwh), Metered("square", 1000 * square_kwh, substituted=True))
+        return fills_gap(valley.hub, valley.books("town"), hour(0), rows)
+
+    assert counts(0, -410)
+    assert counts(900, -410)
+    assert not counts(800, -410)
+    assert not counts(0, -400), "a resource without a meter is billed by its schedule"
+
+
 @given(_SPELLS)
 def test_no_lie_makes_another_region_pay_more_than_it_admits_plus_its_imports(spell: list[tuple[Stake, ...]]) -> None:
     results = matched(spell)
@@ -173,7 +191,7 @@ def test_no_lie_makes_another_region_pay_more_than_it_admits_plus_its_imports(sp
     assert sum(stake.received for stakes in results for stake in stakes) == 0
     for stake in (stake for stakes in results for stake in stakes):
         imports = 0 if stake.was_coupled else max(0, -(stake.stated or 0))
-        assert stake.received >= min(0, stake.claim) - max(imports, stake.shifted)
+        assert stake.received >= min(0, stake.claim) - imports
 
 
 def test_an_importer_does_not_pay_for_one_that_is_still_away() -> None:
@@ -184,6 +202,12 @@ def test_an_importer_does_not_pay_for_one_that_is_still_away() -> None:
 def test_a_surplus_brings_exporters_to_one_price() -> None:
     (stakes,) = matched([(Stake(stated=10, exported_wh=2), Stake(stated=80, exported_wh=1), Stake(stated=-270))])
     assert [(stake.received, stake.adjustment) for stake in stakes] == [(180, 170), (90, 10), (-270, 0)]
+
+
+def test_a_coupled_region_bears_the_cost_of_its_own_gap() -> None:
+    town = Stake(was_coupled=True, prepaid=-90, stated=-60, has_gap=True)
+    (stakes,) = matched([(Stake(was_coupled=True, prepaid=90, stated=90), town, Stake(stated=0))])
+    assert [stake.adjustment for stake in stakes] == [0, -30, 0]
 
 
 def test_a_payment_for_a_forgotten_interval_is_final() -> None:
