@@ -51,6 +51,8 @@ ELECTRICITY = "electricity"
 """The default carrier of a bus."""
 INSIDE = "inside a converter"
 """The carrier of buses inside converters (see `topology.composites`). Results omit these buses."""
+PART_OF_LOAD = "unit-in-load:"
+"""The prefix of the names that `Grid.former_parts` have in a run."""
 LINK_LOSSES = "link losses"
 """The `kind` of a converter that models a link's losses. Only such a converter may feed the carrier that it draws."""
 
@@ -273,6 +275,8 @@ class Grid:
     """For flow-based pricing: buses, each with its weight in the export of its zone."""
     borders: tuple[tuple[tuple[str, str], float], ...] = ()
     """For zonal pricing: pairs of zones, each with the most MW that the first may send to the second."""
+    former_parts: frozenset[str] = frozenset()
+    """The units that were taken out of the demand of their buses (see `DemandPart`)."""
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:
@@ -309,8 +313,9 @@ class Grid:
     @cached_property
     def resource_names(self) -> Mapping[str, str]:
         """The name of each unit in a run: `unit-<id>`, or `converter-<id>` for a unit at a converter."""
-        kinds = {unit.id: "unit" if unit.bus in self.bus_position else "converter" for unit in self.resources}
-        return {unit: resource_name(f"{kind}-", unit) for unit, kind in kinds.items()}
+        prefixes = {unit.id: "unit-" if unit.bus in self.bus_position else "converter-" for unit in self.resources}
+        prefixes |= dict.fromkeys(self.former_parts & prefixes.keys(), PART_OF_LOAD)
+        return {unit: resource_name(prefix, unit) for unit, prefix in prefixes.items()}
 
     def region_of_site(self, region_of_bus: Sequence[str]) -> dict[str, str]:
         """Return the region of each site, given the region of each bus. A converter belongs where its buses are."""
@@ -368,6 +373,21 @@ class StoreRow(NamedTuple):
     initial_mwh: float = 0.0
     min_mwh: float = 0.0
     inflow_mw: float = 0.0
+
+    @property
+    def resource(self) -> str:
+        """The name of the store in plans and in runs."""
+        return resource_name("storage-", self.id)
+
+
+class UnitStore(StoreRow):
+    """A store that is named and registered like a unit, because it may also be one (see `Case.batteries`)."""
+
+    __slots__ = ()
+
+    @property
+    def resource(self) -> str:
+        return resource_name("unit-", self.id)
 
 
 class UnitRules(NamedTuple):
@@ -600,10 +620,14 @@ class ReactiveData:
     """A turns ratio that the impedance of a branch includes as a factor, as in PyPSA's linear model."""
     without_curves: set[str] = field(default_factory=set, compare=False)
     """The inverters that follow a curve which their file lacks."""
-    store_buses: dict[str, str] = field(default_factory=dict, compare=False)
-    """The bus of each store among the `units`, because a `Grid` has no stores."""
+    stores: Mapping[str, StoreRow] = field(default_factory=dict, compare=False)
+    """The stores among the `units`, because a `Grid` has none."""
     unmodelled: tuple[str, ...] = ()
     """A line for each thing in the file that changes voltages, and that the model lacks. Any forbids a verdict."""
+
+    @property
+    def store_buses(self) -> dict[str, str]:
+        return {name: store.bus for name, store in self.stores.items()}
 
     def ac_branch(self, branch: Branch) -> Branch:
         """Return a branch with its true turns ratio and impedance."""
@@ -689,10 +713,12 @@ class Case:
     account: tuple[Entry, ...] = field(default=(), compare=False)
     """What became of each kind of record in the file, and of each column."""
     actual: Actual | None = field(default=None, compare=False)
-    stores_by_id: bool = False
-    """Whether studies name the `stores` by their ids, like units. A battery of pandapower may be either."""
-    former_parts: frozenset[str] = frozenset()
-    """The units that were taken out of the demand of their buses (see `DemandPart`)."""
+    batteries: tuple[StoreRow, ...] = ()
+    """The stores that replace the units with their ids, once the case has several intervals."""
+
+    @property
+    def unit_stores(self) -> tuple[UnitStore, ...]:
+        return tuple(store for store in self.stores if isinstance(store, UnitStore))
 
     @property
     def has_costs(self) -> bool:

@@ -7,7 +7,7 @@ includes the bids of stores, the mark-ups of strategies and the penalties for sh
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 
 from actors.fleet.plan import CHP, CONVERTER, LOAD, MILLION, STORES, UNIT, FleetPlan, PlannedStore
@@ -41,15 +41,20 @@ class Operation:
     discharged_mw: float
 
 
-def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
+def operation(rows: Iterable[tuple[str, Curve, int]], stores: Container[str] = ()) -> Operation:
     """Add up the resources' costs and power. Each row has the resource's name, its offer and its injection in W.
 
     A unit with a strategy can offer any price, so pass its true cost (from `honest_offers`) instead of its offer.
+    `stores` has the names of stores, because that of a battery may begin like a unit's.
     """
     given = list(rows)
-    stored = [power_w for name, _, power_w in given if name.startswith(_WITHOUT_FUEL)]
-    others = [(curve, power_w) for name, curve, power_w in given if not name.startswith(_WITHOUT_FUEL)]
-    free = [(curve, power_w) for name, curve, power_w in given if not name.startswith((*STORES, CONVERTER))]
+    without_fuel = {
+        name for name, _, _ in given if name.startswith(_WITHOUT_FUEL) or (name in stores and name.startswith(UNIT))
+    }
+    stored = [power_w for name, _, power_w in given if name in without_fuel]
+    given = [row for row in given if row[0] not in without_fuel]
+    others = [(curve, power_w) for _, curve, power_w in given]
+    free = [(curve, power_w) for name, curve, power_w in given if not name.startswith((CHP, CONVERTER))]
     loads = [(curve, power_w) for name, curve, power_w in given if curve.fixed_w < 0 and not name.startswith(_NO_LOADS)]
     shed_w = sum(_shed_w(curve, power_w) for curve, power_w in others)
     served_w = -sum(min(power_w, 0) for _, power_w in others)

@@ -39,6 +39,7 @@ from gridaccord.scenario.day_ahead.reserves import counted_for
 from gridaccord.simulation.day.positions import with_strategies
 from topology.ac.demand_parts import with_parts_apart
 from topology.errors import suggestion
+from topology.grid import PART_OF_LOAD
 from topology.validation import counted
 from topology.varying import FEEDER_SERIES
 
@@ -88,14 +89,14 @@ class DayInPlanning:
     def __init__(
         self, organization: str, known: RegionKnowledge, request: Request, views: Views, course: Course, say: Say
     ) -> None:
-        if known.grid.network.feeders and request.forecast.case.reactive.parts:
+        self._resources = RegionIntervals.of(views.region).resources()
+        if any(name.startswith(PART_OF_LOAD) for name in self._resources):
             request = replace(request, forecast=replace(request.forecast, case=with_parts_apart(request.forecast.case)))
         self._known = known
         self._request = request
         self._views = views
         self._course = course
         self._say = say
-        self._resources = RegionIntervals.of(views.region).resources()
         self._owned = {name: entry.bus for name, entry in self._resources.items() if entry.obeys(organization)}
         self._horizon = request.forecast.horizon(request.day)
         self._period_s = self._horizon[0].duration_s

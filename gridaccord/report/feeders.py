@@ -65,4 +65,7 @@ def _free_power(tables: Tables, buses: list[str]) -> list[dict[str, Any]]:
     free = free.rename_columns({"power_mw_sum": "free_mw"}).filter(pc.field("free_mw") > 0)
     dispatch = tables["dispatch"].select(["interval", "resource", "bus", "power_mw"])
     rows = free.join(dispatch, ["interval", "resource"], join_type="inner").sort_by("resource").to_pylist()
-    return [row for row in rows if not row["resource"].startswith((*STORES, CONVERTER))]
+    stores = {*tables["stores"]["resource"].unique().to_pylist()} if "stores" in tables else set()
+    return [
+        row for row in rows if row["resource"] not in stores and not row["resource"].startswith((*STORES, CONVERTER))
+    ]

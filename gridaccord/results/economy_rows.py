@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from actors.fleet.production import operation, per_mwh
@@ -129,12 +129,14 @@ def _priced(region: RegionHistory) -> Iterator[tuple[DayPlan, Priced]]:
     return ((day.planned, day.planned.priced) for day in region.day_ahead.days.values() if day.planned.priced)
 
 
-def position_rows(region: RegionHistory, true_days: Callable[[Interval], Mapping[str, RegionDay]]) -> Iterator[Row]:
+def position_rows(
+    region: RegionHistory, true_days: Callable[[Interval], Mapping[str, RegionDay]], stores: Container[str] = ()
+) -> Iterator[Row]:
     """Yield a row for each interval and resource with a position. `true_days` has the costs that differ from offers."""
     for planned, priced in _priced(region):
         price_at, costs = (
             dict(priced.prices),
-            _planned_costs_per_h(planned, priced, true_days(planned.day).get(region.name)),
+            _planned_costs_per_h(planned, priced, true_days(planned.day).get(region.name), stores),
         )
         for interval, number in _intervals(region, planned):
             lines = region.day_ahead.settled.get(interval)
@@ -148,13 +150,15 @@ def position_rows(region: RegionHistory, true_days: Callable[[Interval], Mapping
                 yield (*who, *powers_mw, price_at[one.site][number] / MICRO, costs[one.name][number], *paid)
 
 
-def _planned_costs_per_h(planned: DayPlan, priced: Priced, true: RegionDay | None) -> dict[str, list[float]]:
+def _planned_costs_per_h(
+    planned: DayPlan, priced: Priced, true: RegionDay | None, stores: Container[str]
+) -> dict[str, list[float]]:
     """Return the cost of each position in each interval: of production, starts and stops, and of flexed demand."""
     numbers, position_w = range(planned.assets.count), {one.name: one.power_w for one in priced.positions}
 
     def per_h(name: str, output: Output | None, number: int) -> float:
         curve = Curve.of((output or Output(0)).offer(name, ""))
-        done = operation([(name, curve, position_w[name][number])])
+        done = operation([(name, curve, position_w[name][number])], stores)
         return done.production_cost + done.flexed_cost
 
     costs = {store.name: [0.0] * len(numbers) for store in planned.assets.stores}

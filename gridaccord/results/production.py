@@ -230,7 +230,7 @@ def production_rows(
     switching_micro = _switching_micro(regions)
     for interval in known:
         dispatched = list(_dispatched(regions, interval, costs))
-        done, worth = operation(dispatched), None
+        done, worth = operation(dispatched, stores), None
         if all(name in stores for name, _, _ in dispatched if name.startswith(STORES)):
             worth = gained[interval] * SECONDS_PER_HOUR / interval.duration_s
         cost = done.production_cost + switching_micro[interval] / MICRO * SECONDS_PER_HOUR / interval.duration_s

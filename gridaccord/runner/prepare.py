@@ -86,7 +86,10 @@ def prepare(
         folder.write_stores([site.store for site in market.parameters.stores])
         if days:
             store_plans(folder, days)
-        stores = stores_of(scenario, market.case, market.intervals)
+        with_grid = {store.resource for store in market.case.unit_stores}  # Genesis registers these by itself.
+        stores = [
+            store for store in stores_of(scenario, market.case, market.intervals) if store.resource not in with_grid
+        ]
         ports, tree = _ports(scenario), groups if is_tree else None
         write_consortium(
             scenario,

@@ -94,6 +94,7 @@ def _interval_settings(
         losses=scenario.losses,
         connection_limits=scenario.connection_limits,
         voltage=scenario.voltage,
+        split_loads=scenario.splits_loads,
         regions=scenario.regions,
         asset=market.asset,
         opens=datetime.datetime.fromtimestamp(first.start_s, datetime.UTC),

@@ -66,6 +66,7 @@ from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, feeder_warnings, market_network, with_reactive_of
 from topology.arrays import FloatArray
 from topology.case_files import choose_regions
+from topology.csv_folder.batteries import with_batteries_as_stores
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
 from topology.errors import suggestion
@@ -392,8 +393,10 @@ def market_of(
     chooses. Raises ConfigurationError, GridError, OfferError, FleetError.
     """
     _check_keys(scenario, on_chains)
-    if scenario.voltage and not intervals:  # Given intervals have the demand of the case as it is.
+    if scenario.splits_loads and not intervals:  # Given intervals have the demand of the case as it is.
         case = with_parts_apart(case)
+    if scenario.load_profile or (scenario.intervals or 1) > 1:
+        case = with_batteries_as_stores(case)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses, scenario.voltage)
     of_intervals = partial(_market, on_chains=on_chains, choices=choices)

@@ -445,6 +445,11 @@ class Scenario(Strict):
         found._held = case._held if isinstance(case, Scenario) else None if case is None else _HeldCase(case)
         return found
 
+    @property
+    def splits_loads(self) -> bool:
+        """Whether fixed batteries and roofs are apart from their loads. A load profile scales them all alike."""
+        return self.voltage and self.load_profile is None
+
     def read_case(self) -> Case:
         """Return the case. Raises GridError."""
         return self.held_case or read_case(self.case, plan=self.plan, allow_unread=self.allow_unread)

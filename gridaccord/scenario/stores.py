@@ -25,7 +25,7 @@ from coordinator.node.setup.home import Name, Strict
 from coordinator.node.setup.setting_errors import CLASS_FORM
 from gridaccord.scenario.packing import packed
 from topology.dc import DcNetwork
-from topology.grid import ELECTRICITY, Measure, StoreRow, resource_name
+from topology.grid import ELECTRICITY, Measure, StoreRow, UnitStore, resource_name
 from topology.units import W_PER_MW
 from topology.varying import Values
 
@@ -302,6 +302,11 @@ class CaseStore(Store):
     row: StoreRow
     rows: tuple[StoreRow, ...] = ()
     """The store in each interval, if series change it."""
+    is_named_as_unit: bool = False
+
+    @property
+    def resource(self) -> str:
+        return (UnitStore(*self.row) if self.is_named_as_unit else self.row).resource
 
     @staticmethod
     def of(row: StoreRow, changes: Sequence[Values] = ()) -> CaseStore:
@@ -309,7 +314,14 @@ class CaseStore(Store):
         fields = [name for name in row._fields if changes and (name, row.id) in changes[0]]
         own: list[dict[str, Any]] = [{name: one[name, row.id] for name in fields} for one in changes if fields]
         rows = tuple(row._replace(**one) for one in own)
-        return CaseStore(name=row.id, bus=row.bus, initial=row.initial_mwh / row.max_mwh, row=row, rows=rows)
+        return CaseStore(
+            name=row.id,
+            bus=row.bus,
+            initial=row.initial_mwh / row.max_mwh,
+            row=row,
+            rows=rows,
+            is_named_as_unit=isinstance(row, UnitStore),
+        )
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         row, hours = self.row, _hours(intervals)

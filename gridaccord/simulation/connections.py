@@ -35,7 +35,6 @@ class Connections:
             check_limitable(market.network_of(market.case.grid))
         self._resources = _resources(setting) if given else {}
         self._shown = dict(zip(setting.tables.names, setting.resources, strict=True))
-        self._parts = market.case.former_parts
         self._below_floor: Counter[str] = Counter()
         self.totals = {"beyond_limits_mwh": 0.0} if given else {}
 
@@ -52,9 +51,7 @@ class Connections:
         for row in found.rows if found else ():
             beyond_w = row.beyond_w(sum(awards[name].power_w for name in row.resources))
             self.totals["beyond_limits_mwh"] += beyond_w * hours / W_PER_MW
-            names = tuple(self._shown[name] for name in row.resources)
-            # A load's name also stands for the fixed batteries and roofs at its bus.
-            shown.append(replace(row, resources=tuple(name for name in names if name not in self._parts) or names))
+            shown.append(replace(row, resources=tuple(self._shown[name] for name in row.named_resources)))
         self._below_floor.update(row.name for row in shown if row.is_below_floor)
         return shown
 

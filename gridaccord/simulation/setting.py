@@ -69,7 +69,7 @@ class Setting:
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
-        by_id = stores_known_by_id(case)
+        by_id = stores_known_by_id(market.case)
         market = market.reshaped(tuple(reshapes)).with_price_takers([by_id.get(name, name) for name in strategic])
         used = {Option.DAY_AHEAD: scenario.day_ahead, Option.OTHER_PRICING: self.rule is not nodal}
         check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(self.rule)}`"})
@@ -116,7 +116,9 @@ class Setting:
         self.is_store, self.is_load = (
             np.array([one.startswith(kind) for one in names], bool) for kind in (STORES, LOAD)
         )
-        self.bids_as_store = np.isin(names, [store.name for store in stores])
+        self.store_names = frozenset(store.name for store in stores)
+        self.bids_as_store = np.isin(names, [*self.store_names])
+        self.is_store |= self.bids_as_store
         units = (one for one in market.case.grid.resources if one.in_service and one.kind != LINK_LOSSES)
         saved_mw = {self.units[one.id]: one.saved_mw for one in units if market.is_saved}
         self.saved_mw = np.array([saved_mw.get(name, np.nan) for name in names])

@@ -159,7 +159,7 @@ def _next_interval(
             lmps.setdefault(market.region_of_site[bus], []).append(lmp)
     return IntervalFigures(
         hours=hours,
-        operation=operation(zip(tables.names, costs, power_w, strict=True)),
+        operation=operation(zip(tables.names, costs, power_w, strict=True), setting.store_names),
         profits=Row(units, (outcome.profit[setting.is_unit] / (hours or 1)).tolist()),
         objective=coupling.agreement.objective_micro_per_h / MICRO,
         central=central.objective_micro_per_h / MICRO,

@@ -51,12 +51,16 @@ def with_parts_apart(case: Case) -> Case:
     problem = "batteries and roofs that stay in the demand of their bus, because its series lacks their share"
     return replace(
         case,
-        grid=replace(case.grid, buses=(*buses.values(),), resources=(*case.grid.resources, *units)),
+        grid=replace(
+            case.grid,
+            buses=(*buses.values(),),
+            resources=(*case.grid.resources, *units),
+            former_parts=frozenset(unit.id for unit in units),
+        ),
         costs=(*case.costs, *(CostRow(unit.id, (0.0,)) for unit in units if case.costs)),
         series=Series(series.times, columns),
         warnings=(*case.warnings, counted(problem, merged)) if merged else case.warnings,
         reactive=apart,
-        former_parts=frozenset(unit.id for unit in units),
     )
 
 

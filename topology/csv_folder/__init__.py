@@ -8,6 +8,7 @@ reserves    the reserves of the day-ahead market, and their offers
 commitment  the subfolder with the data of the day-ahead stage
 equipment   tap changers, inverters and parts of demand
 reactive    the subfolder with the data of voltages
+batteries   batteries that are units for a single moment, and stores once the case has series
 reading     builds the case
 writing     writes a case
 """

@@ -45,8 +45,8 @@ def with_usable_reactive(case: Case) -> Case:
     """
     data, account = case.reactive, Account()
     buses = {name: one for name, one in data.buses.items() if name in case.grid.bus_position}
-    store_buses = {store.id: store.bus for store in case.stores if store.id not in case.grid.resource_names}
-    units = {name: one for name, one in data.units.items() if name in case.grid.resource_names or name in store_buses}
+    stores = {store.id: store for store in case.stores if store.id not in case.grid.resource_names}
+    units = {name: one for name, one in data.units.items() if name in case.grid.resource_names or name in stores}
     for name in [name for name, one in buses.items() if one.problem()]:
         account.add(Use.AC_ONLY, "impossible limits of voltage", "", [name])
         buses[name] = BusData(*buses[name][:2])
@@ -66,7 +66,7 @@ def with_usable_reactive(case: Case) -> Case:
         charging_pu=charging_pu,
         conductance_pu=conductance_pu,
         taps={branch.id: data.taps[branch.id] for branch in case.grid.branches if branch.id in data.taps},
-        store_buses={store: bus for store, bus in store_buses.items() if store in units},
+        stores={name: store for name, store in stores.items() if name in units},
         unmodelled=tuple(dict.fromkeys([*data.unmodelled, *unmodelled([*case.account, *account.entries])])),
     )
     return replace(case, reactive=usable).with_account(account.entries)

@@ -12,6 +12,7 @@ from typing import TypeVar, get_args
 
 from topology.account import Account, Use
 from topology.composites import Mix, lossy_link, mix
+from topology.csv_folder.batteries import with_batteries_settled
 from topology.csv_folder.commitment import with_commitment
 from topology.csv_folder.costs import read_costs
 from topology.csv_folder.layout import (
@@ -42,6 +43,7 @@ from topology.grid import (
     Ratings,
     Resource,
     StoreRow,
+    UnitStore,
 )
 from topology.tables.numbers import CellError
 from topology.tables.text import DateOrder, DecimalMark, Notation, keyword
@@ -121,8 +123,11 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     unknown = (file.name for name, file in folder.files.items() if name not in (*LAYOUTS, ACTUAL))
     unread.add(Use.UNUSED, "files in the folder", "", unknown)
     assumed = _choice(system, "costs", ("given", "assumed")) == "assumed"
-    by_id = _choice(system, "store_names", ("prefixed", "ids")) == "ids"
-    case = Case(grid, costs, series, stores=stores, costs_assumed=assumed, stores_by_id=by_id)
+    case = Case(grid, costs, series, stores=stores, costs_assumed=assumed)
+    if _choice(system, "store_names", ("prefixed", "ids")) == "ids":
+        batteries = tuple(UnitStore(*store) for store in stores if store.id in grid.resource_names)
+        others = tuple(UnitStore(*store) for store in stores if store.id not in grid.resource_names)
+        case = with_batteries_settled(replace(case, stores=others, batteries=batteries))
     case = folder.entered(case.with_account(unread.entries))
     case = with_actual(replace(case, warnings=(*case.warnings, *problems)), path, folder.notation)
     return with_reactive(with_commitment(case, path, folder.notation), path)

@@ -64,7 +64,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
     convention = [] if grid.convention == "pglib" else [("convention", grid.convention)]
     converters = [("converters", "any")] if has_unusual_converter(grid) else []
     costs = [("costs", "assumed")] if case.costs_assumed else []
-    names = [("store_names", "ids")] if case.stores_by_id else []
+    names = [("store_names", "ids")] if case.unit_stores or case.batteries else []
     tables: dict[str, Iterable[Sequence[_Cell]]] = {
         "system.csv": [("base_mva", grid.base_mva), ("name", grid.name), *convention, *converters, *costs, *names],
         "buses.csv": [_BUS_CELLS(bus) for bus in grid.buses if bus.carrier != INSIDE],
@@ -77,7 +77,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
         "converters.csv": _converter_rows(grid, at_converter),
         "costs.csv": [(cost.resource, *point) for cost in case.costs for point in cost.points],
         "cost_polynomials.csv": [(c.resource, *(*c.polynomial, None, None)[:3]) for c in case.costs if c.polynomial],
-        "stores.csv": case.stores,
+        "stores.csv": (*case.stores, *case.batteries),
         "series.csv": case.series,
     }
     optional: dict[str, Sequence[Sequence[_Cell]]] = {

@@ -7,9 +7,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from topology.account import Account, Use
+from topology.csv_folder.batteries import with_batteries_settled
 from topology.csv_folder.series import with_series
 from topology.errors import counted
-from topology.grid import Case, StoreRow
+from topology.grid import Case, UnitStore
 from topology.imports.pandapower_tables import Element
 from topology.validation import store_remedy
 from topology.varying import QUANTITIES
@@ -32,31 +33,27 @@ def with_stores(case: Case, batteries: Sequence[Element], folder: Path) -> Case:
     rows = {row.id: row for row in batteries if is_store(row)}
     stores = {name: _store(row) for name, row in rows.items()}
     series = with_series(replace(case, stores=(*stores.values(),)), folder).table
-    described = {name for quantity, name in series.columns if QUANTITIES[quantity].owner == "unit"}
-    stores = {name: store for name, store in stores.items() if series and name not in described}
-    for name, store in stores.items():
+    for name, store in [*stores.items()]:
         if remedy := store_remedy(store, case.grid):
-            raise rows[name].error("it is no valid store", remedy)
+            if series and not any(
+                QUANTITIES[quantity].owner == "unit" for quantity, of in series.columns if of == name
+            ):
+                raise rows[name].error("it is no valid store", remedy)
+            del stores[name]
+    case = with_batteries_settled(replace(case, series=series, batteries=(*stores.values(),)))
     notes = {
-        "batteries that never get full or empty (a store needs series in the case, and max_e_mwh)": [
+        "batteries that never get full or empty (a store needs valid limits, such as max_e_mwh)": [
             row.id for row in batteries if row.id not in stores
         ],
         "stores that charge at their rated power, although max_p_mw is 0": [
-            name for name, store in stores.items() if store.charge_mw and rows[name].cells.get("max_p_mw") == 0
+            store.id for store in case.stores if store.charge_mw and rows[store.id].cells.get("max_p_mw") == 0
         ],
     }
     account = Account()
-    priced = (cost.resource for cost in case.costs if cost.points or any(cost.polynomial))
-    account.add(Use.UNUSED, "costs of stores", "", (name for name in priced if name in stores and case.has_costs))
-    account.add(Use.UNUSED, "profiles of stores that bid", "", (name for name in stores if rows[name].text("profile")))
-    return replace(
-        case,
-        grid=replace(case.grid, resources=tuple(unit for unit in case.grid.resources if unit.id not in stores)),
-        costs=tuple(cost for cost in case.costs if cost.resource not in stores),
-        stores=(*stores.values(),),
-        stores_by_id=bool(stores),
-        warnings=(*case.warnings, *(counted(problem, names) for problem, names in notes.items() if names)),
-    ).with_account(account.entries)
+    with_profile = (store.id for store in case.stores if rows[store.id].text("profile"))
+    account.add(Use.UNUSED, "profiles of stores that bid", "", with_profile)
+    warnings = (counted(problem, names) for problem, names in notes.items() if names)
+    return replace(case, warnings=(*case.warnings, *warnings)).with_account(account.entries)
 
 
 def store_limits_mw(row: Element) -> tuple[float, float]:
@@ -67,13 +64,13 @@ def store_limits_mw(row: Element) -> tuple[float, float]:
     return rated_mw if row.text("profile") and not charge_mw else charge_mw, abs(row.number("min_p_mw", rated_mw))
 
 
-def _store(row: Element) -> StoreRow:
+def _store(row: Element) -> UnitStore:
     # SimBench writes a share into the column efficiency_percent.
     efficiency = row.number("efficiency_percent", 1)
     efficiency /= 100 if efficiency > 1 else 1
     max_mwh = row.number("max_e_mwh")
     min_mwh = row.number("min_e_mwh", 0)
-    return StoreRow(
+    return UnitStore(
         row.id,
         row.text("bus"),
         max_mwh,

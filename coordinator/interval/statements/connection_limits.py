@@ -12,6 +12,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record, Salt, Size, Uint32, check_ascending
 from coordinator.ledger.formats.state_tree import salt_of
+from topology.grid import PART_OF_LOAD
 
 LIMIT_MAX_W = 10**9
 HOLD_MAX_S = 3600
@@ -47,9 +48,14 @@ class ConnectionLimit(Record):
     is_below_floor: bool = False
 
     @property
+    def named_resources(self) -> tuple[str, ...]:
+        """The resources in the `name`. A load's name also stands for the fixed batteries and roofs at its bus."""
+        return tuple(name for name in self.resources if not name.startswith(PART_OF_LOAD)) or self.resources
+
+    @property
     def name(self) -> str:
         """The name of the connection in results."""
-        return "+".join(self.resources)
+        return "+".join(self.named_resources)
 
     def beyond_w(self, net_w: int) -> int:
         """Return by how much a net injection exceeds the limits."""

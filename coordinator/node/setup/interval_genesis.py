@@ -83,7 +83,7 @@ from topology.ac.feeders import check_has_feeders, market_network
 from topology.case_files import choose_regions, read_case, regions_file
 from topology.dc import Convention
 from topology.errors import GridError, suggestion
-from topology.grid import Case, Outages, load_name, outage_list
+from topology.grid import Case, Outages, StoreRow, load_name, outage_list
 from topology.region_files import write_interconnection, write_region
 from topology.regions import RegionCut, check_feeders, cut_network
 from topology.units import W_PER_MW
@@ -246,6 +246,8 @@ class IntervalSettings(Strict):
     """Whether the market keeps the voltages and currents of feeders within their limits."""
     connection_limits: OptionalLimits = None
     """Gives each connection in a feeder an export and an import limit with its schedule. It needs `voltage`."""
+    split_loads: bool = False
+    """Whether a fixed battery or roof beside a load is a resource of its own, with its own reactive power."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -390,7 +392,7 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     """
     try:
         case = read_case(base / settings.grid, allow_unread=settings.allow_unread)
-        case = with_parts_apart(case) if settings.voltage else case
+        case = with_parts_apart(case) if settings.split_loads else case
         case = case.operated_with(settings.security, settings.losses, settings.voltage)
         network = market_network(case.grid, settings.convention)
         if settings.connection_limits:
@@ -446,6 +448,7 @@ def _resources(
         for unit in case.grid.resources
         if unit.in_service
     ]
+    units += [ExtraResource(name=store.resource, bus=store.bus, kind="storage") for store in case.unit_stores]
     loads = [ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in case.load_buses]
     known: set[str] = set()
     ratings_w = unit_ratings_w(case)
@@ -473,7 +476,12 @@ def unit_ratings_w(case: Case) -> dict[str, int]:
     return {
         case.grid.resource_names[unit.id]: _limit_w(max(unit.max_mw, -unit.min_mw, -lowest_mw.get(unit.id, 0.0)))
         for unit in case.grid.resources
-    }
+    } | {store.resource: _limit_w(_rating_mw(case, store)) for store in case.unit_stores}
+
+
+def _rating_mw(case: Case, store: StoreRow) -> float:
+    series = (case.table.columns.get((quantity, store.id), 0.0) for quantity in ("charge_mw", "discharge_mw"))
+    return max(store.charge_mw, store.discharge_mw, *(float(np.nanmax(values)) for values in series))
 
 
 def _limit_w(limit_mw: float) -> int:

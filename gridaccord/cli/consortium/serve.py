@@ -84,14 +84,17 @@ def _unused_parts(intervals: IntervalSettings, base: Path) -> list[str]:
     case = read_case(base / intervals.grid, allow_unread=intervals.allow_unread)
     case = case.operated_with(intervals.security, intervals.losses, intervals.voltage)
     for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})
-    listed = {one.name for one in intervals.resources}
+    listed = {one.name for one in intervals.resources} | {store.resource for store in case.unit_stores}
     stores = [f"{store_name(one)} at bus {one.bus}" for one in case.stores if store_name(one) not in listed]
     problem = "stores that the chains lack, because `intervals.resources` does not list them"
+    parts = [*case.reactive.parts] if intervals.voltage and not intervals.split_loads else []
+    merged = "batteries and roofs that share the power factor of a load (`intervals.split_loads` keeps them apart)"
     return [
         *case.warnings,
         *voltage_warnings(case),
         *pricing_warnings(for_zones),
         *([printable(counted(problem, stores))] if stores else ()),
+        *([printable(counted(merged, parts))] if parts else ()),
     ]
 
 

@@ -67,7 +67,7 @@ def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:
         raise RunError(f"{run}: the AC check needs scenario.yaml and its case; give the folder of a run")
     scenario = read_scenario(file)
     case = stored_case(folder, scenario)
-    case = without_series(with_parts_apart(case) if scenario.voltage else case, scenario.ignore_series)
+    case = without_series(with_parts_apart(case) if scenario.splits_loads else case, scenario.ignore_series)
     grid = case.grid
     if record.folder.hub.is_format_2:
         closed = {one.id for one in grid.branches if one.in_service}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from actors.fleet.plan import LOAD, STORES
@@ -48,6 +48,7 @@ from gridaccord.results.run_ledgers import ChainFile
 from gridaccord.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.results.suspects import misfit_rows, read_registers, suspect_rows
 from gridaccord.results.tables import DAY_AHEAD_TABLES, FOLDER, OPTIONAL_TABLES, PRODUCTION, TABLES, Row, write_tables
+from gridaccord.runner.run_folder import RunFolder
 from topology.ac.feeder_flow import ONE_PU
 from topology.dc import Control
 from topology.grid import ELECTRICITY, INSIDE
@@ -80,6 +81,7 @@ def write_record(record: RunRecord) -> dict[str, int]:
 def table_rows(record: RunRecord) -> dict[str, list[Row]]:
     """Return the rows of every table by its name."""
     costs, case = true_costs(record.folder.path), RunCase(record.folder.path)
+    stores = {store.name for store in RunFolder(record.folder.path).stores()}
     rows: dict[str, list[Row]] = {
         "blocks": [row for chain in record.folder.chains for row in _block_rows(chain)],
         "rounds": list(_round_rows(record.hub)),
@@ -96,7 +98,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
         "commitment": [row for region in record.regions for row in commitment_rows(region)],
         "side_payments": [row for region in record.regions for row in side_payment_rows(region)],
-        "positions": [row for region in record.regions for row in position_rows(region, case.true_days)],
+        "positions": [row for region in record.regions for row in position_rows(region, case.true_days, stores)],
         "forecasts": list(case.forecast_rows(record.regions)),
         "emissions": list(case.emission_rows(record.regions)),
         "reserves": [row for region in record.regions for row in reserve_rows(region)],
@@ -113,7 +115,9 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         )
     cleared = {row[:3] for row in rows["misfits"] if row[-1] is Blame.OTHER_END}
     for ended in record.hub.ended:
-        rows["dispatch"] += (row for region in record.regions for row in _dispatch_rows(region, ended.interval, costs))
+        rows["dispatch"] += (
+            row for region in record.regions for row in _dispatch_rows(region, ended.interval, costs, stores)
+        )
         outcome = record.outcomes.get(ended.interval)
         if outcome is not None:
             then = record.at(ended)
@@ -197,7 +201,9 @@ def _offer_rows(region: RegionHistory) -> Iterator[Row]:
                 yield (*place, number, _mw(step.width_w), step.price_micro_per_mwh / MICRO)
 
 
-def _dispatch_rows(region: RegionHistory, interval: Interval, costs: Costs | None) -> Iterator[Row]:
+def _dispatch_rows(
+    region: RegionHistory, interval: Interval, costs: Costs | None, stores: Container[str]
+) -> Iterator[Row]:
     found = region.schedules.get(interval)
     if found is None:
         return
@@ -208,7 +214,9 @@ def _dispatch_rows(region: RegionHistory, interval: Interval, costs: Costs | Non
         who = (row.resource, resource.bus, resource.kind, resource.owner)
         price, earned = per_mwh(row.price), None
         if costs is not None and not row.resource.startswith((LOAD, *STORES)):
-            earned = profit(costs.get((interval, row.resource), curve), row.power_w, price)
+            cost = costs.get((interval, row.resource), curve)
+            # The bid of a store is no cost.
+            earned = price * _mw(row.power_w) if row.resource in stores else profit(cost, row.power_w, price)
         yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
 
 

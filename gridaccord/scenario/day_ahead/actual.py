@@ -235,7 +235,7 @@ def _with_errors(
 
     found = {}
     for unit in case.grid.resources if errors.available else ():
-        if ("available", unit.id) in forecast and unit.min_mw <= 0 and unit.id not in case.former_parts:
+        if ("available", unit.id) in forecast and unit.min_mw <= 0 and unit.id not in case.grid.former_parts:
             factor = factors("available", unit.id, errors.available)
             for key in forecast.keys() & {("available", unit.id), ("must_take", unit.id)}:
                 found[key] = np.minimum((np.minimum(forecast[key], unit.max_mw) * factor).round(6), unit.max_mw)

@@ -76,13 +76,12 @@ def committed_units(case: Case) -> dict[str, UnitRules]:
 
 def store_name(store: StoreRow) -> str:
     """Return the name that a store of the case has in plans and in runs."""
-    return CaseStore.of(store).resource
+    return store.resource
 
 
 def stores_known_by_id(case: Case) -> dict[str, str]:
     """Return the `store_name` of each store that users call by its id, like a unit."""
-    stores = case.stores if case.stores_by_id else ()
-    return {store.id: store_name(store) for store in stores if store.id not in case.grid.resource_names}
+    return {store.id: store.resource for store in case.unit_stores}
 
 
 def sites_of_case(case: Case, intervals: Sequence[MarketInterval]) -> list[StoreSite]:

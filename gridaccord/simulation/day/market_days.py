@@ -15,7 +15,7 @@ from functools import cached_property, partial
 import numpy as np
 
 from actors.fleet.bidders import Committed, Strategic, as_curve, held
-from actors.fleet.plan import STORES, Course
+from actors.fleet.plan import Course
 from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import CommitmentError, Unit
@@ -245,7 +245,7 @@ class MarketDays:
         )
         focus_w = {name: w for planned in day.stage.planned.values() for name, w in (planned.focus_w or {}).items()}
         true = {region: with_focus(inputs, focus_w, rules) for region, inputs in true.items()}
-        self._planned_costs = planned_costs(day, true)
+        self._planned_costs = planned_costs(day, true, self._setting.store_names)
         for name, period, position in positions(day, true, self.bidders, rules):
             parts = numbers[period * self._parts : (period + 1) * self._parts]
             self.bidders[name].course.positions.update(dict.fromkeys(parts, position))
@@ -338,7 +338,7 @@ class MarketDays:
         is_today = place < len(day.intervals)
         for inputs in day.inputs.values():
             offers = [*inputs.offers, *(inputs.ahead.offers if inputs.ahead else ())][place]
-            yield from (offer for offer in offers if not offer.id.startswith(STORES))
+            yield from (offer for offer in offers if offer.id not in self._setting.store_names)
         for schedule in self._latest.schedules:
             name = schedule.unit.name
             if schedule.on[place]:

@@ -44,14 +44,14 @@ def with_strategies(day: RegionDay, strategic: Collection[str], ask: Callable[[s
     return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
 
 
-def planned_costs(day: PlannedDay, true: Mapping[str, RegionDay]) -> tuple[float, float]:
+def planned_costs(day: PlannedDay, true: Mapping[str, RegionDay], stores: Collection[str] = ()) -> tuple[float, float]:
     """Return what the positions would cost in production, and in flexed demand. `true` has no strategies."""
     production_cost = 0.0
     flexed_cost = 0.0
     sold_w = {sold.name: sold.power_w for priced in day.priced.values() for sold in priced.positions}
     for region, inputs in true.items():
         for period, (timed, offers) in enumerate(zip(day.intervals, inputs.offers, strict=True)):
-            done = operation((offer.id, Curve.of(offer), sold_w[offer.id][period]) for offer in offers)
+            done = operation(((offer.id, Curve.of(offer), sold_w[offer.id][period]) for offer in offers), stores)
             production_cost += done.production_cost * timed.hours
             flexed_cost += done.flexed_cost * timed.hours
         for unit, plan in zip(inputs.assets.units, day.stage.planned[region].plan.units, strict=True):

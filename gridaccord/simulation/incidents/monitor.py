@@ -147,7 +147,9 @@ class Monitor:
                 self.log.add(kind, cleared.interval, sizes, diagnosis.causes(sign, site))
 
         shed = [
-            place for place in np.flatnonzero(diagnosis.shed_w).tolist() if not roster.names[place].startswith(STORES)
+            place
+            for place in np.flatnonzero(diagnosis.shed_w).tolist()
+            if place not in roster.stores and not roster.names[place].startswith(STORES)
         ]
         if diagnosis.shed_w[shed].sum() > ROUNDING_W:
             shed_mwh = diagnosis.shed_w * cleared.interval.hours / W_PER_MW

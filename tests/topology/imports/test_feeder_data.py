@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import gridaccord as ga
+from coordinator.node.setup.interval_genesis import IntervalSettings, cut_grid
 from tests.gridaccord.support import gridaccord
 from tests.topology.imports.flows import ac_voltages_pu
 from tests.topology.imports.test_account import frame, pandapower, saved
@@ -121,7 +122,7 @@ def test_a_battery_of_simbench_can_be_made_controllable(tmp_path):
     for form in (case, converted(case, tmp_path)):
         assert form.stores == (StoreRow("storage_0", "1", 8, 4, 4, 0.95, 0.95, 0.01, 2),)
         assert form.reactive.ranges == {"storage_0": ReactiveRange(-2, 1)}
-        assert form.stores_by_id
+        assert form.stores[0].resource == "unit-storage_0"
         assert form.reactive.store_buses == {"storage_0": "1"}
 
 
@@ -238,9 +239,70 @@ def test_a_strategy_finds_a_battery_by_its_id():
 def test_a_run_has_a_fixed_battery_apart(tmp_path):
     with_fixed_battery(tmp_path)
     scenario = saved(
-        tmp_path / "day.yaml", "name: Day\ncase: net.json\nvoltage: true\ndevices: {meters: 9, flexible_share: 0}"
+        tmp_path / "day.yaml",
+        "name: Day\ncase: net.json\nvoltage: true\nconnection_limits: true\ndevices: {meters: 9, flexible_share: 0}",
     )
     ran = gridaccord("run", scenario, "--in-process", "--ac", "--json", "-o", tmp_path / "out")
     assert ran.code == 0, ran.err
     rows = ga.read_tables(tmp_path / "out")["ac_buses"].to_pylist()
     assert [row["supplied_mvar"] for row in rows if row["bus"] == "1"] == [-2, 1]  # The last hour has no power.
+    assert {*ga.read_tables(tmp_path / "out")["connection_limits"]["connection"].to_pylist()} == {"load-1"}
+
+
+LOAD_PROFILE = {"start": "2030-01-01T00:00Z", "factors": [1, 0.5, 1]}
+
+
+def with_half_full_battery(folder, **changes):
+    limits = {"min_p_mw": -4, "max_p_mw": 4, "min_q_mvar": -1, "max_q_mvar": 1, "max_e_mwh": 8}
+    storage = one_row(bus=1, p_mw=0, soc_percent=50, controllable=True, **limits)
+    costs = one_row(element=0, et="ext_grid", cp1_eur_per_mw=50)
+    return pandapower(folder, storage=storage, poly_cost=costs, **changes)
+
+
+@pytest.mark.parametrize("keys", [{"load_profile": LOAD_PROFILE}, {"intervals": 3}])
+def test_a_battery_has_its_capacity_in_the_intervals_of_a_scenario(tmp_path, keys, recwarn):
+    case = converted(read_case(with_half_full_battery(tmp_path)), tmp_path)
+    result = ga.Study(case, voltage=True, **keys).simulate()
+    assert result.dispatch["storage_0"].sum() == pytest.approx(4, abs=1e-3)
+    assert [*result.reactive_power] == ["storage_0"]
+    assert not any("never get full" in str(warning.message) for warning in recwarn)
+
+
+def test_a_load_profile_scales_a_fixed_battery_also_with_voltage(tmp_path):
+    path = pandapower(tmp_path, storage=one_row(bus=1, p_mw=-20))
+    result = ga.Study(path, voltage=True, load_profile=LOAD_PROFILE).simulate()
+    assert result.dispatch["ext_grid_0"].tolist() == [40, 20, 40]
+
+
+def registered(path, **keys):
+    settings = IntervalSettings(grid=path, opens="2030-01-01T00:00Z", voltage=True, **keys)
+    return {entry["name"]: entry for entry in cut_grid(settings, path.parent, ["1"], "town").resources["1"]}
+
+
+def test_a_consortium_registers_a_battery_alike_as_unit_and_as_store(tmp_path):
+    as_unit = registered(with_half_full_battery(tmp_path))
+    assert as_unit["unit-storage_0"]["injects_w"] == 4_000_000
+    assert registered(with_half_full_battery(tmp_path, profiles=PROFILES)) == as_unit
+
+
+def test_a_consortium_splits_loads_only_on_request(tmp_path):
+    path = with_fixed_battery(tmp_path)
+    assert [*registered(path)] == ["load-1", "unit-ext_grid_0"]
+    assert "unit-in-load:storage_0" in registered(path, split_loads=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("changes", "keys"), [({}, {"load_profile": LOAD_PROFILE}), ({"profiles": PROFILES}, {"day_ahead": True})]
+)
+def test_a_run_names_a_battery_like_a_unit_and_counts_it_as_a_store(tmp_path, changes, keys):
+    with_half_full_battery(tmp_path, **changes)
+    document = {"name": "Day", "case": "net.json", "voltage": True, "devices": {"meters": 9, "flexible_share": 0}}
+    scenario = saved(tmp_path / "day.yaml", json.dumps(document | keys))
+    ran = gridaccord("run", scenario, "--in-process", "--ac", "--json", "-o", tmp_path / "out")
+    assert ran.code == 0, ran.err
+    rows = ga.read_tables(tmp_path / "out")["dispatch"].to_pandas().set_index("resource")
+    assert rows.power_mw["unit-storage_0"].sum() == pytest.approx(4, abs=1e-3)
+    assert rows.profit_eur_per_h["unit-storage_0"].sum() == pytest.approx(4 * 50, abs=0.1)
+    cost_eur = ga.read_tables(tmp_path / "out")["intervals"].to_pandas().production_cost_eur_per_h.sum()
+    assert cost_eur == pytest.approx(50 * rows.power_mw["unit-ext_grid_0"].clip(lower=0).sum())
