@@ -277,6 +277,8 @@ class Grid:
     """For zonal pricing: pairs of zones, each with the most MW that the first may send to the second."""
     former_parts: frozenset[str] = frozenset()
     """The units that were taken out of the demand of their buses (see `DemandPart`)."""
+    left_out: frozenset[str] = field(default=frozenset(), compare=False)
+    """The units that the file has switched off, and that the grid lacks. Series and curves may still name them."""
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:
@@ -624,6 +626,8 @@ class ReactiveData:
     """The stores among the `units`, because a `Grid` has none."""
     unmodelled: tuple[str, ...] = ()
     """A line for each thing in the file that changes voltages, and that the model lacks. Any forbids a verdict."""
+    beside_model: tuple[str, ...] = ()
+    """A line for all other data about voltages that is not used, such as automatic taps."""
 
     @property
     def store_buses(self) -> dict[str, str]:

@@ -14,7 +14,6 @@ from itertools import compress
 import numpy as np
 
 from gridaccord_base.text import printable
-from topology.account import beside_model
 from topology.dc import DcNetwork, selected_outages, splitting_branches, splitting_sets
 from topology.errors import GridError
 from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, Grid
@@ -62,7 +61,7 @@ def voltage_warnings(case: Case) -> Iterator[str]:
     data = case.reactive
     if case.grid.voltage is not None:
         yield from (printable(f"true voltages may differ from the stated ones: {line}") for line in data.unmodelled)
-        yield from map(printable, (*beside_model(case.account), *data.warnings))
+        yield from map(printable, (*data.beside_model, *data.warnings))
     elif controlled := [*data.taps, *data.curves]:
         yield printable(counted("controllers that act only with `voltage` and in the AC check", controlled))
 

@@ -14,7 +14,7 @@ import numpy as np
 from coordinator.market.costs import offer_from_cost
 from coordinator.market.offers import Offer
 from topology.arrays import FloatArray
-from topology.errors import GridError
+from topology.errors import GridError, counted
 from topology.grid import Case, Grid, Resource
 from topology.series import DURATION, WEIGHT, Series
 from topology.units import watts
@@ -137,6 +137,21 @@ def with_load_profile(case: Case, start: datetime, step: timedelta, factors: Seq
     columns = {("demand", bus.id): bus.demand_mw * np.array(factors) for bus in case.grid.buses if bus.demand_mw}
     hours = np.full(len(times), step.total_seconds() / SECONDS_PER_HOUR)
     return replace(case, series=Series(tuple(times), {**columns, DURATION: hours}))
+
+
+def tied_inverters(case: Case) -> list[str]:
+    """Return pandapower's `sgen` that cost as much as all other units, because their network has no costs."""
+    assumed = {cost.resource for cost in case.costs if cost.polynomial[1:2] == (1,)} if not case.has_costs else ()
+    return [unit.id for unit in case.grid.resources if unit.kind == "sgen" and unit.id in assumed]
+
+
+def with_free_inverters(case: Case) -> Case:
+    """Return the case in which the `tied_inverters` cost nothing, so that only a limit curtails them."""
+    if not (free := dict.fromkeys(tied_inverters(case))):
+        return case
+    costs = tuple(cost._replace(polynomial=(0.0,)) if cost.resource in free else cost for cost in case.costs)
+    warning = counted("units that cost nothing with `voltage`, so that only a limit curtails them", [*free])
+    return replace(case, costs=costs, warnings=(*case.warnings, warning))
 
 
 def interval_at(intervals: Sequence[MarketInterval], time: str | None, source: str) -> MarketInterval:

@@ -28,7 +28,15 @@ from gridaccord.scenario.case_plan import (
     plans_of_case,
     prices_of_stores,
 )
-from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval, run_intervals, with_load_profile
+from gridaccord.scenario.cases import (
+    SECONDS_PER_HOUR,
+    UNDATED,
+    MarketInterval,
+    run_intervals,
+    tied_inverters,
+    with_free_inverters,
+    with_load_profile,
+)
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
 from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days, store_name, stores_known_by_id
@@ -397,6 +405,8 @@ def market_of(
         case = with_parts_apart(case)
     if scenario.load_profile or (scenario.intervals or 1) > 1:
         case = with_batteries_as_stores(case)
+    if scenario.voltage and not (keeps_saved(scenario, case) or (choices and choices.is_before_0_5)):
+        case = with_free_inverters(case)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses, scenario.voltage)
     of_intervals = partial(_market, on_chains=on_chains, choices=choices)
@@ -541,6 +551,8 @@ def _notes(
     yield from (*convention_warnings(case.grid), *outage_warnings(case.grid, network))
     yield from feeder_warnings(case.grid, network)
     yield from voltage_warnings(case)
+    if case.series and (tied := tied_inverters(case)):
+        yield counted("units that may be curtailed without need, because all cost the same (give costs)", tied)
     if case.stores and scenario.idle_stores and not scenario.commitment:
         problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
         yield counted(problem, [store.id for store in case.stores])

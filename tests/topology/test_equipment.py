@@ -78,3 +78,15 @@ def test_a_series_that_contradicts_its_unit_is_refused(tmp_path, series):
 def test_a_range_in_kvar_gets_a_warning(tmp_path, limit, warns):
     case = case_with(tmp_path, ranges=f"{RANGES}sgen_0,-{limit},{limit}")
     assert ("in kvar" in str([*voltage_warnings(case.operated_with((), False, True))])) == warns
+
+
+def test_a_curve_in_kvar_is_refused(tmp_path):
+    assert "give Mvar, not kvar" in case_with(tmp_path, curves=DROOP + "sgen_0,1,0\nsgen_0,1.05,-20000").reactive.error
+
+
+@pytest.mark.parametrize("name", ["taps.csv", "ac/taps.xlsx"])
+def test_a_misplaced_table_is_named(tmp_path, name):
+    (tmp_path / "ac").mkdir()
+    saved(tmp_path / name, TAPS)
+    (warning,) = voltage_warnings(case_with(tmp_path).operated_with((), False, True))
+    assert warning.endswith(f"1 ({name})")

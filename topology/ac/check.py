@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 from gridaccord_base.errors import GridAccordError
 from topology.ac.newton import NoSolutionError
 from topology.ac.power_flow import AcFlow, Dispatch, ac_flow
-from topology.account import beside_model
 from topology.grid import Case, Grid, ReactiveData
 from topology.units import W_PER_MW
 from topology.varying import Values, is_off, varied_grid, varied_reactive
@@ -132,7 +131,7 @@ def _assumptions(case: Case, data: ReactiveData) -> dict[str, bool]:
     """Return what the case leaves open, and whether each line is a guess."""
     guesses = [*data.guesses(case.grid)]
     method = _METHOD.format(taps="only taps with a controller move" if data.taps else "taps stay fixed")
-    others = [*data.assumptions(case.grid), *beside_model(case.account), method]
+    others = [*data.assumptions(case.grid), *data.beside_model, method]
     return {line: line in guesses for line in (*guesses, *others)}
 
 

@@ -48,7 +48,10 @@ def with_parts_apart(case: Case) -> Case:
             powers_mw += [0.0, *columns["available", name].tolist()]
         saved_mw = -part.demand_mw if has_saved_point else None
         units.append(Resource(name, bus.id, min(powers_mw), max(powers_mw), kind=part.kind, saved_mw=saved_mw))
-    problem = "batteries and roofs that stay in the demand of their bus, because its series lacks their share"
+    problem = (
+        "batteries and roofs that the series of demand at their bus must include, because it replaces their power "
+        "(to keep their reactive power apart, give their share in ac/part_series.csv)"
+    )
     return replace(
         case,
         grid=replace(

@@ -21,10 +21,12 @@ EQUIPMENT_LAYOUTS = {
     "curves.csv": Layout(("id", "voltage_pu", "power_mw", "power_mvar", "power_factor"), frozenset({"id"})),
     "parts.csv": Layout(("id", *DemandPart._fields), frozenset({"id"})),
     _PART_SERIES: LAYOUTS[SERIES],
-    "unmodelled.csv": Layout(("id", "name"), frozenset({"name"})),
+    "unmodelled.csv": Layout(("id", "name", "changes_voltages"), frozenset({"name"})),
 }
 _LEAST_POWER_FACTOR = 0.1
 _FAR = 10
+_IMPOSSIBLE = 100
+"""A Q(U) curve with this multiple of its unit's power is in kvar, and may keep the market from settling."""
 
 
 def optional_rows(folder: Folder, file: str, layout: Layout) -> list[Row]:
@@ -51,6 +53,8 @@ def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], f
     rows = {
         file: optional_rows(folder, file, layout) for file, layout in EQUIPMENT_LAYOUTS.items() if file != _PART_SERIES
     }
+    for file in ("ranges.csv", "curves.csv"):
+        rows[file] = [row for row in rows[file] if row.text("id") not in grid.left_out]
     max_mw = {store.id: store.discharge_mw for store in stores} | {unit.id: unit.max_mw for unit in grid.resources}
     to_bus = {branch.id: branch.to_bus for branch in grid.branches}
     taps = {name: _tap_changer(row, grid, to_bus[name]) for name, row in by_id(rows["taps.csv"], to_bus)}
@@ -59,14 +63,24 @@ def with_equipment(data: ReactiveData, grid: Grid, stores: Sequence[StoreRow], f
         folder.warnings.append(
             counted("ranges or curves far beyond the unit's power (are they in kvar or kW?)", [*large])
         )
-    series = series_of(folder, dict.fromkeys(("demand", REACTIVE_DEMAND), frozenset(parts)), (), _PART_SERIES)
+    series = series_of(
+        folder, dict.fromkeys(("demand", REACTIVE_DEMAND), frozenset(parts or data.parts)), (), _PART_SERIES
+    )
     return replace(
         _with_inverters(data, rows["ranges.csv"], rows["curves.csv"], max_mw),
         taps=data.taps | taps,
         parts=parts or data.parts,
-        part_series=series.completed(str(folder.path), _PART_SERIES) if parts else data.part_series,
-        unmodelled=(*data.unmodelled, *(row.text("name") for row in rows["unmodelled.csv"])),
+        part_series=series.completed(str(folder.path), _PART_SERIES) if parts or series else data.part_series,
+        unmodelled=(*data.unmodelled, *(row.text("name") for row in rows["unmodelled.csv"] if _changes_voltages(row))),
+        beside_model=(
+            *data.beside_model,
+            *(row.text("name") for row in rows["unmodelled.csv"] if not _changes_voltages(row)),
+        ),
     )
+
+
+def _changes_voltages(row: Row) -> bool:
+    return row.flag("changes_voltages", True)
 
 
 def _implausible(rows: Sequence[Row], max_mw: Mapping[str, float]) -> Iterator[str]:
@@ -117,6 +131,9 @@ def _curve(rows: Sequence[Row], max_mw: float) -> ReactiveCurve:
     curve = ReactiveCurve("voltage" if argument == "voltage_pu" else "power", points)
     if problem := curve.problem():
         raise rows[0].error(*problem)
+    most_mvar = max(abs(power_mvar) for _, power_mvar in points)
+    if curve.follows == "voltage" and 0 < _IMPOSSIBLE * max_mw < most_mvar:
+        raise rows[0].error(f"the curve has {most_mvar:g} Mvar for a unit of {max_mw:g} MW", "give Mvar, not kvar")
     return power_factor_curve(points, max_mw) if value == "power_factor" else curve
 
 
@@ -156,5 +173,8 @@ def equipment_rows(data: ReactiveData) -> dict[str, Sequence[Cells]]:
         ],
         "parts.csv": [(name, *part) for name, part in data.parts.items()],
         _PART_SERIES: data.part_series,
-        "unmodelled.csv": [(str(number), line) for number, line in enumerate(data.unmodelled, start=1)],
+        "unmodelled.csv": [
+            (str(number), line, line in data.unmodelled)
+            for number, line in enumerate((*data.unmodelled, *data.beside_model), start=1)
+        ],
     }

@@ -7,11 +7,11 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from topology.account import Account, Use, unmodelled
+from topology.account import Account, Use, beside_model, unmodelled
 from topology.csv_folder.equipment import EQUIPMENT_LAYOUTS, Cells, by_id, equipment_rows, optional_rows, with_equipment
 from topology.csv_folder.layout import Layout
-from topology.csv_folder.rows import Folder, Row
-from topology.errors import GridError
+from topology.csv_folder.rows import Folder, Row, csv_files
+from topology.errors import GridError, counted
 from topology.grid import BusData, Case, Grid, ReactiveData, StoreRow, UnitData
 from topology.tables.text import Notation
 
@@ -68,6 +68,7 @@ def with_usable_reactive(case: Case) -> Case:
         taps={branch.id: data.taps[branch.id] for branch in case.grid.branches if branch.id in data.taps},
         stores={name: store for name, store in stores.items() if name in units},
         unmodelled=tuple(dict.fromkeys([*data.unmodelled, *unmodelled([*case.account, *account.entries])])),
+        beside_model=tuple(dict.fromkeys([*data.beside_model, *beside_model(case.account)])),
     )
     return replace(case, reactive=usable).with_account(account.entries)
 
@@ -115,7 +116,16 @@ def overlaid(given: ReactiveData, grid: Grid, path: Path, stores: Sequence[Store
         curves=curves,
     )
     data = with_equipment(data, grid, stores, folder)
-    return replace(data, warnings=[*given.warnings, *folder.warnings])
+    return replace(data, warnings=[*given.warnings, *folder.warnings, *_misplaced(path, files)])
+
+
+def _misplaced(path: Path, files: Iterable[str]) -> Iterator[str]:
+    """Yield a warning about tables that are meant for the subfolder, but lie beside it or have another format."""
+    lacking = {Path(file).stem for file in files if file not in csv_files(path / FOLDER)}
+    names = [f"{FOLDER}/{file.name}" for file in sorted((path / FOLDER).glob("*")) if file.stem.lower() in lacking]
+    names += [file.name for name, file in csv_files(path).items() if name in EQUIPMENT_LAYOUTS]
+    if names:
+        yield counted(f"ignored files (save them as CSV files in the folder `{FOLDER}`)", names)
 
 
 def _rows(folder: Folder, file: str, known: Container[str]) -> Iterator[tuple[str, Row]]:

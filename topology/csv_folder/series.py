@@ -21,7 +21,7 @@ from topology.csv_folder.layout import (
     SERIES,
 )
 from topology.csv_folder.rows import Folder, csv_files, quantity
-from topology.errors import suggestion
+from topology.errors import counted, suggestion
 from topology.grid import (
     Case,
     Grid,
@@ -34,7 +34,7 @@ from topology.tables.numbers import CellError, NumberReader
 from topology.tables.table import Table, is_notes
 from topology.tables.text import Notation, keyword
 from topology.tables.times import TimeReader
-from topology.varying import series_ids
+from topology.varying import QUANTITIES, series_ids
 
 _TIME_NAMES = ("time", "timestamp", "datetime", "date_time", "snapshot", "date")
 _NAMED_ALONE = ("demand", "available")
@@ -71,12 +71,18 @@ def with_actual(case: Case, path: Path, notation: Notation | None = None) -> Cas
 
 def _actual(path: Path, notation: Notation, grid: Grid, stores: Iterable[StoreRow]) -> tuple[Series, list[str]]:
     folder = Folder(path, notation)
-    return series_of(folder, series_ids(grid, stores), grid.measures, ACTUAL), folder.warnings
+    return series_in(folder, grid, stores, ACTUAL), folder.warnings
 
 
-def series_in(folder: Folder, grid: Grid, stores: Iterable[StoreRow]) -> Series:
+def series_in(folder: Folder, grid: Grid, stores: Iterable[StoreRow], file: str = SERIES) -> Series:
     """Return the time series of a case, and add their warnings to those of the folder."""
-    return series_of(folder, series_ids(grid, stores), grid.measures)
+    ids = series_ids(grid, stores)
+    ids |= {name: ids[name] | grid.left_out for name, kind in QUANTITIES.items() if kind.owner in ("unit", "store")}
+    series = series_of(folder, ids, grid.measures, file)
+    if unused := sorted({name for _, name in series.columns} & grid.left_out):
+        folder.warnings.append(counted(f"ignored series in {file} of units that are out of service", unused))
+        return Series(series.times, {key: values for key, values in series.columns.items() if key[1] not in unused})
+    return series
 
 
 def series_of(folder: Folder, ids: _Ids, measures: Sequence[Measure], file: str = SERIES) -> Series:

@@ -106,6 +106,8 @@ class _Net:
         case = replace(case, series=self._all_series()) if self._series else case
         if self._draft.is_before_0_5:
             return case
+        left_out = {row.id for row in self._rows(*SIGNS)} - {row.id for row, _ in self._at_buses(*SIGNS)}
+        case = replace(case, grid=replace(case.grid, left_out=frozenset(left_out)))
         if batteries := [row for row in self._rows("storage") if row.id in self._draft.units]:
             case = with_stores(case, batteries, self._draft.path.parent)
         angles_deg = {row.id: row.number("va_degree", 0) for row in self._rows("ext_grid", "gen")}

@@ -16,6 +16,7 @@ from topology.ac.demand_parts import with_parts_apart
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 from topology.grid import ReactiveRange, StoreRow, UnitData
+from topology.plausibility import voltage_warnings
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 HERE = Path(__file__).parent
@@ -167,7 +168,37 @@ def test_a_series_for_the_whole_bus_keeps_its_battery(tmp_path):
     saved(tmp_path / "series.csv", "time,demand:1\n2030-01-01T00:00Z,3\n")
     case = with_parts_apart(read_case(with_fixed_battery(tmp_path)))
     assert [row[1:] for row in case.series] == [("demand", "1", 3)]
-    assert "stay in the demand" in case.warnings[-1]
+    assert "give their share in ac/part_series.csv" in case.warnings[-1]
+    (tmp_path / "ac").mkdir()
+    saved(tmp_path / "ac" / "part_series.csv", "time,demand:storage_0\n2030-01-01T00:00Z,-2\n")
+    power_mw = ga.Study(tmp_path / "net.json", voltage=True).simulate().dispatch.iloc[0]
+    assert power_mw[["load-1", "storage_0"]].tolist() == [-5, 2]
+
+
+def test_files_may_name_an_inverter_that_is_out_of_service(tmp_path):
+    saved(tmp_path / "series.csv", "time,available:sgen_0,available:sgen_1\n2030-01-01T00:00Z,3,4\n")
+    (tmp_path / "ac").mkdir()
+    saved(tmp_path / "ac" / "ranges.csv", "id,min_mvar,max_mvar\nsgen_0,-1,1\nsgen_1,-1,1\n")
+    case = read_case(pandapower(tmp_path, sgen=frame(bus=[1, 1], p_mw=[5, 5], in_service=[False, True])))
+    assert [row[1:] for row in case.series] == [("available", "sgen_1", 4)]
+    assert [*case.reactive.ranges] == ["sgen_1"]
+    assert "out of service: 1 (sgen_0)" in str(case.warnings)
+
+
+def test_a_network_without_costs_curtails_only_for_a_limit(tmp_path):
+    saved(tmp_path / "series.csv", "time,available:sgen_0\n2030-01-01T00:00Z,70\n")
+    path = pandapower(tmp_path, sgen=one_row(bus=1, p_mw=80, min_p_mw=0, max_p_mw=80, controllable=True))
+    assert ga.Study(path, voltage=True).simulate().dispatch["sgen_0"].tolist() == [70]
+    assert gridaccord("clear", path, "--voltage", "--check", "--json").json["objective"] == pytest.approx(-10)
+    with pytest.warns(UserWarning, match="curtailed without need"):
+        ga.Study(path).simulate()
+
+
+def test_the_warning_about_automatic_taps_survives_convert(tmp_path):
+    windings = {"sn_mva": 100, "vn_hv_kv": 110, "vn_lv_kv": 110, "vk_percent": 10, "vkr_percent": 1}
+    case = read_case(pandapower(tmp_path, trafo=one_row(hv_bus=0, lv_bus=1, autoTap=1, **windings)))
+    for form in (case, converted(case, tmp_path)):
+        assert [*voltage_warnings(form.operated_with((), False, True))] == ["ignored columns in trafo: 1 (autoTap)"]
 
 
 def test_only_a_controllable_inverter_offers_its_range(tmp_path):
