@@ -13,7 +13,6 @@ from topology.errors import counted
 from topology.grid import Case, UnitStore
 from topology.imports.pandapower_tables import Element
 from topology.validation import store_remedy
-from topology.varying import QUANTITIES
 
 _HOURS_PER_DAY = 24
 
@@ -33,20 +32,20 @@ def with_stores(case: Case, batteries: Sequence[Element], folder: Path) -> Case:
     rows = {row.id: row for row in batteries if is_store(row)}
     stores = {name: _store(row) for name, row in rows.items()}
     series = with_series(replace(case, stores=(*stores.values(),)), folder).table
-    for name, store in [*stores.items()]:
-        if remedy := store_remedy(store, case.grid):
-            if series and not any(
-                QUANTITIES[quantity].owner == "unit" for quantity, of in series.columns if of == name
-            ):
-                raise rows[name].error("it is no valid store", remedy)
-            del stores[name]
-    case = with_batteries_settled(replace(case, series=series, batteries=(*stores.values(),)))
+    remedies = {name: remedy for name, store in stores.items() if (remedy := store_remedy(store, case.grid))}
+    valid = tuple(store for store in stores.values() if store.id not in remedies)
+    case = with_batteries_settled(replace(case, series=series, batteries=valid))
     notes = {
-        "batteries that never get full or empty (a store needs valid limits, such as max_e_mwh)": [
+        "batteries that never get full or empty (a store needs max_e_mwh, and must be able to idle)": [
             row.id for row in batteries if row.id not in stores
         ],
+        "batteries that never get full or empty, because they are no valid stores": [
+            f"{name}: {remedy}" for name, remedy in remedies.items()
+        ],
         "stores that charge at their rated power, although max_p_mw is 0": [
-            store.id for store in case.stores if store.charge_mw and rows[store.id].cells.get("max_p_mw") == 0
+            store.id
+            for store in (*case.stores, *case.batteries)
+            if store.charge_mw and rows[store.id].cells.get("max_p_mw") == 0
         ],
     }
     account = Account()

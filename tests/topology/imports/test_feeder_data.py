@@ -141,6 +141,13 @@ def test_a_battery_is_a_store_or_gets_a_warning(tmp_path, series, is_store):
     assert ("never get full or empty" in str(case.warnings)) != is_store
 
 
+def test_an_overfull_battery_stays_a_unit_with_a_warning(tmp_path):
+    storage = one_row(bus=1, p_mw=0, min_p_mw=-4, max_p_mw=4, max_e_mwh=8, soc_percent=150, controllable=True)
+    case = read_case(pandapower(tmp_path, storage=storage, profiles=PROFILES))
+    assert "storage_0" in case.grid.resource_names
+    assert "no valid stores: 1 (storage_0" in str(case.warnings)
+
+
 def with_fixed_battery(folder):
     storage = one_row(bus=1, p_mw=-30, q_mvar=2, profile="home")
     costs = one_row(element=0, et="ext_grid", cp1_eur_per_mw=50)
