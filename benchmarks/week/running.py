@@ -92,7 +92,8 @@ def _busy_times_s(week: Week) -> list[int]:
     boundaries_s = range(starts_s.start, starts_s.stop + 1, starts_s.step)
     times_s = {*boundaries_s, *(start_s - GATE_CLOSURE_S for start_s in boundaries_s)}
     for gate_s in range(starts_s.start - GATE_CLOSURE_S, starts_s.stop, DAY_S):
-        times_s.add(gate_s - _PLAN_LEAD_S)
+        # Gateways plan, and a little later replace their offers for the day's first interval.
+        times_s.update((gate_s - _PLAN_LEAD_S, gate_s - _PLAN_LEAD_S // 10))
         if any(mishap.from_s < gate_s < mishap.until_s for mishap in week.mishaps):
             # Regions that plan stop waiting for each other, and then for the hub.
             times_s.update((gate_s - _PLAN_LEAD_S // 2, gate_s - _PLAN_LEAD_S // 5))
