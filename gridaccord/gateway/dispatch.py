@@ -77,7 +77,7 @@ def _unit(device: str) -> str:
     return "var" if device.endswith(REACTIVE) else "W"
 
 
-def _logged(device: str, power: int) -> dict[str, object]:
+def _logged(device: str, power: int) -> dict[str, str | int]:
     return {"resource": device, "reactive_var" if device.endswith(REACTIVE) else "power_w": power}
 
 
