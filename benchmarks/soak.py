@@ -237,9 +237,13 @@ def _started(log: Path, *arguments: str | Path) -> Iterator[subprocess.Popen[byt
 
 
 def memory_criteria(soak: Soak, samples: list[Sample]) -> list[Criterion]:
-    """Return whether memory is flat in the last third of the run, in the nodes that ran all that time."""
+    """Return whether memory is flat in the last third of the run, in the nodes that ran all that time.
+
+    A node that restarts as this third begins does not count, because it still fills its caches.
+    """
     late = [one for one in samples if one.interval >= 2 * soak.intervals // 3]
-    nodes, intervals = set.intersection(*(set(one.memory_mb) for one in late)), [one.interval for one in late]
+    nodes = set.intersection(*(set(sample.memory_mb) for sample in samples[-len(late) - 1 :]))
+    intervals = [sample.interval for sample in late]
     slopes_kb = [1000 * linear_regression(intervals, [one.memory_mb[node] for one in late]).slope for node in nodes]
     growth_kb = fmean(slopes_kb) if slopes_kb else math.inf
     detail = f"{growth_kb:.1f} kB an interval in {len(nodes)} nodes, from interval {intervals[0]} on"

@@ -70,6 +70,7 @@ class StatePages:
             self._sweep(tree)
 
     def _sweep(self, tree: StateTree) -> None:
+        self._cached.cache_clear()  # Corrections and deletions load pages that nobody reads again.
         for prefix in OF_DEVICES:
             tree.pack(prefix)
         try:

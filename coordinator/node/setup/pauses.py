@@ -17,6 +17,8 @@ _LONG_S = 0.1
 _YOUNG_OBJECTS = 10_000
 """New objects between two collections. At Python's 700, most would be scanned just before they are freed."""
 _TRIM_S = 10.0
+_COLLECT_CPU_S = 30.0
+"""Work between two full collections. Python waits for a million more objects, which a steady node never has."""
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _FREE_END_BYTES, _MAPPED_BYTES = 128 * 2**10, 32 * 2**20
 
@@ -49,7 +51,7 @@ def shorten_pauses() -> None:
 
 
 async def return_free_memory() -> None:
-    """Drop decoded records, and return the heap's free pages to the operating system, until cancelled.
+    """Drop decoded records and reference cycles, and return the heap's free pages to the system, until cancelled.
 
     A node's threads allocate from many arenas, and glibc keeps free pages in the middle and at the end of each. The
     process would therefore grow until every arena has reached its own peak.
@@ -61,8 +63,12 @@ async def return_free_memory() -> None:
         library.mallopt(_M_TRIM_THRESHOLD, _FREE_END_BYTES)
         # The call above also fixes this threshold. At a low one, each large array would need new pages.
         library.mallopt(_M_MMAP_THRESHOLD, _MAPPED_BYTES)
+    collected_s = time.process_time()
     while True:
         await asyncio.sleep(_TRIM_S)
         forget_decoded()
+        if time.process_time() - collected_s >= _COLLECT_CPU_S:
+            gc.collect()
+            collected_s = time.process_time()
         if is_glibc:
             await asyncio.to_thread(library.malloc_trim, ctypes.c_size_t(0))

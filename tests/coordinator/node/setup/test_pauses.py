@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import gc
+import weakref
 from types import SimpleNamespace
 
 import pytest
@@ -25,7 +27,14 @@ def test_returning_free_memory_never_ends_by_itself(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(asyncio, "sleep", sleep)
     record = Interval.decode(Interval(0, 900).encode())
     assert Interval.decode(record.encode()) is record
+    monkeypatch.setattr(pauses, "_COLLECT_CPU_S", 0)
+    cycle = asyncio.Event()
+    cycle.itself = cycle
+    gc.collect(1)
+    garbage = weakref.ref(cycle)
+    del cycle
     with pytest.raises(TimeoutError):
         asyncio.run(pauses.return_free_memory())
+    assert garbage() is None
     assert len(calls) == (3 if is_glibc else 0)
     assert Interval.decode(record.encode()) is not record
