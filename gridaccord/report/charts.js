@@ -123,7 +123,7 @@ function hideTip() { document.getElementById("tip").hidden = true; }
 // A value is constant during its interval, so lines are drawn as stairs. Series: {name, color, dash, values, low, high}.
 function stepLines(options) {
   const all = options.series.flatMap((one) => [...one.values, ...(one.low || []), ...(one.high || [])]).filter(known);
-  const chart = frame({ ...options, count: options.series[0].values.length }, Math.min(0, ...all), Math.max(0, ...all, 1e-9));
+  const chart = frame({ ...options, count: options.series[0].values.length }, Math.min(0, ...all), Math.max(0, ...all) || (all.some(Boolean) ? 0 : 1));
   const path = (given, back) => {
     let text = "", open = false;
     const order = given.map((value, at) => [value, at]);

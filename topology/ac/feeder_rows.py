@@ -88,7 +88,7 @@ def _next_trend(trend: Trend | None, reactive_var: FloatArray) -> Trend:
         return Trend(reactive_var, None, reactive_var)
     surprise_var = reactive_var - trend.expected_var
     change_var = 0 * surprise_var if trend.surprise_var is None else trend.surprise_var - surprise_var
-    factor = np.clip(surprise_var @ change_var / max(change_var @ change_var, 1), *_EXTRAPOLATION)
+    factor = np.clip(surprise_var @ change_var / max(float(change_var @ change_var), 1.0), *_EXTRAPOLATION)
     return Trend(reactive_var, surprise_var, np.rint(reactive_var + factor * (reactive_var - trend.last_var)))
 
 

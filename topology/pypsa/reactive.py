@@ -128,7 +128,7 @@ class ReactiveReader:
         demand_mw = {load: -load["sign"] * load.result("p_set") for load in self._elements.of("loads")}
         consuming = {load.text("bus") for load, values in demand_mw.items() if values.min() >= 0 and values.any()}
         parts = {}
-        columns = {}
+        columns: dict[tuple[str, str], FloatArray] = {}
         for load, values in demand_mw.items():
             if values.min() < 0 and load.text("bus") in consuming:
                 name = f"load {load.name}" if load.name in taken else load.name
