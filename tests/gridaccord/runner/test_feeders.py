@@ -6,7 +6,8 @@ import gridaccord as ga
 from gridaccord.results.collect import read_run
 from tests.gridaccord.runner.support import METERS, run, scenario_file
 from tests.gridaccord.runner.test_groups import rows
-from tests.gridaccord.ways_in.test_voltage import saved
+from tests.gridaccord.support import hour
+from tests.gridaccord.ways_in.test_voltage import controlled_lane, saved
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
@@ -74,3 +75,16 @@ def test_a_run_follows_reactive_profiles_without_telling_the_hub(tmp_path, keys)
         [1.05] * 3, abs=1e-4
     )
     assert not any(ended.summaries for ended in read_run(result.folder).hub.ended)
+
+
+@pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+def test_the_tables_and_the_ac_check_of_a_run_have_its_controls_and_its_real_demand(tmp_path):
+    case = saved(tmp_path, controlled_lane(), demand__far=[0.004], demand_mvar__far=[0.004])
+    (case / "actual.csv").write_text(f"time,demand:far\n{hour(0)},0.002\n")
+    study = ga.Study(case, voltage=True, day_ahead=True, devices={"meters": METERS})
+    assert ga.run(study.scenario, tmp_path / "run", in_process=True, ac=True).verified
+    assert rows(tmp_path, "taps", "branch", "position") == [("1", 1)]
+    assert rows(tmp_path, "reactive_power", "resource", "reactive_mvar", "is_set_point") == [
+        ("unit-roof-far", -0.004, True)
+    ]
+    assert dict(rows(tmp_path, "ac_buses", "bus", "voltage_pu"))["far"] == pytest.approx(1.05, abs=5e-5)

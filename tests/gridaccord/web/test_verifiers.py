@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -23,12 +24,15 @@ from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.test_interval_region import FIRST, state
 from tests.coordinator.interval.test_sealing import OPENING_S, opened, seal, sealing_region
 from tests.coordinator.treasury.support import EUR, stored, with_treasury
+from tests.gridaccord.results.test_voltage_run import OPENS_S, maker
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_prove import changed, paid, proofs  # noqa: F401
+from tests.gridaccord.ways_in.test_voltage import controlled_lane
 from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.support import TARIFF, Village, serving
 from tests.gridaccord.web.test_checkpoints import ACCEPTED
 from tests.releases.stored import FORMAT_2, read_json, unpack
+from tests.support.feeders import feeder_market
 
 
 @pytest.fixture(scope="module")
@@ -105,6 +109,17 @@ def test_the_file_accepts_every_kind(texts: list[str]) -> None:
 def test_the_browser_accepts_every_kind(texts: list[str], page: Browser) -> None:
     for text in texts:
         assert in_browser(page, text) == json.loads(text)["statement"]
+
+
+@pytest.mark.slow
+def test_all_verifiers_read_a_reactive_set_point(tmp_path: Path, page: Browser) -> None:
+    made = maker(feeder_market(controlled_lane()), 1)
+    made.couple(0)
+    node = made.write(tmp_path) / "consortium" / "alpha"
+    time = datetime.fromtimestamp(OPENS_S, UTC).isoformat()
+    proof = gridaccord("prove", node, "instruction", "unit-roof-far", time, "--json").json
+    assert " MW and absorb 0.004 Mvar in the hour" in proof["statement"]
+    assert verify.verify(json.dumps(proof).encode()) == in_browser(page, json.dumps(proof)) == proof["statement"]
 
 
 @pytest.mark.parametrize("credit", [0, 30])
