@@ -102,7 +102,8 @@ class _Progress(running.RunListener):
         meters = sum(len(part.meter_keys) for part in prepared.parts)
         validators = len(prepared.scenario.organizations)
         self.say(
-            f"{len(regions)} areas trade electricity, {validators} organizations check every step, {meters:,} meters"
+            f"{len(regions)} {'area trades' if len(regions) == 1 else 'areas trade'} electricity, "
+            f"{validators} organizations check every step, {meters:,} meters"
             " sign their readings"
         )
         for warning in prepared.warnings:

@@ -230,7 +230,7 @@ function showInterval() {
     const made = sum(Object.entries(DATA.mix[region] || {}).filter(([kind]) => kind !== "load").map(([, values]) => values[chosen]));
     const out = sum(PAIRS.filter((pair) => pair.ends.includes(region)).map((pair) => (pair.ends[0] === region ? 1 : -1) * netFlow(pair, chosen)));
     const one = DATA.areas[region];
-    return [area(region), number(one.lmp_weighted_eur_per_mwh[chosen], 2), scaled(one.demand_mw[chosen]), scaled(made), scaled(out)];
+    return [area(region), number(one.lmp_weighted_eur_per_mwh[chosen], 2), scaled(0 - (DATA.mix[region]?.load?.[chosen] ?? 0)), scaled(made), scaled(out)];
   });
   const lines = DATA.congested[chosen].map((line) => [`${line.branch} (${line.from_bus}–${line.to_bus}) in ${area(line.region)}`, scaled(Math.abs(line.flow_mw)), number(line.shadow_price_eur_per_mwh, 2)]);
   const without = interval.excluded.length ? `Excluded, with a market of its own: ${interval.excluded.map(area).join(", ")}.` : "";
