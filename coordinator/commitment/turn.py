@@ -16,7 +16,7 @@ from coordinator.commitment.check import check_assets
 from coordinator.commitment.day_program import DayProgram, is_in_doubt
 from coordinator.commitment.disclosure import Decision, Disclosure, Running, Turn
 from coordinator.commitment.horizon import binding_part
-from coordinator.commitment.model import MILLION, CommitmentError, Plan, Unit, UnitPlan
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, CommitmentError, Plan, Unit, UnitPlan
 from coordinator.commitment.program import Solved, Terms
 from coordinator.commitment.reserves import check_reserves
 from coordinator.commitment.rounding import store_plan, unit_plan, with_required_reserve
@@ -132,7 +132,8 @@ def _searched(
     whole = np.array([column for unit in deciding for column in unit.on], dtype=np.int64)
     if _is_whole(relaxed.values[whole]):
         return relaxed
-    scale, on = abs(day.production_cost(relaxed)), np.zeros(len(relaxed.values))
+    scale = min(abs(day.production_cost(relaxed)), 2 * _full_cost(day.disclosures) or np.inf)
+    on = np.zeros(len(relaxed.values))
     for unit in deciding:
         on[unit.on] = unit.rounded_up(relaxed.values[unit.on])
     start = np.array([row for name in units_of for row in given.get(name, ())], dtype=np.float64).ravel()
@@ -173,6 +174,21 @@ def _searched(
         return found._replace(bound=relaxed.cost)
     found = search({*whole.tolist()}, NODES)
     return found._replace(bound=max(found.bound, relaxed.cost))
+
+
+def _full_cost(disclosures: Sequence[Disclosure]) -> float:
+    """Return the cost of all planned units at full power.
+
+    It caps the scale of a gap. Otherwise, any choice of a village's engines would be good enough beside a large grid.
+    """
+    assets = [disclosure.assets for disclosure in disclosures]
+    outputs = (unit.output(number) for region in assets for unit in region.units for number in range(region.count))
+    micro_per_h = sum(
+        abs(output.min_cost_micro_per_h) + sum(width_w * abs(price) for width_w, price in output.steps) / MILLION
+        for output in outputs
+        if output
+    )
+    return micro_per_h * assets[0].duration_s / SECONDS_PER_HOUR / MILLION
 
 
 def _near_changes(units: Sequence[UnitColumns], relaxed: Solved, on: FloatArray) -> set[int]:

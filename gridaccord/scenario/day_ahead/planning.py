@@ -53,12 +53,19 @@ class PlanCost(NamedTuple):
     bound: float
 
     @staticmethod
-    def of(time: str, day: RegionDay, turn: Turn) -> PlanCost | None:
-        """Return the figures of a day's last turn, or None if it has no bound."""
+    def of(time: str, day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) -> PlanCost | None:
+        """Return the figures of a day's last turn, or None if it has no bound.
+
+        A turn counts a unit that can withdraw from its lowest power on. Here, those of `day` and `others` count from 0.
+        """
         if turn.bound_micro is None:
             return None
         hours = day.horizon * day.assets.duration_s / SECONDS_PER_HOUR
-        return PlanCost(time, hours, turn.cost_micro / MILLION, min(turn.bound_micro, turn.cost_micro) / MILLION)
+        spans = (span for region in (day, *others) for span in (region, region.ahead) if span)
+        withdrawing = (offer for span in spans for offers in span.offers for offer in offers if offer.fixed_w < 0)
+        lowest_micro = sum(offer.fixed_cost_micro_per_h for offer in withdrawing) * hours / day.horizon
+        bound_micro = min(turn.bound_micro, turn.cost_micro)
+        return PlanCost(time, hours, (turn.cost_micro + lowest_micro) / MILLION, (bound_micro + lowest_micro) / MILLION)
 
     def __str__(self) -> str:
         gap = (self.cost - self.bound) / (max(abs(self.cost), abs(self.bound)) or 1)
@@ -98,8 +105,8 @@ class PlannedDay:
     @property
     def cost(self) -> PlanCost | None:
         """The expected cost and its bound. The plans of earlier releases have none."""
-        region, day = next(iter(self.inputs.items()))
-        return PlanCost.of(self.intervals[0].time, day, self.stage.planned[region].turn)
+        day, *others = self.inputs.values()
+        return PlanCost.of(self.intervals[0].time, day, self.stage.planned[day.region].turn, others)
 
     @cached_property
     def scale(self) -> float:

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 import gridaccord as ga
+from gridaccord.simulation.setting import Setting
 from tests.gridaccord.support import hour
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.grid import CostRow, Resource, SeriesRow, UnitData
@@ -62,3 +63,14 @@ def test_a_strong_battery_spreads_its_trade_over_more_hours_than_there_are_rehea
     assert sold_pu[:10] + sold_pu[-5:] == pytest.approx([0.95] * 10 + [1.05] * 5, abs=5e-4)
     assert 0.95 <= min(sold_pu) < max(sold_pu) <= 1.05
     assert result.totals["shed_mwh"] == 0
+
+
+def test_a_large_grid_that_can_withdraw_changes_neither_the_choice_of_engines_nor_the_cost():
+    grid = dark_lane(Resource("large", "far", 0.05, 0.06), Resource("small", "far", 0.01, 0.02))
+    supply = replace(grid.resources[0], min_mw=-1000)
+    case = lane_case(replace(grid, resources=(supply, *grid.resources[1:])), demand__far=[0.05])
+    costs = (case.costs[0], CostRow("large", (0, 300)), CostRow("small", (0, 310)))
+    study = ga.Study(replace(case, costs=costs), voltage=True, commitment=True)
+    (day,) = Setting(study.scenario, study.case).days
+    assert {unit.name: plan.on for _, unit, plan in day.units} == {"unit-large": (False,), "unit-small": (True,)}
+    assert day.cost.cost == pytest.approx(0.257 * 100 + 0.012 * 210, abs=0.3)
