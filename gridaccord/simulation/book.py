@@ -53,6 +53,11 @@ class Book:
         """Return the part of each step that is used if the resources run at this power."""
         return np.minimum(np.maximum(power_w[self.owner] - self.begin_w, 0), self.width_w)
 
+    def curtailed_w(self, power_w: FloatArray) -> FloatArray:
+        """Return the power that each resource offers at no cost, and does not inject."""
+        free_w = self.fixed_w + self.by_resource(self.width_w * (self.price_micro_per_mwh <= 0))
+        return np.asarray(np.maximum(free_w - np.maximum(power_w, 0), 0))
+
     def steps_cost_per_h(self, low_w: FloatArray, high_w: FloatArray) -> FloatArray:
         """Return the cost of each resource for a change of its power, at the prices of its steps."""
         moved_w = self.accepted_w(high_w) - self.accepted_w(low_w)

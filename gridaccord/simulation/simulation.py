@@ -13,7 +13,7 @@ from itertools import compress
 import numpy as np
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import PlannedStrategy
+from actors.fleet.plan import CONVERTER, PlannedStrategy
 from actors.fleet.strategies import LiveStrategy
 from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
@@ -170,6 +170,8 @@ class Simulation:
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
         self._money = np.zeros((3, len(setting.resources)))
+        is_converter = np.array([name.startswith(CONVERTER) for name in setting.tables.names], np.bool_)
+        self._can_be_curtailed = ~(setting.is_store | is_converter)
         self._sums = defaultdict[str, float](float)
         stores = (site.store for site in setting.market.parameters.stores)
         self.monitor = Monitor(
@@ -405,6 +407,8 @@ class Simulation:
         sums = self._sums
         sums["flexed_cost"] += outcome.flexed_cost
         sums["shed_mwh"] += outcome.shed_mwh
+        curtailed_w = outcome.honest.curtailed_w(outcome.cleared.power_w)[self._can_be_curtailed]
+        sums["curtailed_mwh"] += float(curtailed_w.sum()) * hours / W_PER_MW
         sums["co2_t"] += float(outcome.co2_t.sum())
         sums["extra_payments"] += outcome.extra
         sums["redispatch_mwh"] += float(np.abs(outcome.redispatch_mw).sum()) * hours
@@ -449,6 +453,7 @@ class Simulation:
             "co2_t": sums["co2_t"],
             "missing_mwh": self.monitor.missing_mwh,
             "spilled_mwh": sums["spilled_mwh"],
+            "curtailed_mwh": sums["curtailed_mwh"],
         }
         totals |= self.stages.totals(cost.sum() + sums["flexed_cost"]) if self.stages else {}
         return {name: float(total) + 0.0 for name, total in (totals | self._connections.totals).items()}

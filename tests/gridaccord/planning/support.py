@@ -172,7 +172,7 @@ class Pilot:
 
 
 @contextmanager
-def pilot(folder: Path, files, battery_owner="town", first_hour=-1, is_shared=False) -> Iterator[Pilot]:
+def pilot(folder: Path, files, battery_owner="town", first_hour=-1, is_shared=False, voltage=False) -> Iterator[Pilot]:
     """Found a consortium with `FILES` and these, and start its nodes. Both validate a town that `is_shared`."""
     write(folder / "case", FILES | files)
     assets = {"assets": [{"name": "EUR", "issuer": "upland"}]}
@@ -190,6 +190,7 @@ def pilot(folder: Path, files, battery_owner="town", first_hour=-1, is_shared=Fa
         ],
         "intervals": {
             "grid": "case",
+            "voltage": voltage,
             "opens": datetime.fromtimestamp(OPENS_S, UTC),
             "owners": itself,
             "stepper": itself,

@@ -147,3 +147,22 @@ def test_version_3_plans_as_before_and_says_what_it_cannot_use(tmp_path, monkeyp
     assert town.planned.assets.stores[0].initial_wh < 100
     assert "grid of genesis" in " ".join(town.warnings)
     assert "stores begin at their planned levels" in " ".join(town.warnings)
+
+
+def test_a_battery_keeps_its_energy_for_the_hour_in_which_the_voltage_limits_the_import(tmp_path):
+    """At 0.95 pu, a resistance of 0.05 pu delivers 0.95 MW."""
+    feeder = {
+        "branches.csv": FILES["branches.csv"].replace("square,0,", "square,0.05,"),
+        "ac/units.csv": "id,voltage_pu,min_mvar,max_mvar\nhydro,1,-50,50\nsun,1,-50,50\nengine,,0,0\n",
+        "ac/buses.csv": "id,demand_mvar\nsquare,0\n",
+    }
+    with pilot(tmp_path, series([0.5, 0.5, 1.2, 0.5]) | feeder, is_shared=True, voltage=True) as live:
+        upland, town = live.plan(hours(0, 4))
+    assert 0.94 < sold_mw(upland.planned, "unit-hydro")[2] < 0.95
+    assert not any(town.planned.plan.units[0].on)
+    assert prices(town.planned)[2] == pytest.approx(50 / 0.9, abs=0.01)
+    checks = PositionChecks(read_run(live.programs.home("upland")))
+    checks.run()
+    assert checks.positions.checked
+    assert not checks.positions.failures
+    assert any("inside feeders" in line for line in checks.unchecked)

@@ -46,6 +46,7 @@ def test_a_study_follows_reactive_demand_and_ratings(tmp_path, coupled):
     result = ga.Study(saved(tmp_path, **series), voltage=True).simulate(coupled=coupled)
     roof_kw, parts = 1000 * result.dispatch["roof-far"], pickle.loads(pickle.dumps(result)).price_parts
     assert list(roof_kw) == pytest.approx([26.512, 28.156, 12.349], abs=0.003), "as in PYPOWER's power flow"
+    assert 1000 * result.totals["curtailed_mwh"] == pytest.approx(3 * 40 - roof_kw.sum())
     assert list(result.voltages.columns) == ["near", "middle", "far"]
     assert list(result.voltages["far"][:2]) == pytest.approx([1.05, 1.05], abs=2e-5)
     assert list(parts["voltage"]["far"]) == pytest.approx([-100, -100, 0], abs=1e-4)
