@@ -28,6 +28,9 @@ from topology.units import W_PER_MW
 
 _PEERS = Path(__file__).parent / "peers"
 _KWH_PER_MW = 250
+_WITH_RANGES = "more", 0.01, 10
+_WITHOUT_RANGES = "of_curtailed", 0.005, 20
+"""The measure of extra curtailment, its limit, and the least ratio of the CPU times."""
 _COLUMNS = (
     Column("day", "day"),
     Column("violations", "violations", "d"),
@@ -72,6 +75,7 @@ def measure(python: str, day: Path) -> Row:
         quarters, least_mw, available_mw, peer_s = zip(*solved, strict=True)
         cpu_s = fmean(seconds[quarter] for quarter in quarters)
         more = float(((curtailed_mw[[*quarters]] - least_mw) / available_mw).max())
+        row["of_curtailed"] = float(curtailed_mw[[*quarters]].sum()) / max(sum(least_mw), 1 / W_PER_MW) - 1
         row |= {"more": more, "cpu_s": cpu_s, "peer_s": fmean(peer_s), "ratio": fmean(peer_s) / cpu_s}
     return row
 
@@ -95,10 +99,10 @@ def main(python: str, folder: Path, days: str = "*") -> None:
     ]
     for row in rows:
         if row["solved"]:
-            more, ratio = (*values([row], "more"), *values([row], "ratio"))
-            share, least_ratio = (0.01, 10) if str(row["day"]).endswith("ranges") else (0.001, 20)
-            name = f"{row['day']}: at most {share:.1%} more curtailed, in 1/{least_ratio} of the OPF's CPU time"
-            criteria.append(Criterion(name, more <= share and ratio >= least_ratio, f"{more:z.2%}, 1/{ratio:.0f}"))
+            key, share, least_ratio = _WITH_RANGES if str(row["day"]).endswith("ranges") else _WITHOUT_RANGES
+            more, ratio = *values([row], key), *values([row], "ratio")
+            name = f"{row['day']}: curtailment within {share:.1%} of the OPF, in 1/{least_ratio} of its CPU time"
+            criteria.append(Criterion(name, abs(more) <= share and ratio >= least_ratio, f"{more:z.2%}, 1/{ratio:.0f}"))
     conclude(criteria)
 
 

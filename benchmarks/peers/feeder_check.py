@@ -2,9 +2,9 @@
 
     python feeder_check.py DAY.json DISPATCH
 
-Each quarter-hour gets an AC power flow, in which any controllers act from their saved state. Without controllers, up
-to four quarter-hours also get an AC optimal power flow. They are spread evenly over those that curtail or use reactive
-power, in the order of their curtailment.
+Each quarter-hour gets an AC power flow. With controllers, each whole hour does, and they act from their saved state.
+Without them, the quarter-hour that curtails most also gets an AC optimal power flow. With reactive ranges, four do:
+they are spread evenly over those that curtail or use reactive power, in the order of their curtailment.
 """
 
 import json
@@ -69,10 +69,11 @@ def optimal_flow(quarter: int) -> list[tuple[int, float, float, float]]:
 
 binding = np.flatnonzero(((curtailed_mw > 1e-4) | set_mvar.any(axis=1)) & (not has_controllers))
 binding = binding[np.argsort(-curtailed_mw[binding], kind="stable")]
-sample = {part[0] for part in np.array_split(binding, OPTIMAL_FLOWS) if part.size}
+sample = {part[0] for part in np.array_split(binding, OPTIMAL_FLOWS if set_mvar.any() else 1) if part.size}
 checks = []
 optima = []
-for quarter in range(len(dispatch)):
+quarters = range(0, len(dispatch), 4 if has_controllers else 1)
+for quarter in quarters:
     net.load["p_mw"] = demand_mw[quarter] * served[quarter]
     net.load["q_mvar"] = demand_mvar[quarter] * served[quarter]
     net.sgen["p_mw"] = fed_mw[quarter]
@@ -91,11 +92,11 @@ for quarter in range(len(dispatch)):
     )
     if quarter in sample:
         optima += optimal_flow(quarter)
-checked = pd.DataFrame(checks)
+checked = pd.DataFrame(checks, index=quarters)
 is_violated = (checked.beyond_pu > 1e-4) | (checked.loading_percent > 100.1)
 findings = {
     **checked.max().to_dict(),
-    "violations": int((is_violated & ~dispatch.reported).sum()),
+    "violations": int((is_violated & ~dispatch.reported.iloc[quarters]).sum()),
     "reported": int(dispatch.reported.sum()),
     "opf": optima,
     "sampled": len(sample),

@@ -34,6 +34,7 @@ _FREE_PASSES, _SLOPE_TOLERANCE, _MOST_DOUBLINGS = 6, 1 << (SLOPE_BITS - 7), 5
 _NEAR_W, _VIOLATED_W = 64, 8
 _NEW_WEIGHT, _MOST_CANDIDATES = 8, 128
 """The slopes of a pass's new rows add up to this at most, at each bus. If all are violated, prices stay in range."""
+_MOST_OVERSHOOT_BITS = 10
 _EXTRAPOLATION = (-0.75, 4.0)
 
 
@@ -207,7 +208,10 @@ def next_rows(
     is_broken[bounds[is_near]] = False
     has_slopes = point.have_true_slopes(rows, passes)
     is_true = has_slopes & np.array([*map(point.is_exact, rows)], dtype=np.bool_)
+    overshoot = 0
     if is_cautious(point.feeder, passes):
+        # A steep curve can undo nearly all of each move, so the moves double from pass to pass.
+        overshoot = (1 << min(passes - CAUTIOUS_PASSES, _MOST_OVERSHOOT_BITS)) - 1
         trend = None
         is_true |= has_slopes & (slack_w >= -_VIOLATED_W) & (excess[bounds] <= 0)
     if is_true[is_near].all() and is_kept.all() and not is_broken.any() and not point.has_collapsed:
@@ -219,6 +223,8 @@ def next_rows(
     found = list(rows)
     for place, row in zip(np.flatnonzero(moves).tolist(), point.rows(bounds[moves]), strict=True):
         exact = point.moved(rows[place]) if is_late and has_slopes[place] else row
+        if overshoot and slack_w[place] >= -_VIOLATED_W:
+            exact = exact._replace(limit_w=exact.limit_w + overshoot * min(round(point.slack_w(exact)), 0))
         found[place] = point.expecting(exact, trend.expected_var - reactive_var)
     is_wanted = point.feeder.is_limited.copy() if point.has_collapsed else is_broken
     is_wanted[bounds[moves]] = False

@@ -146,6 +146,14 @@ def test_a_limit_says_so_if_the_passes_have_ended_with_a_reserve():
     }
 
 
+@pytest.mark.slow
+def test_a_steep_curve_just_above_the_limit_does_not_keep_the_passes_from_ending():
+    market = lane(curves={"roof-far": ReactiveCurve("voltage", ((1.05003, 0), (1.0501, -0.06)))})
+    clearing = flat(market)[1]
+    assert not clearing.voltages.violation_w.any()
+    assert 1.03 < clearing.voltages.voltage_pu(4)[3] < 1.05002
+
+
 def test_the_certificate_refuses_each_mutated_setting():
     market, _, clearing = controlled()
     notches, reactive_var = clearing.voltages.feeders[0].settings
