@@ -96,7 +96,7 @@ checked = pd.DataFrame(checks, index=quarters)
 is_violated = (checked.beyond_pu > 1e-4) | (checked.loading_percent > 100.1)
 findings = {
     **checked.max().to_dict(),
-    "violations": int((is_violated & ~dispatch.reported.iloc[quarters]).sum()),
+    "violations": int((is_violated & ~dispatch.reported.iloc[list(quarters)]).sum()),
     "reported": int(dispatch.reported.sum()),
     "opf": optima,
     "sampled": len(sample),

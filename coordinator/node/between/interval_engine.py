@@ -100,13 +100,14 @@ class RegionSeat:
             self.billing.on_block(final)
             self.state = final.applied.state
 
-    def at_home(self, hub: View) -> _AtHome:
+    def at_home(self, hub: View | None = None) -> _AtHome:
         """Return what follows from `state`. Most blocks are the hub's, so this is computed once for each state."""
         state = self.state
         if self._at_home is None or self._at_home[0] is not state:
             region, time_ms, drafts = state.view, state.header.time_ms, {}
             if (bill := self.billing.due(region, time_ms)) is not None:
-                is_gap = fills_gap(HubIntervals.of(hub), RegionIntervals.of(region), bill.interval, bill.rows)
+                books = RegionIntervals.of(region)
+                is_gap = hub is not None and fills_gap(HubIntervals.of(hub), books, bill.interval, bill.rows)
                 topic = Topic(bill.interval, Step.METERED, FILLS_GAP if is_gap else 0, bill.version)
                 drafts[topic] = Bill(state.header.height, tuple(bill.rows), bill.flows).encode()
                 if bill.version == 1:
