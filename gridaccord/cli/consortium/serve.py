@@ -291,6 +291,7 @@ async def submit_once(
             replace_file(kept, wanted + signed.encoded)
     digest = signed.digest(chain_id)
     echo(f"transaction {digest.hex()}", err=True)
+    deadline_s = asyncio.get_running_loop().time() + 1.25 * FINAL_WITHIN_S
     try:
         request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
         reply: pb.SubmitReply = await client.call("Submit", request, FINAL_WITHIN_S)
@@ -298,7 +299,7 @@ async def submit_once(
     except CallFailed as error:
         if error.is_invalid and not was_sent_before:
             raise
-        if by_validator and tries > 1 and await _was_displaced(client, chain_id, signed):
+        if by_validator and tries > 1 and await _was_displaced(client, chain_id, signed, deadline_s):
             return await submit_once(client, home, genesis, kind, content, key, purpose, tries - 1, by_validator)
         until = signed.transaction.valid_until_height
         again = f"with --key {key}" if key else f"only if the transaction is still not final after height {until}"
@@ -308,14 +309,14 @@ async def submit_once(
         ) from None
 
 
-async def _was_displaced(client: Client, chain_id: bytes, signed: SignedTransaction) -> bool:
-    """Return whether another transaction with the same sequence number is final, or becomes final within seconds."""
+async def _was_displaced(client: Client, chain_id: bytes, signed: SignedTransaction, deadline_s: float) -> bool:
+    """Return whether another transaction with the same sequence number is final by this time of the event loop."""
     from coordinator.node.setup.errors import CallFailed
     from protos.gridaccord.v1 import service_pb2 as pb
 
     request = pb.ParticipantRequest(chain_id=chain_id, participant=signed.transaction.signer)
     with suppress(CallFailed, TimeoutError):
-        async with asyncio.timeout(FINAL_WITHIN_S / 4):
+        async with asyncio.timeout_at(deadline_s):
             while (await client.call("GetParticipant", request)).next_sequence <= signed.transaction.sequence:
                 await asyncio.sleep(0.1)
             return await client.outcome(chain_id, signed.digest(chain_id)) is None
