@@ -28,6 +28,7 @@ _SIZES_MW = {"upland": 4.0, "town": 3.5, "coast": 2.5}
 _PENALTY_PER_MWH = 20
 """Half of the hydro plant's cost."""
 _WH_PER_MWH = 1e6
+_ROUNDING_W = 10
 _LATE_READING_WH = 1500
 """A gateway reads a meter up to two seconds after the end of an interval. At most this much flows meanwhile."""
 _LATE_READINGS_EUR = 1.0
@@ -115,7 +116,8 @@ def unfair_charges(outcome: Outcome) -> Iterator[str]:
             lines = [line for line in books.lines if line.start_s == start_s]
             has_gap = any(line.is_estimated for line in lines)
             lowest_eur = min(0, surplus_eur) if has_gap or start_s in books.uncoupled_s else 0
-            highest_eur = max(0, surplus_eur) if has_gap or sum(line.energy_wh for line in lines) > 0 else 0
+            may_gain = has_gap or sum(line.energy_wh for line in lines) > 0 or _had_bought(outcome, region, start_s)
+            highest_eur = max(0, surplus_eur) if may_gain else 0
             adjustment_eur = books.charges_eur[Reason.ADJUSTMENT].get(start_s, 0.0)
             if not lowest_eur - _LATE_READINGS_EUR <= adjustment_eur <= highest_eur + _LATE_READINGS_EUR:
                 yield f"{place}: an adjustment of {adjustment_eur:,.2f} EUR, where the bills leave {surplus_eur:,.2f}"
@@ -123,6 +125,13 @@ def unfair_charges(outcome: Outcome) -> Iterator[str]:
             penalty_eur = -books.charges_eur[Reason.UNOPENED_OFFER].get(start_s, 0.0)
             if penalty_eur > _PENALTY_PER_MWH * size_mwh * _was_killed(week, region, start_s):
                 yield f"{place}: a penalty of {penalty_eur:,.2f} EUR"
+
+
+def _had_bought(outcome: Outcome, region: str, start_s: int) -> bool:
+    """Return whether a region dropped out after the coupling had scheduled its imports. It owes the agreed price."""
+    coupled = [books for books in outcome.books.values() if start_s not in books.uncoupled_s]
+    exported_w = sum(line.scheduled_w for books in coupled for line in books.lines if line.start_s == start_s)
+    return start_s in outcome.books[region].uncoupled_s and exported_w > _ROUNDING_W
 
 
 def _was_killed(week: Week, region: str, start_s: int) -> bool:
@@ -174,7 +183,7 @@ def differences_from_study(outcome: Outcome) -> Iterator[str]:
         number = starts_s.index(line.start_s)
         power_w = study.dispatch[line.resource.removeprefix("unit-")].iloc[number] * 1e6
         price = study.prices["square"].iloc[number]
-        if abs(line.scheduled_w - power_w) > 10 or abs(line.price_per_mwh - price) > 0.01:
+        if abs(line.scheduled_w - power_w) > _ROUNDING_W or abs(line.price_per_mwh - price) > 0.01:
             live = f"{line.scheduled_w:,} W at {line.price_per_mwh:.2f}"
             yield f"{line.resource} at {iso_time(line.start_s)}: {live}, instead of {power_w:,.0f} W at {price:.2f}"
     for region, books in outcome.books.items():
