@@ -98,6 +98,8 @@ class MarketChecks:
         self.lines = LineChecks()
         self.limit_rows: list[Row] = []
         """The rows of the table `limits`."""
+        self.abandoned: list[Interval] = []
+        """The intervals in which a region cleared alone after the agreement. No ledger has its agreed schedule."""
 
     @property
     def checks(self) -> tuple[Check, ...]:
@@ -117,11 +119,21 @@ class MarketChecks:
                 self._record = self._run.at(ended, as_coupled=as_coupled)
                 outcome = self._record.outcomes[ended.interval]
                 for part in (_coupled_part if as_coupled else _parts_alone)(self._record, ended, outcome):
-                    self._part(part, outcome)
+                    if as_coupled and ended.agreement and outcome.alone.keys() - {*ended.excluded}:
+                        self._abandoned_part(part, outcome, ended.agreement.agreed.objective_micro_per_h / MICRO)
+                    else:
+                        self._part(part, outcome)
         if self._run.folder.unseen:
             agreed = {ended.interval: ended.agreement.agreed for ended in self._run.hub.ended if ended.agreement}
             for flows in region_flows(self._run.folder, self._run.hub, self._run.regions):
                 self._own_region(flows, agreed[flows.interval].objective_micro_per_h / MICRO)
+
+    def _abandoned_part(self, part: Part, outcome: IntervalOutcome, objective_eur_per_h: float) -> None:
+        """Check that the regions which kept an agreement have its prices, and schedules that fit these."""
+        self.abandoned.append(outcome.interval)
+        self._prices(part, outcome)
+        for region, _, row in _rows(part, outcome):
+            self._acceptance(outcome.interval, region, row, objective_eur_per_h)
 
     def _own_region(self, flows: RegionFlows, objective_eur_per_h: float) -> None:
         """Check a region's schedule against the hub's agreement, without the grids and offers of the others."""

@@ -59,6 +59,8 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
     unchecked += (*suspension_prices.unchecked, *suspension_payments.unchecked)
     if any(one.schedule.limits is not None for region in record.regions for one in region.schedules.values()):
         unchecked += ("whether the limits of connections follow from the grid; they rest on the quorum's signatures",)
+    if abandoned := len(market.abandoned):
+        unchecked += (f"the optimum and the flows of a coupling that a region left after agreeing ({abandoned:,})",)
     if unseen := record.folder.unseen:
         unchecked += (
             f"the offers, grids and bills of {', '.join(unseen)}, which only their validators have; totals lack them",

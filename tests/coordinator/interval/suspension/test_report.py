@@ -13,7 +13,9 @@ import pytest
 from coordinator.escrow.ledger.handlers import RegionChange
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
+from coordinator.interval.statements.topics import Step
 from coordinator.market.offers import MICRO
+from gridaccord.results.checks.verification import verify_record
 from gridaccord.results.collect import table_rows
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal, takes
 
@@ -52,6 +54,25 @@ def test_tables_show_the_payment_under_a_reason_of_earlier_releases(tmp_path: Pa
     valley.settle(1)
     cells = {cell for row in table_rows(valley.record())["settlements"] for cell in row}
     assert {cell for cell in cells if str(cell).endswith("_leg")} == {"shipments_leg", "repayment_leg"}
+
+
+def test_a_region_may_stop_between_the_agreement_and_its_schedule(tmp_path: Path) -> None:
+    valley = Valley(tmp_path)
+    net = valley.net
+    town = valley.names.index("town")
+    net.offer(valley.names.index("upland"), hour(0), {"hydro": sells(3000, 50)})
+    net.offer(town, hour(0), {"square": takes(400)})
+    net.target = hour(0)
+    for _ in range(30):
+        net.step()
+        if (running := valley.hub.running) and running.waiting_for is Step.DECISION:
+            net.silent = {town}
+    valley.trade(1)
+    valley.bill(0, hydro=400, square=-400)
+    assert (valley.paid_eur(0, "hydro"), valley.paid_eur(0, "square"), valley.adjustment_eur("town")) == (20, -40, 20)
+    verification = verify_record(valley.record())
+    assert {failure.check for failure in verification.failures} <= {"metered_energy"}
+    assert "left after agreeing (1)" in " ".join(verification.unchecked)
 
 
 def test_a_region_cannot_send_another_an_adjustment(tmp_path: Path) -> None:
