@@ -27,6 +27,7 @@ X | None                    one byte: 0 for None, or 1 and then X
 
 A released record can gain fields with defaults at its end, and counts them in `ADDED`. Old values keep their bytes,
 because the last fields are left out while they have their defaults. A record that uses added fields begins with a mark.
+So does one whose first field begins with a mark, because a reader could not tell whose mark that is.
 """
 
 from __future__ import annotations
@@ -113,6 +114,8 @@ class Record:
             except (struct.error, OverflowError):
                 owner = type(self).__name__
                 raise DecodeError(f"{owner}.{name} is {str(value)[:60]}, which does not fit its field") from None
+        if self.ADDED and not parts[1] and b"".join(parts[2:3]).startswith(_WITH_ADDED):
+            parts[1] = _WITH_ADDED + b"\0"
         return b"".join(parts)
 
     @classmethod
@@ -155,8 +158,9 @@ def _added_in_use(record: Any) -> int:
 def _read_with_added(kind: type[_R], reader: Reader) -> _R:
     forms, is_marked = _forms(kind), reader.peek(len(_WITH_ADDED)) == _WITH_ADDED
     used = reader.take(len(_WITH_ADDED) + 1)[-1] if is_marked else 0
+    needs_mark = used > 0 or reader.peek(len(_WITH_ADDED)) == _WITH_ADDED
     record = kind(*[form.read(reader) for _, form in forms[: len(forms) - kind.ADDED + used]])
-    if is_marked and not 0 < used == _added_in_use(record):
+    if is_marked and not (needs_mark and used == _added_in_use(record)):
         raise DecodeError(f"it announces {used} added fields, but this version finds {_added_in_use(record)} in use")
     return record
 
