@@ -150,6 +150,14 @@ _SKIPPED = "gridaccord/skipped"
 """Under this key, pytest's cache lists the tests that lacked a program the last time."""
 
 
+@pytest.fixture
+def deep_recursion():
+    """Pause the garbage collector. Near the recursion limit, the finalizers of other tests' objects would fail."""
+    gc.disable()
+    yield
+    gc.enable()
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Mark slow tests, and run them first. Leave out those of other parts than the wanted one."""
     places = {item: _place(item) for item in items}

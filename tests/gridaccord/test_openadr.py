@@ -235,6 +235,7 @@ def report(event: str, *values: object) -> dict[str, object]:
     return {"eventID": event, "clientName": "x", "resources": [data]}
 
 
+@pytest.mark.usefixtures("deep_recursion")
 def test_wrong_reports_are_refused(address: tuple[str, int]) -> None:
     token = token_of(address)
     event = call(address, "GET", "/events", token=token)[1][0]["id"]

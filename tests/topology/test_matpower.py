@@ -250,6 +250,7 @@ def test_statements_change_the_tables(read: Read, code: str, demand_mw: list[flo
         pytest.param(f"x = {'(' * 999}1{')' * 999};", id="nested"),
     ],
 )
+@pytest.mark.usefixtures("deep_recursion")
 def test_other_code_is_refused_by_line(read: Read, code: str) -> None:
     before = SMALL + "%{\nnotes\n%}\ny = 1 + ...\n 2;\n"
     assert f"line {len(before.splitlines()) + 1}: cannot read" in error_of(read, f"{before}{code}\n")

@@ -205,6 +205,7 @@ def test_every_field_is_needed_and_every_column_has_its_length() -> None:
     ],
     ids=["empty", "list", "null", "binary", "twice", "fraction", "nan", "deep", "long"],
 )
+@pytest.mark.usefixtures("deep_recursion")
 def test_bytes_that_are_not_a_document(data: bytes) -> None:
     error_of(data, decode_interconnection)
     error_of(data, decode_region)

@@ -125,6 +125,7 @@ LYING = {
 
 
 @pytest.mark.parametrize("name", LYING)
+@pytest.mark.usefixtures("deep_recursion")
 def test_a_false_length_allocates_no_memory(name: str) -> None:
     tracemalloc.start()
     try:

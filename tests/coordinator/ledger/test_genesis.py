@@ -51,6 +51,7 @@ MALFORMED = {
 
 
 @pytest.mark.parametrize("name", MALFORMED)
+@pytest.mark.usefixtures("deep_recursion")
 def test_malformed_documents_are_refused(name: str) -> None:
     with pytest.raises(DecodeError):
         decode_genesis(MALFORMED[name])

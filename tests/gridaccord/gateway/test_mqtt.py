@@ -118,6 +118,7 @@ def test_an_unchanged_value_of_dsmr_reader_lasts_while_it_sends_anything(clock, 
         assert soon(adapter.read) == 4_711_250
 
 
+@pytest.mark.usefixtures("deep_recursion")
 def test_a_message_without_the_number_names_the_cause(meter, port):
     for number, (field, message, problem) in enumerate(
         [

@@ -136,6 +136,7 @@ def test_all_verifiers_show_unpaid_bills(credit: int, page: Browser, tmp_path: P
     assert verify.verify(proof.to_json().encode()) == in_browser(page, proof.to_json()) == proof.statement
 
 
+@pytest.mark.usefixtures("deep_recursion")
 def test_the_file_refuses_changed_proofs(mutants: list[str]) -> None:
     for text in mutants:
         with pytest.raises(verify.Invalid):

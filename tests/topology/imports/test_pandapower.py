@@ -77,6 +77,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("cause", REFUSED)
+@pytest.mark.usefixtures("deep_recursion")
 def test_unusable_files_are_refused(tmp_path, cause):
     (tmp_path / "net.json").write_text(REFUSED[cause])
     with pytest.raises(GridError, match=cause):
