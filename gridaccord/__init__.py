@@ -1,6 +1,8 @@
 """Regions that do not trust each other clear one electricity market.
 
 terminal   the output of all commands
+meter_files/  reads files of meter readings
+series_files/  reads values by time from files as portals export them
 scenario/  turns a scenario file into a market and a consortium
 simulation/  the market in memory, with pricing rules and for learning agents
 study/     couples the regions of a case, without chains or devices
@@ -9,7 +11,6 @@ results/   tables and checks from the ledgers of a run
 report/    the report of a run, as a web page
 compare/   the results of several runs, side by side
 sweep/     runs a scenario with many combinations of parameters
-meter_files/  reads files of meter readings
 planning/  plans a day in a consortium
 gateway/   connects meters and devices to a node
 invoices/  turns a folder of customers, tariffs and meter files into invoices

@@ -209,6 +209,7 @@ MODULES = {
     "coordinator.simulation.escrow_books": "coordinator.simulation.escrow.books",
     "coordinator.simulation.interchain": "coordinator.simulation.escrow.interchain",
     "coordinator.simulation.relay": "coordinator.simulation.escrow.relay",
+    "gridaccord.meter_files.forecast": "gridaccord.series_files.forecast",
     "gridaccord.results.audits": "gridaccord.results.checks.audits",
     "gridaccord.results.hub_record": "gridaccord.results.hub_history",
     "gridaccord.results.ledger_checks": "gridaccord.results.checks.ledgers",

@@ -71,13 +71,13 @@ class Study:
             for key in ("plan", "allow_unread")
         }
         if isinstance(source, Scenario):
-            self.case = source.model_copy(update=reading).read_case()
+            case = source.model_copy(update={**reading, "series": ()}).read_case()
             document, held = source.model_dump(mode="json"), source.held_case
         else:
-            self.case = case_of(source, **reading)
-            held = None if isinstance(source, str | PathLike) else self.case
-            path = Path(source).resolve() if isinstance(source, str | PathLike) else Path(self.case.grid.name)
-            document = {"name": self.case.grid.name, "case": path, "devices": {"flexible_share": 0.0}}
+            case = case_of(source, **reading)
+            held = None if isinstance(source, str | PathLike) else case
+            path = Path(source).resolve() if isinstance(source, str | PathLike) else Path(case.grid.name)
+            document = {"name": case.grid.name, "case": path, "devices": {"flexible_share": 0.0}}
             document["market"] = {"round_limit": DEFAULT_ROUND_LIMIT}
         for key, value in plain(keys).items():
             is_section = isinstance(value, dict) and isinstance(document.get(key), dict)
@@ -85,7 +85,9 @@ class Study:
         for store in stores:
             key, entry = _store_entry(store)
             document[key] = [*document.get(key, ()), entry]
-        self.scenario = resolved_paths(_for_hours(document, self.case, hours), Path(), keys).holding(held)
+        scenario = resolved_paths(_validated(document), Path(), keys).holding(held)
+        self.case = scenario.completed(case)
+        self.scenario = _for_hours(scenario, self.case, hours)
         self._latest: Mapping[str, object] = {}
 
     def __repr__(self) -> str:
@@ -171,7 +173,8 @@ class Study:
             document["cluster"]["address"] = _reachable(address)
         scenario = _validated(document)
         folder = new_results_folder(scenario.name) if output is None else Path(output)
-        held = _with_actual_file(self.case) if scenario.day_ahead else self.case
+        held = self.scenario.held_case or self.case
+        held = _with_actual_file(held) if scenario.day_ahead else held
         with _stored_beside(held, folder) if self.scenario.held_case else nullcontext(scenario.case) as case:
             return run(scenario.model_copy(update={"case": case}), folder, in_process=in_process, listener=listener)
 
@@ -215,9 +218,8 @@ def _validated(document: Mapping[str, object]) -> Scenario:
         raise ConfigurationError(explain(error, Scenario, document)) from None
 
 
-def _for_hours(document: Mapping[str, object], case: Case, hours: float | None) -> Scenario:
+def _for_hours(scenario: Scenario, case: Case, hours: float | None) -> Scenario:
     """Return the scenario with the intervals of its first hours. A case without series has a constant demand."""
-    scenario = _validated(document)
     if hours is None:
         return scenario
     profile = scenario.load_profile

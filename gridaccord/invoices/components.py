@@ -35,7 +35,8 @@ from coordinator.economy.supply.tariffs import (
 from coordinator.economy.terms import PPM
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import File, Strict
-from topology.tables.text import DateOrder, DecimalMark, cleaned
+from gridaccord.series_files.keys import ColumnFormat
+from topology.tables.text import cleaned
 
 CLOCK = re.compile(r"(\d\d?):(\d\d)(?::00)?", re.ASCII)
 KEYS = {
@@ -48,7 +49,7 @@ KEYS = {
     Item.FROM_COMMUNITY: "buy_per_kwh",
     Item.TO_COMMUNITY: "sell_per_kwh",
 }
-FILE_KEYS = {"unit", "column", "time_zone", "decimal", "date_order", "encoding"}
+FILE_KEYS = {"unit", *ColumnFormat.model_fields}
 _FILE = re.compile(r".+\.[A-Za-z]{3,4}")
 _DAY_OF_YEAR = re.compile(rf"(?:([1-9]|[12]\d|3[01]) )?({'|'.join(MONTH_NAMES)})", re.ASCII)
 _Dated = TypeVar("_Dated", Rate, Component)
@@ -203,7 +204,7 @@ def _succeeded(records: Sequence[_Dated], kinds: Sequence[object]) -> tuple[_Dat
     )
 
 
-class RateSettings(_DatedSettings):
+class RateSettings(ColumnFormat, _DatedSettings):
     """A price, a file of prices or `market`, and the local times at which it applies."""
 
     price: Annotated[Decimal | str, BeforeValidator(_price_or_source)]
@@ -215,11 +216,6 @@ class RateSettings(_DatedSettings):
     plus: Price = Decimal(0)
     resource: str = ""
     unit: PriceUnit | None = None
-    column: str = ""
-    time_zone: str = ""
-    decimal: DecimalMark | None = None
-    date_order: DateOrder | None = None
-    encoding: str | None = None
 
     @model_validator(mode="after")
     def _check_keys(self) -> Self:

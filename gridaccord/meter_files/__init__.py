@@ -13,5 +13,4 @@ green_button  the North American format Green Button (ESPI)
 reader        recognizes the format of a file and reads it
 formats       what a folder remembers about its files
 log           the current value in a table that another program keeps writing
-forecast      the power that a device expects in each interval
 """

@@ -92,6 +92,13 @@ def with_preamble(table: Table) -> Table:
     return replace(table, names=(*table.names, *stated), texts=texts, codes=np.hstack((table.codes, codes)))
 
 
+class TimeColumns(NamedTuple):
+    """The positions of a row's time, and of its end if it has a start too. Each may be a date and a time of day."""
+
+    time: tuple[int, ...]
+    end: tuple[int, ...]
+
+
 class Columns(NamedTuple):
     """Positions in a table. A time is in one column, or in two for the date and the time of day."""
 
@@ -192,7 +199,7 @@ def in_stated_zone(table: Table, columns: Columns) -> Table:
     return table
 
 
-def end_cells(table: Table, columns: Columns) -> Cells:
+def end_cells(table: Table, columns: Columns | TimeColumns) -> Cells:
     """Return the ends of the intervals. Beside the date of its start, an end at midnight belongs to the next day."""
     cells = table.labels(*columns.end)
     if columns.time[:1] != columns.end[:1]:

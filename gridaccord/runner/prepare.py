@@ -46,6 +46,8 @@ def prepare(
 
     Raises ConfigurationError, GridError, OfferError, FleetError and FileExistsError.
     """
+    if resume:
+        scenario = folder.with_kept_series(scenario, only_missing=True)
     has_begun = resume and folder.has_chains(scenario)
     case = None if has_begun else scenario.read_case()
     market = stored_market(folder, scenario) if case is None else market_of(scenario, case)
@@ -66,6 +68,7 @@ def prepare(
     if not has_begun:
         _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
         folder.begin(scenario, again=resume)
+    scenario = folder.with_kept_series(scenario)
     if scenario.commitment and case is None:
         days, market = stored_plans(folder, market), as_planned(folder, market)
     elif scenario.day_ahead and case is not None:

@@ -1,6 +1,7 @@
 """The folder of a run, with everything that is needed to continue the run later.
 
 scenario.yaml    the scenario with every default written out
+series/          a copy of each file of the scenario's `series`
 manifest.json    releases, versions, hash of the scenario, seed, times, and the state: running or complete
 market.json      the convention, the regions, and where quadratic costs have their narrowest steps
 plans.bin        the day-ahead plans; with two stages, real_time.json says when units run in real time
@@ -97,8 +98,19 @@ class RunFolder:
         self.write_manifest(scenario, RUNNING, started=now_iso(), releases=[release()])
         for folder in (self.logs, self.path / "fleets"):
             folder.mkdir(exist_ok=True)
-        (self.path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
+        copies = _series_copies(scenario)
+        for file, copy in copies.items():
+            (self.path / copy).parent.mkdir(parents=True, exist_ok=True)
+            replace_file(self.path / copy, file.read_bytes())
+        stored = scenario.with_series_at(lambda file: copies[file])
+        (self.path / "scenario.yaml").write_text(stored.resolved, encoding="utf-8")
         shutil.rmtree(unfinished(self.consortium), ignore_errors=True)
+
+    def with_kept_series(self, scenario: Scenario, *, only_missing: bool = False) -> Scenario:
+        """Return the scenario with the run's copies of its files of series, or only of those that are gone."""
+        copies = {file: self.path.resolve() / copy for file, copy in _series_copies(scenario).items()}
+        kept = {file: copy for file, copy in copies.items() if copy.exists() and not (only_missing and file.exists())}
+        return scenario.with_series_at(lambda file: kept.get(file, file))
 
     def write_stores(self, stores: list[PlannedStore]) -> None:
         """Write the plans of the run's stores."""
@@ -194,3 +206,9 @@ class RunFolder:
     def _snapshot(self, number: int, region: str, shard: int) -> Path:
         name = hashlib.sha256(region.encode()).hexdigest()[:16]
         return self.path / "fleets" / f"{number}-{name}-{shard}"
+
+
+def _series_copies(scenario: Scenario) -> dict[Path, Path]:
+    """Return the place of each file in a run's folder. Downloads often have the same name."""
+    files = dict.fromkeys(entry.file for entry in scenario.series)
+    return {file: Path("series", str(number), file.name) for number, file in enumerate(files)}

@@ -43,9 +43,10 @@ def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
     if (choices := stored_choices(folder)) is not None:
         file = folder.path / _FILE
         number = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file)
-        return read_case(
+        case = read_case(
             path, allow_unread=scenario.allow_unread, as_before=number < 2, is_before_0_5=choices.is_before_0_5
         )
+        return scenario.completed(case)
     return read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
 
 

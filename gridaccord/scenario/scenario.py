@@ -18,7 +18,7 @@ from __future__ import annotations
 import hashlib
 import json
 import math
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property, lru_cache
@@ -48,10 +48,14 @@ from gridaccord.scenario.stores import (
     Vehicle,
     WaterPump,
 )
+from gridaccord.series_files.cases import with_series_files
+from gridaccord.series_files.keys import SeriesFile
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.identities import counted_settings
 from topology.case_files import actual_files, case_files, commitment_files, read_case, regions_file
 from topology.csv_folder import write_csv_folder
+from topology.csv_folder.layout import ACTUAL, LAYOUTS
+from topology.csv_folder.reading import with_files_used
 from topology.grid import Case, Convention
 
 DEFAULT_WINDOW_PER_MWH = 3.0
@@ -270,6 +274,7 @@ STORE_KEYS = (
 """The keys of a scenario for devices that plan ahead."""
 MARKET_KEYS = (
     *("case", "allow_unread", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals"),
+    "series",
     "convention",
     "saved",
     "connection_limits",
@@ -303,6 +308,8 @@ class Scenario(Strict):
     case: File
     load_profile: LoadProfile | None = None
     """Demand over time, for a case without `series.csv`."""
+    series: tuple[SeriesFile, ...] = ()
+    """Series from files as portals export them. They replace the same series of the case."""
     ignore_series: tuple[str, ...] = ()
     """Series to leave out, such as `rating` or `weight`. The constant values of the case then apply."""
     cap_offers: bool = False
@@ -447,12 +454,28 @@ class Scenario(Strict):
 
     @property
     def splits_loads(self) -> bool:
-        """Whether fixed batteries and roofs are apart from their loads. A load profile scales them all alike."""
-        return self.voltage and self.load_profile is None
+        """Whether fixed batteries and roofs are apart from their loads. A scenario's own demand includes them."""
+        return self.voltage and self.load_profile is None and all(entry.element != "demand" for entry in self.series)
 
     def read_case(self) -> Case:
-        """Return the case. Raises GridError."""
-        return self.held_case or read_case(self.case, plan=self.plan, allow_unread=self.allow_unread)
+        """Return the case with the scenario's `series`. Raises ConfigurationError, GridError."""
+        return self.completed(self.held_case or read_case(self.case, plan=self.plan, allow_unread=self.allow_unread))
+
+    def completed(self, case: Case) -> Case:
+        """Return the content of `case` with the scenario's `series`. Raises ConfigurationError, GridError."""
+        if self.series and not self._held:
+            case = with_files_used(case, self.case, self._series_names)
+        return with_series_files(case, self.series)
+
+    @property
+    def _series_names(self) -> set[str]:
+        """The files of `series`. They are no part of the case, even if they lie in its folder."""
+        return {entry.file.name for entry in self.series if entry.file.name.lower() not in (*LAYOUTS, ACTUAL)}
+
+    def with_series_at(self, path_of: Callable[[Path], Path]) -> Scenario:
+        """Return the scenario with another path for each file of its `series`."""
+        series = tuple(entry.model_copy(update={"file": path_of(entry.file)}) for entry in self.series)
+        return self.model_copy(update={"series": series})
 
     @property
     def shown_case(self) -> str:
@@ -470,7 +493,10 @@ class Scenario(Strict):
         cluster = counted_settings(self.cluster)
         left_out = ("address", "processes", "spread")
         settings["cluster"] = {key: value for key, value in cluster.items() if key not in left_out}
-        settings["case"] = self._held.hashes if self._held else _case_hashes(self.case, self.commitment, self.day_ahead)
+        hashes = self._held.hashes if self._held else _case_hashes(self.case, self.commitment, self.day_ahead)
+        settings["case"] = {name: digest for name, digest in hashes.items() if name not in self._series_names}
+        if self.series:
+            settings["series"] = [counted_settings(entry) | {"file": _file_hash(entry.file)} for entry in self.series]
         file = regions_file(self.regions)
         return settings if file is None else settings | {"regions": _file_hash(file)}
 
@@ -524,7 +550,7 @@ def read_scenario(path: Path) -> Scenario:
 
 
 def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scenario:
-    """Return the scenario with the paths in `keys` made absolute. Relative paths start from the folder `base`.
+    """Return the scenario with the paths in `keys` and `series` made absolute. Relative ones start from `base`.
 
     If `keys` includes `strategies` or `own_stores`, the source file of each entry is read into its `code` field.
     """
@@ -535,7 +561,7 @@ def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scen
     if "regions" in keys and file is not None:
         found["regions"] = str((base / file).resolve())
     found |= {key: tuple(with_code(one, base) for one in getattr(scenario, key)) for key in _WITH_CODE if key in keys}
-    return scenario.model_copy(update=found)
+    return scenario.model_copy(update=found).with_series_at(lambda path: (base / path).resolve())
 
 
 def with_code(entry: OwnClass, base: Path) -> OwnClass:

@@ -14,7 +14,8 @@ import typer
 
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
-from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H, read_scenario
+from gridaccord.series_files.cases import described
 from gridaccord.study import display
 from gridaccord.study.coupled import IntervalResult
 from gridaccord.study.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
@@ -34,7 +35,7 @@ from topology.ac.check import summary_lines
 from topology.ac.demand_parts import with_parts_apart
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
-from topology.grid import outage_list
+from topology.grid import Case, outage_list
 from topology.plausibility import convention_warnings
 from topology.pypsa.reading import NETCDF
 from topology.pypsa.writing import write_pypsa
@@ -55,6 +56,9 @@ CasePath = Annotated[
     typer.Argument(
         metavar="CASE", help="A folder of CSV files, or a case of MATPOWER, PyPSA, PSS/E, CGMES or pandapower."
     ),
+]
+CaseOrScenario = Annotated[
+    Path, typer.Argument(metavar="CASE", help="A case in any format, or a scenario for its case with its `series`.")
 ]
 Regions = Annotated[
     str,
@@ -154,14 +158,27 @@ AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
-def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False, allow_unread: AllowUnread = False) -> None:
+def _case_with_series(path: Path, allow_unread: bool, quiet: bool) -> Case:
+    """Read a case, or that of a scenario. Show how each file of series was read."""
+    if path.suffix.lower() not in (".yaml", ".yml"):
+        return read_case(path, allow_unread=allow_unread)
+    scenario = read_scenario(path)
+    case = scenario.model_copy(update={"allow_unread": allow_unread or scenario.allow_unread}).read_case()
+    for entry in scenario.series:
+        _progress(described(entry), quiet)
+    return case
+
+
+def validate(
+    case: CaseOrScenario, as_json: AsJson = False, quiet: Quiet = False, allow_unread: AllowUnread = False
+) -> None:
     """Check a case, and list its contents, what becomes of each kind of record, and possible mistakes."""
     documents: list[display.Json] = []
     for path in scenario_folders(case):
         if documents and not as_json:
             echo()
         _progress(f"reading {path}", quiet)
-        content = read_case(path, allow_unread=allow_unread)
+        content = _case_with_series(path, allow_unread, quiet)
         intervals = market_intervals(content, str(path))
         extremes = extreme_intervals(content.table.completed(str(path))) if content.series else [0]
         check_case(content, [intervals[number] for number in extremes])
@@ -410,14 +427,14 @@ def _show_ac(study: Study) -> None:
 
 
 def convert(
-    case: CasePath,
+    case: CaseOrScenario,
     target: Annotated[Path, typer.Argument(metavar="TARGET", help="A new folder, or a new .nc file for PyPSA.")],
     pypsa: Annotated[bool, typer.Option("--pypsa", help="Write a folder for PyPSA.")] = False,
     quiet: Quiet = False,
     allow_unread: AllowUnread = False,
 ) -> None:
     """Write a case as a folder of CSV files, or as a PyPSA network."""
-    content = read_case(case, allow_unread=allow_unread)
+    content = _case_with_series(case, allow_unread, quiet)
     warnings = list(content.warnings)
     if target.suffix == NETCDF:
         if target.exists():

@@ -269,7 +269,9 @@ def relaxes_minimum(case: Case, settings: Settings) -> bool:
 
 def commitment_notes(scenarios: Iterable[Scenario]) -> str:
     """Return the text that tells users which units run in these scenarios. Raises GridError."""
-    kinds = {(one.case, one.commitment, one.minimums, not one.load_profile): one for one in scenarios}.values()
+    kinds = {
+        (one.case, one.commitment, one.minimums, not (one.load_profile or one.series)): one for one in scenarios
+    }.values()
     notes = {COMMITTED if one.commitment else commitment_note(relaxes_minimums(one, one.read_case())) for one in kinds}
     return "; ".join(sorted(notes))
 

@@ -174,7 +174,7 @@ class _Tasks:
     def __init__(self, combinations: Mapping[int, Combination], notice: Callable[[str], None]) -> None:
         self._combinations = combinations
         self._notice = notice
-        self._cases: dict[tuple[Path, bool, bool], Any] = {}
+        self._cases: dict[tuple[Path, bool, bool, str], Any] = {}
         self._crashes: Counter[int] = Counter()
         self._running = {self._begin(number): number for number in combinations}
 
@@ -195,7 +195,7 @@ class _Tasks:
     def _begin(self, number: int) -> Any:
         combination = self._combinations[number]
         scenario = combination.scenario
-        if (key := (scenario.case, scenario.plan, scenario.allow_unread)) not in self._cases:
+        if (key := (scenario.case, scenario.plan, scenario.allow_unread, repr(scenario.series))) not in self._cases:
             self._cases[key] = ray.put(scenario.read_case())
         # Turn off Ray's retries. They are silent, and they never end if the worker keeps running out of memory.
         task = ray.remote(run_on_worker).options(num_cpus=1, max_retries=0, name=f"combination {number}")

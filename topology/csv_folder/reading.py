@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar, get_args
 
-from topology.account import Account, Use
+from topology.account import Account, Entry, Use, reported
 from topology.composites import Mix, lossy_link, mix
 from topology.csv_folder.batteries import with_batteries_settled
 from topology.csv_folder.commitment import with_commitment
@@ -25,7 +25,7 @@ from topology.csv_folder.layout import (
     WH_PER_KWH,
 )
 from topology.csv_folder.reactive import with_reactive
-from topology.csv_folder.rows import Choice, Folder, Row
+from topology.csv_folder.rows import Choice, Folder, Row, csv_files
 from topology.csv_folder.series import series_in, with_actual
 from topology.errors import GridError
 from topology.grid import (
@@ -54,6 +54,7 @@ _PIPE_REACTANCE_PU = 0.1
 """Pipes form no loops, so the flows do not depend on this value."""
 _NOWHERE = Bus("")
 """A placeholder for an unknown bus. Validation reports the error later."""
+_OTHER_FILES = "files in the folder"
 _KEYS = (
     "base_mva",
     "name",
@@ -119,18 +120,31 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     costs = read_costs(grid, tables["costs.csv"], tables["cost_polynomials.csv"])
     stores = _stores(grid, tables["stores.csv"])
     series = series_in(folder, grid, stores)
-    unread = Account()
-    unknown = (file.name for name, file in folder.files.items() if name not in (*LAYOUTS, ACTUAL))
-    unread.add(Use.UNUSED, "files in the folder", "", unknown)
     assumed = _choice(system, "costs", ("given", "assumed")) == "assumed"
     case = Case(grid, costs, series, stores=stores, costs_assumed=assumed)
     if _choice(system, "store_names", ("prefixed", "ids")) == "ids":
         batteries = tuple(UnitStore(*store) for store in stores if store.id in grid.resource_names)
         others = tuple(UnitStore(*store) for store in stores if store.id not in grid.resource_names)
         case = with_batteries_settled(replace(case, stores=others, batteries=batteries))
-    case = folder.entered(case.with_account(unread.entries))
+    case = folder.entered(case.with_account(_other_files(folder.files)))
     case = with_actual(replace(case, warnings=(*case.warnings, *problems)), path, folder.notation)
     return with_reactive(with_commitment(case, path, folder.notation), path)
+
+
+def _other_files(files: Mapping[str, Path], used: Container[str] = ()) -> tuple[Entry, ...]:
+    account = Account()
+    names = (file.name for name, file in files.items() if name not in (*LAYOUTS, ACTUAL) and file.name not in used)
+    account.add(Use.UNUSED, _OTHER_FILES, "", names)
+    return account.entries
+
+
+def with_files_used(case: Case, path: Path, names: Container[str]) -> Case:
+    """Return the case of a folder without the warning that it ignores these files, which a scenario reads."""
+    if not (outdated := [entry for entry in case.account if entry.kind == _OTHER_FILES]):
+        return case
+    account = tuple(entry for entry in case.account if entry not in outdated)
+    warnings = tuple(warning for warning in case.warnings if warning not in reported(outdated))
+    return replace(case, account=account, warnings=warnings).with_account(_other_files(csv_files(path), names))
 
 
 def _interfaces(rows: Iterable[Row], branches: Container[str]) -> dict[Interface, Row]:

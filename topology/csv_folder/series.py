@@ -33,7 +33,7 @@ from topology.tables.clock import Instants, Seconds, read_instants, rows_by_grou
 from topology.tables.numbers import CellError, NumberReader
 from topology.tables.table import Table, is_notes
 from topology.tables.text import Notation, keyword
-from topology.tables.times import TimeReader
+from topology.tables.times import END_OF_DAY, TimeReader
 from topology.varying import QUANTITIES, series_ids
 
 _TIME_NAMES = ("time", "timestamp", "datetime", "date_time", "snapshot", "date")
@@ -44,9 +44,15 @@ _UNIT_LIKE = {"marginal_cost": "c1"} | dict.fromkeys(
     "value_mw",
 )
 """For each quantity whose name does not show its unit, a column with the same unit."""
+_AS_DOWNLOAD = "give the file another name, and list it under the key `series` of a scenario"
 
 _Ids = Mapping[str, frozenset[str]]
 _Columns = dict[Key, tuple[Seconds, FloatArray]]
+
+
+def is_power(element: str) -> bool:
+    """Return whether a quantity is in MW."""
+    return _UNIT_LIKE.get(element, element).endswith("_mw")
 
 
 def read_series(folder: Path, grid: Grid) -> Series:
@@ -90,6 +96,8 @@ def series_of(folder: Folder, ids: _Ids, measures: Sequence[Measure], file: str 
     if file not in folder.files:
         return Series()
     table = _with_usual_names(folder.table(file, (*LAYOUTS[SERIES].columns, *_TIME_NAMES)))
+    if "time" not in table.keys:
+        raise table.error(None, "column 'time' is missing", f"add it. If this is a download, {_AS_DOWNLOAD}")
     times = [place for place in (table.find("date"), table.position("time")) if place is not None]
     instants = _instants(folder, table, times, file)
     if {"element", "id", "value_mw"} & set(table.keys):
@@ -116,6 +124,12 @@ def _instants(folder: Folder, table: Table, columns: Sequence[int], file: str) -
         remedy = table.notation.remedy("add the offset to each time", "time_zone", "Europe/Berlin (for example)")
         folder.warnings.append(f"the times in {file} have no offset and were read as UTC; to change this, {remedy}")
         table = replace(table, notation=table.notation._replace(time_zone="UTC"))
+    if any(map(END_OF_DAY.search, cells.texts)):
+        problem = f"the times in {file} were read as starts, although 24:00 usually ends a period"
+        folder.warnings.append(f"{problem}; give starts{f', or {_AS_DOWNLOAD}' if file == SERIES else ''}")
+    if any(row and keyword(row[0]).startswith("units_time_in_") for row in table.preamble):
+        problem = f"the zone and the units above the header of {file} were ignored"
+        folder.warnings.append(f"{problem}; convert the rows{f', or {_AS_DOWNLOAD}' if file == SERIES else ''}")
     return read_instants(table, cells)
 
 

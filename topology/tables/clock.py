@@ -6,7 +6,7 @@ A local time has two meanings in the hour that is repeated when daylight saving 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import datetime, timedelta, tzinfo
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -17,12 +17,11 @@ from topology.errors import GridError
 from topology.tables.numbers import CellError
 from topology.tables.table import Cells, Table
 from topology.tables.text import Notation
-from topology.tables.times import TimeReader, time_zone
+from topology.tables.times import REMEMBERED_TIMES, TimeReader, time_zone
 
 Seconds = NDArray[np.int64]
+_EPOCH = datetime(1970, 1, 1)
 _ADD_OFFSET = "add the offset from UTC, as in 2020-07-06T00:00:00+02:00"
-_REMEMBERED_TIMES = 40_000
-"""The files of many meters have the same column of times. Up to this length, it is read once."""
 
 
 class Instants(NamedTuple):
@@ -73,7 +72,7 @@ def read_instants(table: Table, cells: Cells, *, closing: bool = False) -> Insta
     A `closing` time ends a period. At a change of the clocks, it may be written in the old or in the new time.
     """
     zone, texts = zone_of(table), tuple(cells.texts)
-    of_column = _remembered_bounds_s if len(texts) <= _REMEMBERED_TIMES else _bounds_s
+    of_column = _remembered_bounds_s if len(texts) <= REMEMBERED_TIMES else _bounds_s
     try:
         bounds = of_column(texts, table.notation, zone, closing)
     except CellError:
@@ -91,7 +90,7 @@ def in_skipped_hour(table: Table, cells: Cells) -> NDArray[np.bool_]:
         moment = read(text)
         if zone is None or moment.tzinfo:
             return False
-        before, after = (zone.utcoffset(moment.replace(fold=fold)) or timedelta() for fold in (0, 1))
+        before, after = _offsets(moment, zone)
         return before < after
 
     return np.array(table.converted(cells, is_skipped), dtype=bool)[cells.codes[:, 0]]
@@ -131,8 +130,13 @@ def _bounds_reader(
 
 
 def _meanings_s(local: datetime, zone: tzinfo) -> list[int]:
-    moments = (local.replace(tzinfo=zone, fold=fold).astimezone(UTC) for fold in (0, 1))
-    return [int(one.timestamp()) for one in moments if one.astimezone(zone).replace(tzinfo=None) == local]
+    before, after = _offsets(local, zone)
+    return [] if before < after else [int((local - offset - _EPOCH).total_seconds()) for offset in (before, after)]
+
+
+def _offsets(local: datetime, zone: tzinfo) -> tuple[timedelta, timedelta]:
+    """Return the offsets before and after a change of the clocks that skips or repeats this time. Else they agree."""
+    return zone.utcoffset(local) or timedelta(), zone.utcoffset(local.replace(fold=1)) or timedelta()
 
 
 def _ascending(earliest_s: Seconds, latest_s: Seconds, order: NDArray[np.intp]) -> list[Seconds]:

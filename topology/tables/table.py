@@ -212,8 +212,9 @@ def parse_table(
 
 def _layout(head: Sequence[str], find_header: HeaderFinder, source: str) -> tuple[str, Header]:
     found = []
+    unquoted = "".join(re.sub('"[^"]*"', "", line) for line in head)
     for separator in _SEPARATORS:
-        if separator == "," or any(separator in line for line in head):
+        if separator == "," or separator in unquoted:
             rows = [_split(line, separator) for line in head]
             if header := find_header(rows):
                 splits = len(rows[header.position]) > 1

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from functools import cached_property
+from functools import cached_property, lru_cache
 from zoneinfo import ZoneInfo
 
 from topology.tables.numbers import CellError
@@ -17,8 +17,8 @@ from topology.tables.text import Notation
 
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _CLOCK = (
-    r"(?:(?:T|,? +)(?P<hour>\d\d?)(?::(?P<minute>\d\d)(?::(?P<second>\d\d(?:\.\d+)?))?)? ?(?P<half>[AP]M)?"
-    r" ?(?P<zone>[A-Z]*(?:[-+][\d:]+)?))?"
+    r"(?:(?:T|,? +)(?P<hour>\d\d?)(?::(?P<minute>\d\d)(?::(?P<second>\d\d(?:\.\d+)?))?)? ?(?P<half>[AP]M|[AP]\.M\.)?"
+    r" ?(?P<zone>[A-Z]*(?:[-+][\d:]+)?|\([A-Z]+\)))?"
 )
 _YEAR = r"(?P<year>\d{4}|\d\d)"
 _SPELLINGS = tuple(
@@ -36,6 +36,13 @@ _UNIX = re.compile(r"(1\d{9}|2(?!0[0-4]\d[01]\d[0-3]\d[0-2])\d{9})(\d{3}|\.\d+)?
 """Seconds or milliseconds since 1970, except for digits that may also be a date with an hour."""
 _OFFSET = re.compile(r"(?:UTC|GMT)?([-+])([01]?\d)(?::?([0-5]\d))?")
 _ZONE_HOURS = {"Z": 0, "UTC": 0, "GMT": 0, "CET": 1, "CEST": 2, "MEZ": 1, "MESZ": 2, "AEST": 10, "AEDT": 11}
+_ZONE_HOURS |= {"WET": 0, "WEST": 1, "EET": 2, "EEST": 3}
+_AMERICAN_HOURS = {"EDT": -4, "EST": -5, "CDT": -5, "CST": -6, "MDT": -6, "MST": -7, "PDT": -7, "PST": -8}
+"""Other countries use these names too, so they count only after `a.m.` or `p.m.`."""
+_HAS_TWO_ORDERS = re.compile(r"\s*\d\d?[-/]\d")
+REMEMBERED_TIMES = 40_000
+"""A year of quarter-hours. Starts recur as ends, and the files of many meters have the same times."""
+END_OF_DAY = re.compile("[ T]24:00")
 _EXAMPLE = "write it as 2020-07-06T00:00:00+00:00"
 
 
@@ -68,8 +75,8 @@ class TimeReader:
 
     def __call__(self, cell: str) -> datetime:
         """Return the time in a cell. It has a zone only if the cell gives one. Raises CellError."""
-        if self._notation.date_order:
-            moment = _moment(cell, self._notation.date_order)
+        if self._notation.date_order or not _HAS_TWO_ORDERS.match(cell):
+            moment = _moment(cell, self._notation.date_order or "dmy")
         elif (moment := _moment(cell, "dmy")) != _moment(cell, "mdy"):
             if len(self._orders) != 1:
                 remedy = self._notation.remedy("write dates as 2020-07-06", "date_order", "dmy or mdy")
@@ -87,6 +94,7 @@ class TimeReader:
         return {orders[0] for orders in possible if len(orders) == 1}
 
 
+@lru_cache(REMEMBERED_TIMES)
 def _moment(cell: str, order: str) -> datetime | None:
     if unix := _UNIX.fullmatch(cell):
         return datetime.fromtimestamp(int(unix[1]), UTC)
@@ -122,7 +130,8 @@ def _assembled(parts: dict[str, str], order: str) -> datetime:
     if (hour, minute, second) > ((12, 59, 60) if parts["half"] else (24, 0, 0)) or max(minute, second) >= 60:
         raise ValueError
     if parts["half"]:
-        hour = hour % 12 + 12 * (parts["half"].upper() == "PM")
-    name = parts["zone"].upper()
-    zone = (_offset(name) or timezone(timedelta(hours=_ZONE_HOURS[name]))) if name else None
+        hour = hour % 12 + 12 * (parts["half"][0].upper() == "P")
+    name = parts["zone"].upper().strip("()")
+    hours_of = _ZONE_HOURS | _AMERICAN_HOURS if parts["half"] else _ZONE_HOURS
+    zone = (_offset(name) or timezone(timedelta(hours=hours_of[name]))) if name else None
     return datetime(year, month, int(parts["day"]), tzinfo=zone) + timedelta(hours=hour, minutes=minute, seconds=second)

@@ -10,7 +10,8 @@ from typing import NamedTuple
 from coordinator.commitment.model import SECONDS_PER_HOUR
 from gridaccord.gateway.alerts import when
 from gridaccord.gateway.bidding.market import DAY_S, Market, output_at
-from gridaccord.meter_files.forecast import Forecast, read_forecast_w
+from gridaccord.series_files.forecast import Forecast, read_forecast_w
+from gridaccord.series_files.keys import PowerFormat
 from topology.errors import GridError
 
 _WRITTEN_WITHIN_S = 1
@@ -27,9 +28,12 @@ class Expected(NamedTuple):
 class ForecastFile:
     """The last readable content of a resource's forecast. A file that `is_limit` gives the most power."""
 
-    def __init__(self, name: str, path: Path, duration_s: int, default_w: int | None, *, is_limit: bool) -> None:
+    def __init__(
+        self, name: str, path: Path, duration_s: int, default_w: int | None, *, is_limit: bool, form: PowerFormat | None
+    ) -> None:
         self._name = name
         self._path = path
+        self._form = form
         self._duration_s = duration_s
         self._default_w = default_w
         self._is_limit = is_limit
@@ -93,7 +97,7 @@ class ForecastFile:
 
     def _read(self) -> None:
         ends_line = self._path.read_bytes().rstrip(b"\0").endswith((b"\n", b"\r"))
-        rows = read_forecast_w(self._path)
+        rows = read_forecast_w(self._path, self._form)
         self._problem = "" if rows else f"has no rows in {self._path}"
         if self._ends_lines and not ends_line and rows:
             # The writer ends its lines, so it was cut off, perhaps within a number.

@@ -16,8 +16,9 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Strict
 from gridaccord.gateway.adapters.connections import Control
 from gridaccord.gateway.adapters.reports import LevelReport, Report
-from gridaccord.meter_files.forecast import Forecast, read_forecast_w
 from gridaccord.scenario.stores import OwnClass
+from gridaccord.series_files.forecast import Forecast, read_forecast_w
+from gridaccord.series_files.keys import PowerFormat
 from topology.errors import GridError
 
 
@@ -44,6 +45,14 @@ class OfferSettings(Strict):
     """Whether the market may call a unit that its plan leaves off."""
     retry_s: Annotated[int, Field(ge=0, le=86_400)] = 4 * 3600
     """For how long a unit is not offered after an interval in which it did not deliver."""
+    format: PowerFormat | None = None
+    """How to read `forecast` and `available`, if the files do not show it."""
+
+    @model_validator(mode="after")
+    def _format_has_a_file(self) -> OfferSettings:
+        if self.format and not (self.forecast or self.available):
+            raise ValueError("`format` is for the file of `forecast` or `available`; add one, or remove it")
+        return self
 
     @property
     def has_power(self) -> bool:
@@ -53,7 +62,7 @@ class OfferSettings(Strict):
     def curve(self, interval: Interval, folder: Path) -> Curve:
         """Return the fixed power in an interval, and all steps. Raises ConfigurationError for a broken forecast."""
         try:
-            rows = {} if self.forecast is None else read_forecast_w(folder / self.forecast)
+            rows = {} if self.forecast is None else read_forecast_w(folder / self.forecast, self.format)
         except GridError as error:
             raise ConfigurationError(str(error)) from None
         fixed_w = Forecast(rows, interval.duration_s).mean_w(interval.start_s, interval.end_s)

@@ -56,10 +56,12 @@ class ResourceBidder:
         self._files: dict[str, ForecastFile] = {}
         if settings.forecast:
             self._files["forecast"] = ForecastFile(
-                name, folder / settings.forecast, duration_s, default_w, is_limit=False
+                name, folder / settings.forecast, duration_s, default_w, is_limit=False, form=settings.format
             )
         if settings.available:
-            self._files["available"] = ForecastFile(name, folder / settings.available, duration_s, None, is_limit=True)
+            self._files["available"] = ForecastFile(
+                name, folder / settings.available, duration_s, None, is_limit=True, form=settings.format
+            )
         self._sound: Output | None = None
         """The last registered costs with any power."""
         self._failed_s = -math.inf

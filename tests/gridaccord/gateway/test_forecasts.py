@@ -4,7 +4,7 @@ import pytest
 
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
-from gridaccord.meter_files.forecast import Forecast
+from gridaccord.series_files.forecast import Forecast
 from tests.gridaccord.gateway.town import OPENS_S, Town, hourly
 
 LOAD = {"load-square": {"offer": {"forecast": "power.csv"}}}
@@ -92,3 +92,8 @@ def test_a_limit_with_the_wrong_sign_is_an_alert(town):
     town.start({"unit-solar": {"offer": {"available": "power.csv"}}})
     town.offers()
     assert "check the sign" in town.alerts["unit-solar.available"]
+
+
+def test_the_format_of_an_offer_says_how_to_read_its_file(town):
+    town.start({"load-square": {"offer": {"forecast": "power.csv", "format": {"column": "b", "scale": -1}}}})
+    assert load_w(town, f"end,a (kWh),b (kWh)\n{OPENS_S + 3600},1,400\n{OPENS_S + 7200},2,300\n") == -400_000

@@ -29,6 +29,8 @@ def first_quarters_per_mwh(folder, text, **keys):
         "Spot\n\nDatum;Uhrzeit;Preis ct/kWh\n01.01.2025;00:00;11,05\n01.01.2025;01:00;-0,5",
         "Datum von;Datum bis;AT [€/MWh]\n01.01.2025 00:00;01.01.2025 01:00;110,5\n01.01.2025 01:00;01.01.2025 02:00;-5",
         "MTU (UTC),Price [EUR/MWh]\n31.12.2024 23:00 - 01.01.2025 00:00,110.5\n01.01.2025 00:00 - 01.01.2025 01:00,-5",
+        "end,price\n2025-01-01 01:00,0.1105\n2025-01-01 02:00,-0.005",
+        "time,price\n2024-12-31 24:00,9\n2025-01-01 01:00,0.1105\n2025-01-01 02:00,-0.005",
         "start,price\n1 Jan 2025 00:00,0.1105\n1 Jan 2025 01:00,-0.005",
         "Date (UTC),Auction\n,EUR/MWh\n2024-12-31 23:00,110.5\n2025-01-01 00:00,-5",
     ],
@@ -56,11 +58,10 @@ def test_a_price_never_fills_a_gap(tmp_path, rows, expected):
     ("text", "message"),
     [
         ("start,AT,DE\n2025-01-01 00:00,1,2", "column: NAME"),
-        ("end,price\n2025-01-01 01:00,1", "no column of start times"),
-        ("time,price\n2025-01-01 23:00,1\n2025-01-01 24:00,1", "its times are ends"),
+        ("time,price\n2025-01-01 00:00,1\n2025-01-01 24:00,1", "stamp: start or end"),
         ("time,price\n2025-01-01 01:00,1\n2025-01-01 01:00,2", "line 3: another row"),
         ("time,price\n2025-01-01 01:00,1\n2025-01-01 02:00,high", "line 3: price 'high'"),
-        ("time,price\n", "has no prices"),
+        ("time,price\n", "has no values"),
     ],
 )
 def test_doubtful_price_files_are_refused(tmp_path, text, message):

@@ -3,7 +3,7 @@
 import pytest
 
 from gridaccord.gateway.adapters.adapter import DeviceError
-from gridaccord.meter_files.forecast import read_forecast_w
+from gridaccord.series_files.forecast import read_forecast_w
 from tests.gridaccord.meter_files.test_log import read as read_log  # noqa: F401
 from tests.gridaccord.meter_files.test_reader import read, unix  # noqa: F401
 from topology.errors import GridError
@@ -43,8 +43,10 @@ def test_the_unit_of_a_forecast(tmp_path):
     (tmp_path / "kw.csv").write_text("time,powerKW\n1927584000,2\n")
     (tmp_path / "gw.csv").write_text("time,Power GW\n1927584000,2\n")
     assert read_forecast_w(tmp_path / "kw.csv") == {1927584000: 2000}
-    with pytest.raises(GridError, match="has the unit gw"):
-        read_forecast_w(tmp_path / "gw.csv")
+    assert read_forecast_w(tmp_path / "gw.csv") == {1927584000: 2 * 10**9}
+    (tmp_path / "kvar.csv").write_text("time,Power kvar\n1927584000,2\n")
+    with pytest.raises(GridError, match="'Power kvar' is not in W"):
+        read_forecast_w(tmp_path / "kvar.csv")
 
 
 @pytest.mark.parametrize(

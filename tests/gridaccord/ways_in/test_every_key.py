@@ -38,6 +38,7 @@ CHANGES = {
     "case": ("undated", {}),
     "allow_unread": (True, {}),
     "load_profile": ({"start": hour(0), "factors": [0.5]}, {"case": "undated"}),
+    "series": ([{"file": "load.csv", "element": "demand", "id": "b"}], {}),
     "ignore_series": (["marginal_cost"], {}),
     "cap_offers": (True, {"case": "dear"}),
     "regions": ("2", {}),
@@ -124,6 +125,7 @@ def cases(tmp_path_factory):
         "slow": replace(usual, series=(), grid=replace(usual.grid, resources=(units[0], slow))),
     }.items():
         write_csv_folder(case, folder / name)
+    (folder / "load.csv").write_text(f"time,load_mw\n{hour(0)},20\n{hour(1)},30\n")
     return folder, stored
 
 
@@ -174,6 +176,7 @@ def prepared(given, _, folder):
 def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path, monkeypatch):
     """A key counts if it changes the result, the coupling of the regions, or what the chains agree on."""
     (folder, stored), (value, others), seen = cases, CHANGES[key], []
+    monkeypatch.chdir(folder)
     if key == "plan" and not (folder / "stored.nc").exists():
         write_pypsa(stored, folder / "stored.nc")
 

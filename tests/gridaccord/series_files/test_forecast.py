@@ -2,7 +2,7 @@
 
 import pytest
 
-from gridaccord.meter_files.forecast import read_forecast_w
+from gridaccord.series_files.forecast import read_forecast_w
 from topology.errors import GridError
 
 
@@ -11,6 +11,11 @@ from topology.errors import GridError
     [
         "start_s,power_w\n1927584000,7\n1927584000,-1500\n",
         "1927584000,-1500\n",
+        "Valeur (W),t\n-1500,1927584000\n",
+        "# t,upper_w\n1927584000000,-1500\n",
+        "t,P/kW,notes\n1927584000.0,-1.5,\n",
+        "notes,t,p\ncold,1927584000,-1500\n",
+        ",0\n2031-01-31 00:00:00+00:00,-1500\n",
         "Forecast\n\nPower (kW);Time;Notes\n-1,5;31.01.2031 01:00+01:00;cold\n",
     ],
 )
