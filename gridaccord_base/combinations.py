@@ -18,6 +18,8 @@ class Option(StrEnum):
     COMMITMENT = "`commitment`"
     DAY_AHEAD = "`day_ahead`"
     LOOK_AHEAD = "`look_ahead_h`"
+    PLAN_GAP = "`plan_gap`"
+    PLAN_NODES = "`plan_nodes`"
     FORECAST_ERRORS = "`forecast_errors`"
     REAL_TIME_MINUTES = "`real_time_minutes`"
     PLAN = "`plan`"
@@ -67,6 +69,8 @@ _BOTH = "give both or neither"
 
 REFUSALS = (
     Refusal(Option.LOOK_AHEAD, (Option.COMMITMENT,), "it extends the plan of a day", _BOTH, needs=True),
+    Refusal(Option.PLAN_GAP, (Option.COMMITMENT,), "it ends the search for a plan", _BOTH, needs=True),
+    Refusal(Option.PLAN_NODES, (Option.COMMITMENT,), "it ends the search for a plan", _BOTH, needs=True),
     Refusal(Option.FORECAST_ERRORS, (Option.DAY_AHEAD,), "errors arise between two stages", _BOTH, needs=True),
     Refusal(Option.REAL_TIME_MINUTES, (Option.DAY_AHEAD,), "real time is the second stage", _BOTH, needs=True),
     Refusal(Option.PLAN, _STAGES, _BOTH_DECIDE),

@@ -15,7 +15,7 @@ program      a mixed-integer program, and the calls of its solver
 unit_rows    the variables and constraints of a unit or a store
 reserve_rows  the variables and constraints of reserves
 day_program  the program of a day, built from all disclosures
-turn         a region's turn: it decides about its own units
+turn/        a region's turn: it decides about its own units
 rehearsal/   couples the intervals of a day in advance, to find the limits and losses of the grid
 pricing/     prices and positions, their certificate, and their payments
 stage        the steps of a region, and of all regions in one process

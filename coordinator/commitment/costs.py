@@ -22,6 +22,27 @@ def cost_micro_per_h(output: Output, power_w: int) -> int:
     return output.min_cost_micro_per_h + divide_half_even(exact, MILLION)
 
 
+def coarse(output: Output, share: float) -> Output:
+    """Return an output with fewer steps. It is never dearer, and cheaper by at most this share of its full cost."""
+    allowed = share * abs(cost_micro_per_h(output, output.max_w)) * MILLION
+    merged = list(_merged(output.steps, allowed)) if output.steps else []
+    excess_micro = -(-max((excess for _, excess in merged), default=0) // MILLION)
+    return Output(output.min_w, tuple(step for step, _ in merged), output.min_cost_micro_per_h - excess_micro)
+
+
+def _merged(steps: Sequence[tuple[int, int]], allowed: float) -> Iterator[tuple[tuple[int, int], int]]:
+    """Yield steps at mean prices, each with the most by which it exceeds the cost of those that it replaces."""
+    total_w = sum(width_w for width_w, _ in steps)
+    mean = sum(width_w * price for width_w, price in steps) // total_w
+    cheaper = [(width_w, price) for width_w, price in steps if price < mean]
+    excess = sum(width_w * (mean - price) for width_w, price in cheaper)
+    if excess <= allowed:
+        yield (total_w, mean), excess
+    else:
+        yield from _merged(cheaper, allowed)
+        yield from _merged(steps[len(cheaper) :], allowed)
+
+
 def switches(unit: Unit, on: Sequence[bool]) -> Iterator[tuple[int, int]]:
     """Yield each interval in which a unit starts or stops, and for how many intervals it was in the other state."""
     was_on, since = unit.before.on, -unit.before.intervals

@@ -1,7 +1,7 @@
 """The program of a day and its look-ahead, built from the disclosures of all regions.
 
 Balances, limits and the reserve may be missed at a high cost, so every day has a plan. A limit joins the program only
-in the intervals in which a solution comes close to it.
+in the intervals in which a solution comes close to it, or, in a large day, exceeds it.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import numpy as np
 
 from coordinator.commitment.disclosure import FACTOR_ONE, Bounds, Disclosure, Running
 from coordinator.commitment.horizon import whole
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Store
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Store, is_large
 from coordinator.commitment.program import Program, Solved, Terms, times
 from coordinator.commitment.reserve_rows import add_awards
 from coordinator.commitment.reserves import total_requirements
@@ -34,6 +34,8 @@ LIMIT_DOUBT = 0.1
 """The share of the doubt about losses that may reach one limit."""
 _CLOSE = 0.1
 """A limit is close if less than this share of its range is left."""
+_ALIKE = 0.9
+"""Two limits are alike if their factors have this correlation."""
 _MISSED_RESERVE, _MISSED_BALANCE, _MISSED_LIMIT = 5, 10, 20
 """Costs, as multiples of the value of lost load."""
 _LATER_SHARE = 0.7
@@ -65,7 +67,7 @@ class DayProgram:
         rules: MarketRules,
         is_exact: bool = False,
     ) -> None:
-        self.program = program = Program()
+        self.program = program = Program(is_large(region.assets for region in disclosures))
         self._binding = disclosures[0].assets.count
         self.disclosures = disclosures = [*map(whole, disclosures)]
         count, duration_s = disclosures[0].assets.count, disclosures[0].assets.duration_s
@@ -105,18 +107,34 @@ class DayProgram:
         return solved
 
     def add_limits(self, solved: Solved) -> bool:
-        """Add all limits that a solution is close to. Return whether it exceeds one that the program lacked."""
+        """Add the limits that matter at a solution. Return whether it exceeds one that the program lacked."""
         is_exceeded = False
         for number, one in enumerate(self._limits):
             flow = one.factors @ solved.values[one.feeds]
             excess = np.where(one.added, -np.inf, np.maximum(one.low - flow, flow - one.high))
             is_exceeded |= excess.max(initial=0) > self._rounding_mw / 2
             span = np.minimum(one.high - one.low, 4 * np.minimum(abs(one.low), abs(one.high)))
-            for row in np.flatnonzero(excess > -_CLOSE * span):
+            rows = np.flatnonzero(excess > -_CLOSE * span)
+            for row in self._worst(one, excess) if self.program.is_large else rows:
                 terms = list(zip(one.feeds.tolist(), one.factors[row].tolist(), strict=True))
                 self._add_soft_row(number, terms, one.low[row], one.high[row], _MISSED_LIMIT)
                 one.added[row] = True
         return bool(is_exceeded)
+
+    def _worst(self, limits: _Limits, excess_mw: FloatArray) -> list[int]:
+        """Return exceeded limits, but only the worst of those that are alike, such as one line's after many outages.
+
+        Their number doubles each time, because all are needed if the line cannot be relieved.
+        """
+        rows = np.flatnonzero(excess_mw > self._rounding_mw / 2)
+        rows = rows[np.argsort(-excess_mw[rows], kind="stable")]
+        if not len(rows):
+            return []
+        directions = limits.factors - limits.factors.mean(axis=1, keepdims=True)
+        directions /= np.maximum(np.linalg.norm(directions, axis=1, keepdims=True), 1 / FACTOR_ONE)
+        is_alike = abs(directions[rows] @ directions.T) > _ALIKE
+        worse_count = np.tril(is_alike[:, rows], -1).sum(axis=1)
+        return [*rows[worse_count <= is_alike[:, limits.added].sum(axis=1)]]
 
     def missing_mw(self, solved: Solved) -> float:
         """Return the most by which a solution misses a balance, a limit or the reserve in the day itself."""

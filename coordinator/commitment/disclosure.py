@@ -14,7 +14,17 @@ from typing import Annotated, NamedTuple, TypeVar
 import numpy as np
 
 from coordinator.commitment.check import check_plan
-from coordinator.commitment.model import INTERVALS_MAX, Assets, CommitmentError, Plan, Store, Unit, Worth
+from coordinator.commitment.model import (
+    INTERVALS_MAX,
+    USUAL_EFFORT,
+    Assets,
+    CommitmentError,
+    Effort,
+    Plan,
+    Store,
+    Unit,
+    Worth,
+)
 from coordinator.commitment.reserves import Requirement, Reserves
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
@@ -162,6 +172,7 @@ class RegionDay:
     have been refined, `listed_as` has the earlier assets, so that the disclosure keeps its order.
 
     Unless the region `may_shed`, its fixed demand and injection always get their whole positions.
+    The offers that stay `apart` are not summed with others at their site.
     """
 
     region: str
@@ -175,6 +186,8 @@ class RegionDay:
     curved: Mapping[str, Sequence[Offer | None]] = field(default_factory=dict)
     listed_as: Assets | None = None
     may_shed: bool = True
+    effort: Effort = USUAL_EFFORT
+    apart: frozenset[str] = frozenset()
 
     @property
     def listed(self) -> Assets:
@@ -252,6 +265,7 @@ def disclosed_order(day: RegionDay) -> list[str]:
 def site_aliases(day: RegionDay) -> dict[tuple[str, str], int]:
     """Return the number of each disclosed site, by (site, ""). An offer that holds reserve has its own: (site, id)."""
     holders = {one.name for one in day.reserves.holders if one.counts_for} if day.reserves else set()
+    holders |= day.apart
     every = (offer for offers in (*day.offers, *(day.ahead.offers if day.ahead else ())) for offer in offers)
     offering = ((one.bus, one.id if one.id in holders else "") for one in every if one.steps)
     placed = ((day.site_of[name], "") for name in disclosed_order(day))

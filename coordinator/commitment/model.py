@@ -5,6 +5,7 @@ Power is in W, energy in Wh, and money in micro-units. Times are counted in inte
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, NamedTuple
 
@@ -17,6 +18,13 @@ INTERVALS_MAX = 300
 NO_LIMIT_W = 1 << 40
 MILLION = 1_000_000
 SECONDS_PER_HOUR = 3600
+LARGE_FROM = 4000
+"""A day is large if its units times its intervals exceed this."""
+DEFAULT_NODES = 200
+NODES_MAX = 10**9
+GAP_MAX = 0.2
+LARGE_GAP = 0.01
+"""The gap that a large day is to reach if none is asked for."""
 
 Powers = Annotated[tuple[Int64, ...], Size(1, INTERVALS_MAX)]
 """One power for each interval of the day."""
@@ -142,6 +150,24 @@ class Assets(Record):
     duration_s: Uint32
     units: tuple[Unit, ...]
     stores: tuple[Store, ...] = ()
+
+
+def is_large(regions: Iterable[Assets]) -> bool:
+    return sum(len(assets.units) * assets.count for assets in regions) > LARGE_FROM
+
+
+class Effort(NamedTuple):
+    """A region's turn ends once its plan is within the share `gap` of the bound, or its searches have used `nodes`."""
+
+    gap: float | None = None
+    nodes: int = DEFAULT_NODES
+
+
+USUAL_EFFORT = Effort()
+
+
+def gap_between(cost: float, bound: float) -> float:
+    return max(cost - bound, 0) / (max(abs(cost), abs(bound)) or 1)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,34 +12,71 @@ from typing import NamedTuple
 
 import highspy
 import numpy as np
+import scipy.sparse as sp
 
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.linear_program import run_solver
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 
 Terms = list[tuple[int, float]]
 """A linear expression: pairs of a column and its coefficient."""
 
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
+_FEASIBLE = 1e-7
+"""The tolerance of HiGHS for a row."""
+_DEVEX = 1
 
 
 class Solved(NamedTuple):
-    """No solution costs less than `bound`."""
+    """No solution costs less than `bound`. A search has used `nodes`."""
 
     values: FloatArray
     cost: float
     bound: float = -np.inf
+    nodes: int = 0
 
 
 def times(factor: float, terms: Iterable[tuple[int, float]]) -> Terms:
     return [(column, factor * value) for column, value in terms]
 
 
-class Program:
-    """Minimizes a linear cost. After a change of bounds or more rows, `relaxed` continues from its last solution."""
+class _Rows(NamedTuple):
+    """Constraints with their positions in a program. `sides` has the lower and the upper limit of each."""
 
-    def __init__(self) -> None:
+    positions: IntArray
+    matrix: sp.csr_matrix
+    sides: FloatArray
+
+    def only(self, chosen: BoolArray) -> _Rows:
+        return _Rows(self.positions[chosen], self.matrix[chosen], self.sides[chosen])
+
+    def broken_by(self, values: FloatArray) -> BoolArray:
+        sums = self.matrix @ values[: self.matrix.shape[1]]
+        return np.asarray(np.maximum(self.sides[:, 0] - sums, sums - self.sides[:, 1]) > _FEASIBLE)
+
+    def add_to(self, highs: highspy.Highs) -> None:
+        matrix = self.matrix
+        low, high = self.sides.T.copy()
+        status = highs.addRows(len(low), low, high, matrix.nnz, matrix.indptr, matrix.indices, matrix.data)
+        if status == highspy.HighsStatus.kError:
+            raise SolverError("HiGHS rejected the day-ahead program; check the data for very large numbers")
+
+
+class Program:
+    """Minimizes a linear cost. After a change of bounds or more rows, `relaxed` continues from its last solution.
+
+    If the program `is_large`, the solver gets a lazy row only once a solution breaks it.
+    """
+
+    def __init__(self, is_large: bool = False) -> None:
+        self.is_large = is_large
         self._highs = _solver()
+        if is_large:
+            # Steepest edges would need new weights for all rows whenever some are added.
+            self._highs.setOptionValue("simplex_dual_edge_weight_strategy", _DEVEX)
+        self._waiting: list[_Rows] = []
+        self._passed_rows: list[int] = []
+        self._is_lazy: list[bool] = []
         self._column_count = self._row_count = 0
         self._columns: list[tuple[float, float, float]] = []
         self._sides: list[tuple[float, float]] = []
@@ -58,12 +95,28 @@ class Program:
         place = column - self._column_count
         self._columns[place] = (self._columns[place][0] + cost, *self._columns[place][1:])
 
+    def columns_in(self, rows: Sequence[int], coefficient: float) -> range:
+        """Add a variable that is fixed at 0 to each of these rows, which are not lazy. Return their positions."""
+        self._pass_on()
+        count = len(rows)
+        zeros = np.zeros(count)
+        places = np.zeros(self._row_count, dtype=np.int32)
+        places[self._passed_rows] = np.arange(len(self._passed_rows))
+        starts = np.arange(count, dtype=np.int32)
+        self._highs.addCols(count, zeros, zeros, zeros, count, starts, places[[*rows]], zeros + coefficient)
+        self._column_count += count
+        return range(self._column_count - count, self._column_count)
+
+    def set_costs(self, columns: IntArray, costs: FloatArray) -> None:
+        self._pass_on()
+        self._highs.changeColsCost(len(columns), columns.astype(np.int32), costs)
+
     def cost_of(self, columns: Sequence[int], solved: Solved) -> float:
         """Return the part of a solution's cost that these columns cause."""
         known = [column for column in columns if column < len(solved.values)]
         return float(np.array(self._highs.getLp().col_cost_)[known] @ solved.values[known])
 
-    def row(self, terms: Terms, low: float = -np.inf, high: float = np.inf) -> int:
+    def row(self, terms: Terms, low: float = -np.inf, high: float = np.inf, *, is_lazy: bool = False) -> int:
         """Add a constraint, and return its position. A column may appear several times."""
         summed = dict(terms)
         if len(summed) < len(terms):
@@ -71,6 +124,7 @@ class Program:
             for column, value in terms:
                 summed[column] += value
         self._sides.append((low, high))
+        self._is_lazy.append(is_lazy and self.is_large)
         self._starts.append(len(self._indices))
         self._indices += summed
         self._values += summed.values()
@@ -79,7 +133,9 @@ class Program:
 
     def duals(self) -> FloatArray:
         """Return the shadow price of each row in the last optimum of `relaxed`. It is positive at a lower limit."""
-        return np.array(self._highs.getSolution().row_dual)
+        duals = np.zeros(self._row_count)
+        duals[self._passed_rows] = self._highs.getSolution().row_dual
+        return duals
 
     def bound(self, columns: IntArray, low: FloatArray, high: FloatArray) -> None:
         self._pass_on()
@@ -100,6 +156,20 @@ class Program:
     def relaxed(self) -> Solved:
         """Return the optimum without integrality. Raises InfeasibleError, SolverError."""
         self._pass_on()
+        while self._add_broken(solved := self._optimum()):
+            pass
+        return solved
+
+    def _add_broken(self, solved: Solved) -> bool:
+        """Give the solver the lazy rows that a solution breaks, and return whether there are any."""
+        count = len(self._passed_rows)
+        for place, rows in enumerate(self._waiting):
+            if (is_broken := rows.broken_by(solved.values)).any():
+                self._pass_rows(rows.only(is_broken))
+                self._waiting[place] = rows.only(~is_broken)
+        return len(self._passed_rows) > count
+
+    def _optimum(self) -> Solved:
         for _ in range(2):
             run_solver(self._highs)
             status = self._highs.getModelStatus()
@@ -115,6 +185,8 @@ class Program:
         self._pass_on()
         highs, columns = _solver(), whole.astype(np.int32)
         highs.passModel(self._highs.getLp())
+        for rows in self._waiting:
+            rows.add_to(highs)
         highs.changeColsIntegrality(len(whole), columns, np.ones(len(whole), dtype=np.uint8))
         for option, value in (("mip_abs_gap", gap), ("mip_rel_gap", 0.0), ("mip_max_nodes", nodes), *_SEARCH):
             highs.setOptionValue(option, value)
@@ -122,19 +194,32 @@ class Program:
         run_solver(highs)
         if highs.getInfo().primal_solution_status != highspy.SolutionStatus.kSolutionStatusFeasible.value:
             raise SolverError("the search found no commitment; check the minimum times and the state before the day")
-        return _solved(highs, highs.getInfo().mip_dual_bound)
+        return _solved(highs, highs.getInfo().mip_dual_bound)._replace(nodes=max(highs.getInfo().mip_node_count, 1))
 
     def _pass_on(self) -> None:
         """Give the solver the columns and rows that it does not have yet."""
         none = np.zeros(0, dtype=np.int32)
         cost, low, high = np.array(self._columns, dtype=np.float64).reshape(-1, 3).T.copy()
         self._highs.addCols(len(cost), cost, low, high, 0, none, none, np.zeros(0))
-        low, high = np.array(self._sides, dtype=np.float64).reshape(-1, 2).T.copy()
-        starts, indices = (np.array(one, dtype=np.int32) for one in (self._starts, self._indices))
-        status = self._highs.addRows(len(low), low, high, len(indices), starts, indices, np.array(self._values))
-        if status == highspy.HighsStatus.kError:
-            raise SolverError("HiGHS rejected the day-ahead program; check the data for very large numbers")
-        self._columns, self._sides, self._starts, self._indices, self._values = [], [], [], [], []
+        self._columns.clear()
+        if not (count := len(self._sides)):
+            return
+        entries = (self._values, self._indices, [*self._starts, len(self._indices)])
+        rows = _Rows(
+            np.arange(self._row_count - count, self._row_count),
+            sp.csr_matrix(entries, shape=(count, self._column_count), dtype=np.float64),
+            np.array(self._sides, dtype=np.float64),
+        )
+        if (is_lazy := np.array(self._is_lazy)).any():
+            self._waiting.append(rows.only(is_lazy))
+            rows = rows.only(~is_lazy)
+        self._pass_rows(rows)
+        for pending in (self._sides, self._starts, self._indices, self._values, self._is_lazy):
+            pending.clear()
+
+    def _pass_rows(self, rows: _Rows) -> None:
+        rows.add_to(self._highs)
+        self._passed_rows += rows.positions.tolist()
 
 
 _SEARCH = [

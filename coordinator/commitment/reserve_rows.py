@@ -69,7 +69,8 @@ def _of_unit(program: Program, unit: Unit, columns: UnitColumns, number: int, si
         before = unit.output(number - 1) if number else None
         if before and unit.ramp_down_w < before.max_w - output.min_w:
             fall = [*columns.power[number - 1], *times(-1, lowest)]
-            program.row([*fall, (on, (before.max_w - unit.ramp_down_w) / MILLION)], high=before.max_w / MILLION)
+            fall.append((on, (before.max_w - unit.ramp_down_w) / MILLION))
+            program.row(fall, high=before.max_w / MILLION, is_lazy=True)
         elif not number and unit.before.on and unit.before.power_w:
             program.row([*lowest, (on, min(unit.ramp_down_w - unit.before.power_w[1], 0) / MILLION)], low=0)
     return up, down

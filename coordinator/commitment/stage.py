@@ -6,7 +6,7 @@ finds new limits or other losses, the plans are adjusted. Regions decide again o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
@@ -16,7 +16,7 @@ from coordinator.commitment.check import check_assets, check_plan, check_reserve
 from coordinator.commitment.day_program import LIMIT_DOUBT
 from coordinator.commitment.disclosure import Decision, Disclosure, RegionDay, Turn, disclose, own_plan
 from coordinator.commitment.horizon import joined, lasting_unit, whole
-from coordinator.commitment.model import CommitmentError, Plan
+from coordinator.commitment.model import CommitmentError, Plan, is_large
 from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
 from coordinator.commitment.pricing.refinement import Focus, Refinement, refine, with_focus
 from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
@@ -24,7 +24,19 @@ from coordinator.commitment.pricing.step import bids_of, price_day
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, extreme_rehearsal, rehearsal, rehearse
 from coordinator.commitment.rehearsal.feeder_limits import FeederLimits
 from coordinator.commitment.reserves import check_reserves
-from coordinator.commitment.turn import MessageError, dispatch_again, read_disclosures, required_reserve_w, take_turn
+from coordinator.commitment.turn import (
+    OWN_CHECKS,
+    Checks,
+    MessageError,
+    dispatch_again,
+    headed,
+    misses_gap,
+    next_turn,
+    read_disclosures,
+    required_reserve_w,
+)
+from coordinator.commitment.turn import Say as Say
+from coordinator.commitment.turn import quiet as quiet
 from coordinator.commitment.unit_rows import can_follow, check_possible, is_possible
 from coordinator.consensus.errors import DecodeError
 from coordinator.market.coupling.session import CouplingSession
@@ -37,12 +49,6 @@ _NOTABLE_RISE = 0.005
 """Regions decide again if new limits or losses raise the cost by this share."""
 _EXPLORING_DIVISOR = 8
 """Stores explore their feeders at this part of the cap and the floor. At the cap, they would outbid distant houses."""
-Say = Callable[[str], None]
-"""Receives a line about each step that begins."""
-
-
-def quiet(line: str) -> None:
-    """Show no progress."""
 
 
 class Planned(NamedTuple):
@@ -74,6 +80,7 @@ def region_stage(
     is_plain: bool = False,
     refines: bool = False,
     prices_losses: bool = True,
+    checks: Checks = OWN_CHECKS,
 ) -> Generator[Rehearsal | Refinement | bytes, Any, Planned]:
     """Take one region through the stage. `order` names the regions that take part, in the order of their turns.
 
@@ -97,32 +104,37 @@ def region_stage(
     if has_feeders := any(rehearsed[0].public.states_rows):
         yield from _explore_feeders(day, rehearsed[0].grid.network.feeders, known.feeders, rules)
     messages = yield disclose(day, known.networks, known.states)
-    disclosures = read_disclosures(messages, day.region, rules)
-    turn = yield from _turns(day.region, order, messages, disclosures, None, rules, say, is_plain)
+    disclosures = checks.run(read_disclosures, messages, day.region, rules)
+    turn = yield from _turns(day, order, disclosures, None, rules, say, is_plain, checks)
     for _ in range(MOST_REHEARSALS - 1):
         plan = own_plan(day, turn.encode())
         if has_feeders and day.reserves is not None:
             # Positions may differ from the plan, and a tangent is true only near what has been rehearsed.
-            sold = yield from price_day(day, order[0], disclosures, turn.plans, (known.networks, known.states), rules)
+            sold = yield from price_day(
+                day, order[0], disclosures, turn.plans, (known.networks, known.states), rules, checks
+            )
             plan = with_positions(plan, sold.positions)
         known.learn((yield rehearsal(day, plan)))
         has_new_tangents = has_feeders and known.feeders.receive(
             (yield known.feeders.message(day.horizon)), day.horizon
         )
         messages = yield disclose(day, known.networks, known.states)
-        earlier, disclosures = disclosures, read_disclosures(messages, day.region, rules)
+        earlier, disclosures = disclosures, checks.run(read_disclosures, messages, day.region, rules)
         if is_settled := not has_new_tangents and _is_as_expected(earlier, disclosures):
             break
         before, leader = turn, order[0]
         said = b""
         if day.region == leader:
-            said = dispatch_again(leader, messages, turn.encode(), rules, has_new_steps=has_new_tangents)
+            said = dispatch_again(
+                leader, messages, turn.encode(), rules, has_new_steps=has_new_tangents, effort=day.effort
+            )
         heard = yield said
-        turn = _checked_turn(leader, heard[leader], disclosures, before, may_decide=False)
-        if turn.missing_w > before.missing_w or turn.cost_micro - before.cost_micro > _NOTABLE_RISE * abs(
-            before.cost_micro
-        ):
-            turn = yield from _turns(day.region, order, messages, disclosures, turn, rules, say, is_plain)
+        turn = checks.run(_checked_turn, leader, heard[leader], disclosures, before, ())
+        is_dearer = turn.cost_micro - before.cost_micro > _NOTABLE_RISE * abs(before.cost_micro)
+        # Regions in a consortium may ask for different gaps, and must still take the same steps.
+        has_lost_gap = checks.are_shared and misses_gap(turn, day.effort) and not misses_gap(before, day.effort)
+        if turn.missing_w > before.missing_w or is_dearer or has_lost_gap:
+            turn = yield from _turns(day, order, disclosures, turn, rules, say, is_plain, checks)
     planned = Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
     if day.reserves is None:
         return planned
@@ -133,20 +145,23 @@ def region_stage(
         focus_w = yield Refinement(day, grid, turn.plans[sorted(order).index(day.region)])
         day, planned = with_focus(day, focus_w, rules), planned._replace(focus_w=focus_w)
         messages = yield disclose(day, known.networks, known.states)
-        disclosures, is_leader = read_disclosures(messages, day.region, rules), day.region == leader
-        heard = yield dispatch_again(leader, messages, turn.encode(), rules, has_new_steps=True) if is_leader else b""
+        disclosures = checks.run(read_disclosures, messages, day.region, rules)
+        said = b""
+        if day.region == leader:
+            said = dispatch_again(leader, messages, turn.encode(), rules, has_new_steps=True, effort=day.effort)
+        heard = yield said
         # The focus fits how the earlier plans end the day, so they stay.
         again = Turn.decode(heard[leader])
         turn = replace(turn, cost_micro=again.cost_micro, bound_micro=again.bound_micro)
     if has_loss_rows:
-        disclosures = read_disclosures((yield disclose(day, *grid)), day.region, rules)
-    priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules)
+        disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
+    priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules, checks)
     if prices_losses and (missed := tuple(missed_intervals(priced.terms))):
         registered = priced.book.bids
         numbers = missed if day.may_shed else ()
         day = with_last_resort(day, numbers, rules)
-        disclosures = read_disclosures((yield disclose(day, *grid)), day.region, rules)
-        priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules)
+        disclosures = checks.run(read_disclosures, (yield disclose(day, *grid)), day.region, rules)
+        priced = yield from price_day(day, leader, disclosures, turn.plans, grid, rules, checks)
         priced = replace(priced, book=replace(priced.book, bids=registered, last_resort_in=numbers))
     if has_loss_rows:
         flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
@@ -184,37 +199,40 @@ def _with_possible_ahead(day: RegionDay, rules: MarketRules) -> RegionDay:
 
 
 def _turns(
-    own: str,
+    day: RegionDay,
     order: Sequence[str],
-    messages: Mapping[str, bytes],
     disclosures: Sequence[Disclosure],
     turn: Turn | None,
     rules: MarketRules,
     say: Say,
     is_plain: bool,
+    checks: Checks,
 ) -> Generator[bytes, Mapping[str, bytes], Turn]:
-    for place, region in enumerate(order):
+    """Let each region decide. If they share a process, the first one's search of a large day serves them all."""
+    is_joint = checks.are_shared and is_large(region.assets for region in disclosures)
+    for place, region in enumerate(order[:1] if is_joint else order):
+        deciding = order if is_joint else [region]
         said = b""
-        if region == own:
-            say(f"area {own} decides which units run")
-            said = take_turn(
-                own, messages, turn.encode() if turn else None, rules, () if is_plain else order[place + 1 :]
-            )
-            said = replace(Turn.decode(said), bound_micro=None).encode() if is_plain else said
-        turn = _checked_turn(region, (yield said)[region], disclosures, turn, may_decide=True)
+        if region == day.region:
+            step = "all areas decide which units run" if is_joint else f"area {region} decides which units run"
+            say(step)
+            later = () if is_plain else order[place + 1 :]
+            taken = next_turn(deciding, disclosures, turn, rules, later, day.effort, headed(f"{step}: ", say))
+            said = (replace(taken, bound_micro=None) if is_plain else taken).encode()
+        turn = checks.run(_checked_turn, region, (yield said)[region], disclosures, turn, deciding)
     assert turn is not None
     return turn
 
 
 def _checked_turn(
-    region: str, data: bytes, disclosures: Sequence[Disclosure], before: Turn | None, *, may_decide: bool
+    region: str, data: bytes, disclosures: Sequence[Disclosure], before: Turn | None, deciding: Sequence[str]
 ) -> Turn:
     """Return a turn. Raises MessageError if it changes the decision of another region, or if a plan breaks a limit."""
     try:
         turn = Turn.decode(data)
         assets, on = {one.region: one.assets for one in disclosures}, {one.region: one.on for one in turn.decisions}
         expected = {one.region: one.on for one in before.decisions} if before else {}
-        expected |= {region: on.get(region, ())} if may_decide else {}
+        expected |= {name: on.get(name, ()) for name in deciding}
         if [(one.region, one.on) for one in turn.decisions] != sorted(expected.items()):
             raise CommitmentError("it does not keep the decisions so far")
         known = (*before.decisions, *before.proposals) if before else ()
@@ -273,11 +291,13 @@ def plan_day(
     `sessions` has the coupling of the network of each interval, in the day and in its look-ahead.
     """
     names, refines = [day.region for day in days], any(day.curved for day in days)
-    regions = [region_stage(day, names, rules, say, refines=refines) for day in days]
+    checks = Checks(are_shared=True)
+    regions = [region_stage(day, names, rules, say, refines=refines, checks=checks) for day in days]
     replies: Sequence[Any] = [None] * len(days)
     planned, bytes_sent, rehearsals = {}, 0, 0
     while True:
         said: list[Any] = []
+        checks.begin_round()
         for name, region, reply in zip(names, regions, replies, strict=True):
             try:
                 said.append(region.send(reply))

@@ -82,9 +82,9 @@ class UnitColumns:
             was_on = 0 if number else int(unit.before.on)
             program.row([(on, 1), *before, (self._start[number], -1), (self._stop[number], 1)], was_on, was_on)
             starts = self._start[max(0, number + 1 - unit.min_up) : number + 1]
-            program.row([*((one, 1) for one in starts), (on, -1)], high=0)
+            program.row([*((one, 1) for one in starts), (on, -1)], high=0, is_lazy=True)
             stops = self._stop[max(0, number + 1 - unit.min_down) : number + 1]
-            program.row([*((one, 1) for one in stops), (on, 1)], high=1)
+            program.row([*((one, 1) for one in stops), (on, 1)], high=1, is_lazy=True)
         return self._start, self._stop
 
     def _new_start(self, number: int) -> int:
@@ -129,8 +129,9 @@ class UnitColumns:
         )
         # One row can hold both only if no run is short enough to have one of the starts and one of the stops.
         together = not starts or not stops or len(starts) + len(stops) <= unit.min_up
+        is_lazy = not with_reserve
         for lost in [starts + stops] if together else [starts, stops]:
-            self._program.row([*terms, (self.on[number], (low_w - high_w) / MILLION), *lost], high=0)
+            self._program.row([*terms, (self.on[number], (low_w - high_w) / MILLION), *lost], high=0, is_lazy=is_lazy)
 
     def _add_ramps(self, number: int) -> None:
         program, unit, now = self._program, self._unit, self._outputs[number]
@@ -150,10 +151,10 @@ class UnitColumns:
         if self._up_w < now.max_w - before.min_w:
             start_w = min(unit.start_w, now.max_w)
             most = [(on, self._up_w), (start, start_w - self._up_w), (stop, -before.min_w)]
-            program.row([*rise, (reserve, 1), *times(-1 / MILLION, most)], high=0)
+            program.row([*rise, (reserve, 1), *times(-1 / MILLION, most)], high=0, is_lazy=True)
         if self._down_w < before.max_w - now.min_w:
             most = [(on, self._down_w), (start, -self._down_w - now.min_w), (stop, min(unit.stop_w, before.max_w))]
-            program.row([*rise, *times(1 / MILLION, most)], low=0)
+            program.row([*rise, *times(1 / MILLION, most)], low=0, is_lazy=True)
 
 
 def _possible(unit: Unit, count: int) -> tuple[FloatArray, FloatArray]:

@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from coordinator.commitment.costs import switches
-from coordinator.commitment.model import MILLION
+from coordinator.commitment.model import DEFAULT_NODES, MILLION, Effort
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.day_ahead.books import DayPlan, names_of
@@ -24,7 +24,7 @@ from gridaccord.planning.planner import Planner
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
-from gridaccord.study.command import Co2Price, LookAhead
+from gridaccord.study.command import Co2Price, LookAhead, PlanGap, PlanNodes
 from gridaccord.terminal import echo
 
 
@@ -52,6 +52,8 @@ def plan(
         bool, typer.Option("--day-ahead", help="Also sell energy and reserve for the day. All regions must give this.")
     ] = False,
     co2_price: Co2Price = 0.0,
+    plan_gap: PlanGap = None,
+    plan_nodes: PlanNodes = DEFAULT_NODES,
 ) -> None:
     """Register your units for a day. As a region's operator, also decide with the other regions which units run.
 
@@ -60,7 +62,7 @@ def plan(
     """
     planner = Planner(Home(home), chain, (lambda _: None) if quiet else partial(echo, err=True))
     case = read_priced_case(forecast, co2_price, allow_unread=allow_unread)
-    expected = Forecast(case, str(forecast), day_ahead, look_ahead)
+    expected = Forecast(case, str(forecast), day_ahead, look_ahead, effort=Effort(plan_gap, plan_nodes))
     day = expected.day_from(start, hours)
     values: dict[str, object] = {"region": planner.region, "from": expected.horizon(day)[0].time}
     result = asyncio.run(_run(planner, Request(expected, day, without or (), alone, again)))

@@ -34,7 +34,7 @@ from gridaccord.planning.forecast import Forecast, RegionForecast, reservoirs
 from gridaccord.planning.states import FirstStates, Reports
 from gridaccord.planning.trade import expected_trades
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
-from gridaccord.scenario.day_ahead.planning import PlanCost
+from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning
 from gridaccord.scenario.day_ahead.reserves import counted_for
 from gridaccord.simulation.day.positions import with_strategies
 from topology.ac.demand_parts import with_parts_apart
@@ -299,6 +299,8 @@ class DayInPlanning:
         if outcome.planned.misses:
             missing_mw = outcome.planned.turn.missing_w / MILLION
             yield f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW"
+        if warning := gap_warning(day, outcome.planned.turn):
+            yield warning
         if not outcome.planned.is_settled:
             yield "limits or losses still changed in the last rehearsal"
         if _requires_reserve(self._forecast.expected) and not _requires_reserve(day):

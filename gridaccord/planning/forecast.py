@@ -12,7 +12,7 @@ from actors.fleet.storage import UNITS_PER_WH
 from actors.look_ahead.periods import StoreSite
 from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import INTERVALS_MAX, Assets, State
+from coordinator.commitment.model import INTERVALS_MAX, USUAL_EFFORT, Assets, Effort, State
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import Offer, OfferBook, build_book
@@ -49,6 +49,7 @@ class Forecast:
     is_priced: bool = False
     look_ahead_h: int = LOOK_AHEAD_H
     look_ahead_most_s: int = SECONDS_PER_DAY
+    effort: Effort = USUAL_EFFORT
 
     @cached_property
     def intervals(self) -> Sequence[MarketInterval]:
@@ -255,6 +256,7 @@ def _market(
         look_ahead_h=min(forecast.look_ahead_h, forecast.look_ahead_most_s // SECONDS_PER_HOUR),
         is_priced=forecast.is_priced,
         refilled=refilled,
+        effort=forecast.effort,
         network=known.grid.network if {*region_of_bus} == {region} else None,
         feeders=known.grid.network.feeders,
     )

@@ -11,6 +11,7 @@ from zoneinfo import ZoneInfo
 
 from pydantic import Field, field_validator, model_validator
 
+from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX, Effort
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ConfigurationError
@@ -38,6 +39,8 @@ class PlanSettings(Strict):
     day_ahead: bool = False
     """Also sell energy and reserve for the day."""
     look_ahead_h: Annotated[int, Field(ge=0, le=LOOK_AHEAD_MAX_H)] = LOOK_AHEAD_H
+    plan_gap: Annotated[float, Field(ge=0, le=GAP_MAX)] | None = None
+    plan_nodes: Annotated[int, Field(ge=0, le=NODES_MAX)] = DEFAULT_NODES
     co2_price: Annotated[float, Field(ge=0, le=100_000)] = 0.0
     allow_unread: bool = False
     without: tuple[str, ...] = ()
@@ -71,7 +74,8 @@ class PlanSettings(Strict):
         """Read the forecast as it is now. Raises GridError."""
         path = folder / self.forecast
         case = read_priced_case(path, self.co2_price, allow_unread=self.allow_unread)
-        return Forecast(case, str(path), self.day_ahead, self.look_ahead_h, self.day_s or SECONDS_PER_DAY)
+        effort = Effort(self.plan_gap, self.plan_nodes)
+        return Forecast(case, str(path), self.day_ahead, self.look_ahead_h, self.day_s or SECONDS_PER_DAY, effort)
 
 
 @dataclass(frozen=True)

@@ -15,6 +15,7 @@ import numpy as np
 from actors.fleet.plan import MILLION, PER_MILLE, Course, FleetPlan, Late, Lie, Lying, PlannedStore, Target
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import USUAL_EFFORT, Effort
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book
@@ -139,6 +140,7 @@ class ScenarioMarket:
     """In a market with a newer forecast: the powers of the stores that plans cannot move."""
     refilled: frozenset[str] = frozenset()
     """The stores that are to end the last interval with their first energy."""
+    effort: Effort = USUAL_EFFORT
     _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -246,6 +248,7 @@ class ScenarioMarket:
             self.parameters.segments,
             day_ahead=self.is_priced,
             stores=outlook.records(numbers) if outlook else None,
+            effort=self.effort,
         )
 
     def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
@@ -500,6 +503,7 @@ def _market(
     return replace(
         market,
         look_ahead_h=scenario.look_ahead_h,
+        effort=Effort(scenario.plan_gap, scenario.plan_nodes),
         is_committed=scenario.commitment,
         is_before_0_5=bool(choices and choices.is_before_0_5),
     )

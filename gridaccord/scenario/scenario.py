@@ -30,6 +30,7 @@ import yaml
 from pydantic import AliasChoices, AwareDatetime, BaseModel, Field, JsonValue, PrivateAttr, model_validator
 
 from actors.cluster.settings import Cluster
+from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX
 from coordinator.node.setup.contract_file import ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Name, Pace, Strict, read_settings
@@ -278,7 +279,7 @@ MARKET_KEYS = (
     "convention",
     "saved",
     "connection_limits",
-    *("look_ahead_h", "day_ahead", "forecast_errors", "real_time_minutes"),
+    *("look_ahead_h", "plan_gap", "plan_nodes", "day_ahead", "forecast_errors", "real_time_minutes"),
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
     *("min_margin", "co2_price", "voltage"),
     *STORE_KEYS,
@@ -371,6 +372,10 @@ class Scenario(Strict):
 
     The default, 12, becomes 24 for a case with stores and at most ten planned units.
     """
+    plan_gap: Annotated[float, Field(ge=0, le=GAP_MAX)] | None = None
+    """With `commitment`, the search goes on until a plan is within this share of its bound. 0.01 is 1 %."""
+    plan_nodes: Annotated[int, Field(ge=0, le=NODES_MAX)] = DEFAULT_NODES
+    """With `commitment`, the most nodes that a region searches in its turn. With 0, it only rounds the relaxation."""
     day_ahead: bool = False
     """Whether energy and reserve are sold a day ahead, and deviations in real time. It sets `commitment`."""
     forecast_errors: ForecastErrors | None = None
@@ -422,6 +427,8 @@ class Scenario(Strict):
             Option.FORECAST_ERRORS: self.forecast_errors,
             Option.REAL_TIME_MINUTES: self.real_time_minutes,
             Option.LOOK_AHEAD: self.look_ahead_h != LOOK_AHEAD_H,
+            Option.PLAN_GAP: self.plan_gap is not None,
+            Option.PLAN_NODES: self.plan_nodes != DEFAULT_NODES,
             Option.PLAN: self.plan,
             Option.KEPT_MINIMUMS: self.minimums == "kept",
             Option.RELAXED_MINIMUMS: self.minimums == "relaxed",

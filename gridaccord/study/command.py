@@ -12,6 +12,7 @@ from typing import Annotated
 
 import typer
 
+from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H, read_scenario
@@ -116,6 +117,21 @@ DayAheadOption = Annotated[
 ]
 LookAhead = Annotated[
     int, typer.Option(min=0, max=LOOK_AHEAD_MAX_H, help="The hours after each day that its plan takes into account.")
+]
+
+
+def _checked_gap(gap: float | None) -> float | None:
+    if gap is not None and not 0 <= gap <= GAP_MAX:
+        raise typer.BadParameter(f"give a share from 0 to {GAP_MAX}, such as 0.01 for 1 %")
+    return gap
+
+
+PlanGap = Annotated[
+    float | None,
+    typer.Option(callback=_checked_gap, help="Search until a plan is within this share of its bound, such as 0.01."),
+]
+PlanNodes = Annotated[
+    int, typer.Option(min=0, max=NODES_MAX, help="The most nodes that a region searches in its turn for a plan.")
 ]
 TwoStages = Annotated[
     bool,
@@ -226,6 +242,8 @@ def clear(
     co2_price: Co2Price = 0.0,
     voltage: Voltage = False,
     ac: AcOption = False,
+    plan_gap: PlanGap = None,
+    plan_nodes: PlanNodes = DEFAULT_NODES,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -246,6 +264,8 @@ def clear(
         day_ahead=day_ahead,
         real_time_minutes=real_time_minutes,
         look_ahead_h=look_ahead,
+        plan_gap=plan_gap,
+        plan_nodes=plan_nodes,
         co2_price=co2_price,
     )
     _progress(f"reading {case}", quiet)
@@ -312,6 +332,8 @@ def couple(
     co2_price: Co2Price = 0.0,
     voltage: Voltage = False,
     ac: AcOption = False,
+    plan_gap: PlanGap = None,
+    plan_nodes: PlanNodes = DEFAULT_NODES,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -333,6 +355,8 @@ def couple(
         day_ahead=day_ahead,
         real_time_minutes=real_time_minutes,
         look_ahead_h=look_ahead,
+        plan_gap=plan_gap,
+        plan_nodes=plan_nodes,
         co2_price=co2_price,
     )
     scenarios = scenario_folders(case)
@@ -459,6 +483,8 @@ def _plans(plan: bool | None, settings: Settings) -> bool:
         Option.RELAXED_MINIMUMS: ("--relax-minimum", settings.relax_minimum),
         Option.KEPT_MINIMUMS: ("--keep-minimum", settings.relax_minimum is False),
         Option.LOOK_AHEAD: ("--look-ahead", settings.look_ahead_h != LOOK_AHEAD_H),
+        Option.PLAN_GAP: ("--plan-gap", settings.plan_gap is not None),
+        Option.PLAN_NODES: ("--plan-nodes", settings.plan_nodes != DEFAULT_NODES),
         Option.REAL_TIME_MINUTES: ("--real-time-minutes", bool(settings.real_time_minutes)),
     }
     used = {option: is_given for option, (_, is_given) in flags.items()}

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from math import isnan
 from pathlib import Path
 
-from coordinator.commitment.model import CommitmentError
+from coordinator.commitment.model import DEFAULT_NODES, CommitmentError
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
 from coordinator.market.direct.refinement import focused, refined, true_optimum
@@ -57,14 +57,17 @@ class Settings:
     look_ahead_h: int = LOOK_AHEAD_H
     co2_price: float = 0.0
     voltage: bool = False
+    plan_gap: float | None = None
+    plan_nodes: int = DEFAULT_NODES
 
     def scenario(self, name: str) -> Scenario:
         """Return the scenario of a case with these settings. The commands have checked their values."""
         market = {"window_per_mwh": self.window_per_mwh, "round_limit": self.round_limit, "asset": self.asset}
         same = ("regions", "convention", "segments", "seed", "security", "losses", "voltage", "commitment", "day_ahead")
+        of_plans = ("look_ahead_h", "plan_gap", "plan_nodes")
         keys = {
             key: getattr(self, key)
-            for key in (*same, "real_time_minutes", "look_ahead_h", "idle_stores", "saved", "co2_price")
+            for key in (*same, *of_plans, "real_time_minutes", "idle_stores", "saved", "co2_price")
         } | {
             "minimums": {None: None, True: "relaxed", False: "kept"}[None if self.commitment else self.relax_minimum],
             "groups": self.group_size,

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from coordinator.commitment.disclosure import FACTOR_ONE
-from coordinator.commitment.model import MILLION, Assets, Plan, Store, Unit
+from coordinator.commitment.model import MILLION, Assets, Plan, Store, Unit, is_large
 from coordinator.commitment.pricing.blocks import ONE, TOLERANCE_W, Block, Sum, blocks, has_last_resort
 from coordinator.commitment.pricing.certificate import missed_price, part_of
 from coordinator.commitment.pricing.result import Book, Cleared, Position, Priced, Terms
@@ -18,6 +18,7 @@ from coordinator.commitment.program import Terms as Expression
 from coordinator.commitment.reserves import shortage_price, total_requirements
 from coordinator.commitment.rounding import store_plan, unit_plan
 from coordinator.market.offers import MarketRules
+from topology.arrays import FloatArray
 
 _NOTHING_MW = 1e-7
 _TIE_PER_MWH = 1e-5
@@ -68,18 +69,23 @@ def solve(
     The prices are those at which each shared row may be off by `easing_w`. Of several optimal prices, this chooses
     the one nearest to the water values, and then to zero. Raises InfeasibleError, SolverError.
     """
-    market = _Market(regions, empty, rules, easing_w)
+    market = Market(regions, empty, rules)
+    market.optimum()
+    market.find_prices(easing_w)
     positions = [market.positions(region, placed) for region, placed in zip(regions, market.placed, strict=True)]
     terms = replace(empty, intervals=tuple(map(market.cleared, empty.intervals, market.shared)))
     parts = (part_of(Priced(region.book, terms, own, ())) for region, own in zip(regions, positions, strict=True))
     return replace(terms, parts=tuple(parts)), positions
 
 
-class _Market:
-    """The solved program, in MW and in whole units of money for each MWh."""
+class Market:
+    """The program, in MW and in whole units of money for each MWh."""
 
-    def __init__(self, regions: Sequence[Region], terms: Terms, rules: MarketRules, easing_w: int) -> None:
-        self._program, self._regions, self._terms, self._rules = Program(), regions, terms, rules
+    def __init__(self, regions: Sequence[Region], terms: Terms, rules: MarketRules) -> None:
+        self.program = Program(is_large(region.assets for region in regions))
+        self._regions = regions
+        self._terms = terms
+        self._rules = rules
         self._required = total_requirements(one.book.reserves for one in regions)
         self._easing: list[int] = []
         self._releases: list[int] = []
@@ -92,25 +98,31 @@ class _Market:
         ]
         self.shared = [*map(self._add_interval, range(len(terms.intervals)))]
         self._limited: dict[int, set[int]] = {}
-        self._values = self._program.relaxed().values
+
+    def optimum(self) -> FloatArray:
+        """Solve the program so that no store wastes energy, and return the value of each column."""
+        self._values = self.program.relaxed().values
         for _ in range(_PASSES_MAX):
             if not self._stop_waste():
                 break
-            self._values = self._program.relaxed().values
+            self._values = self.program.relaxed().values
+        return self._values
+
+    def find_prices(self, easing_w: int) -> None:
         most_mw = np.full(len(self._easing), easing_w / MILLION)
-        self._program.bound(np.array(self._easing), -most_mw, most_mw)
+        self.program.bound(np.array(self._easing), -most_mw, most_mw)
         # A store's choice must outweigh the easing of all intervals, also after its losses.
         most_mw = np.minimum([*self._top_ups.values()], 4 * len(self.shared) * easing_w / MILLION)
-        self._program.bound(np.array([*self._top_ups]), -most_mw, most_mw)
+        self.program.bound(np.array([*self._top_ups]), -most_mw, most_mw)
         free_mw = np.full(len(self._releases), np.inf)
-        self._program.bound(np.array(self._releases), -free_mw, free_mw)
-        self._program.relaxed()
-        self._duals = np.rint(self._program.duals() * MILLION).astype(np.int64).tolist()
+        self.program.bound(np.array(self._releases), -free_mw, free_mw)
+        self.program.relaxed()
+        self._duals = np.rint(self.program.duals() * MILLION).astype(np.int64).tolist()
 
     def _add_block(self, block: Block, water_values: Mapping[str, int]) -> _Placed:
         # Each column counts from its lower bound, which is 0 for powers. A huge energy then costs no precision.
         columns = [
-            self._program.column(0, (high - low) / MILLION, cost / MILLION) for low, high, cost, _ in block.variables
+            self.program.column(0, (high - low) / MILLION, cost / MILLION) for low, high, cost, _ in block.variables
         ]
         placed = _Placed(block, columns, [])
         for row, (terms, low, high) in enumerate(block.constraints):
@@ -119,17 +131,18 @@ class _Market:
             high_mw = np.inf if high is None else (high * ONE - base) / (ONE * MILLION)
             expression = placed.expression(terms)
             if row == block.last_energy_row and (value := water_values.get(block.position.name)):
-                top_up = self._program.column(0, 0, value / MILLION)
+                top_up = self.program.column(0, 0, value / MILLION)
                 self._top_ups[top_up] = _TOP_UP_SHARE * sum(map(abs, block.position.power_w)) / MILLION
                 expression.append((top_up, -1))
-            placed.rows.append(self._program.row(expression, low_mw, high_mw))
+            is_lazy = low is None and not any(side.most_w for side in block.sides)
+            placed.rows.append(self.program.row(expression, low_mw, high_mw, is_lazy=is_lazy))
         if block.last_energy_row is not None:
             self._prefer_plan(placed)
         return placed
 
     def _prefer_plan(self, placed: _Placed) -> None:
         """Break a store's ties towards its plan. Other powers may overload a line that no rehearsal has found."""
-        program = self._program
+        program = self.program
         for choice, planned_w in zip(placed.block.choices, placed.block.position.power_w, strict=True):
             self._releases.append(program.column(0, 0))
             away = [(program.column(0, np.inf, _TIE_PER_MWH), sign) for sign in (1.0, -1.0)]
@@ -137,7 +150,7 @@ class _Market:
             program.row([*placed.expression(choice.power), *away, (self._releases[-1], 1)], planned_mw, planned_mw)
 
     def _add_interval(self, number: int) -> _Shared:
-        program, place = self._program, self._terms.intervals[number].network
+        program, place = self.program, self._terms.intervals[number].network
         network = self._terms.networks[place]
         links = [program.column(one.min_w / MILLION, one.max_w / MILLION) for one in network.links]
         rows: list[Expression] = [[] for _ in network.rows]
@@ -159,7 +172,7 @@ class _Market:
             cost = missed_price(row >= network.balances, self._rules) / MILLION + self._may_shed * _SHED_FIRST_PER_MWH
             missed = [(program.column(0, np.inf, cost), sign) for sign in (1.0, -1.0)]
             sides = (bounds.min_w - fixed_w) / MILLION, (bounds.max_w - fixed_w) / MILLION
-            found.rows.append(self._add_eased([*terms, *missed], *sides))
+            found.rows.append(self._add_eased([*terms, *missed], *sides, is_lazy=bounds.min_w < bounds.max_w))
         for required in self._required:
             short = program.column(0, np.inf, shortage_price(self._rules) / MILLION)
             found.reserves.append(
@@ -167,13 +180,13 @@ class _Market:
             )
         return found
 
-    def _add_eased(self, terms: Expression, low: float, high: float) -> int:
-        self._easing.append(self._program.column(0, 0))
-        return self._program.row([*terms, (self._easing[-1], 1)], low, high)
+    def _add_eased(self, terms: Expression, low: float, high: float, *, is_lazy: bool = False) -> int:
+        self._easing.append(self.program.column(0, 0))
+        return self.program.row([*terms, (self._easing[-1], 1)], low, high, is_lazy=is_lazy)
 
     def _add_sites(self, sites: Sequence[str], placed: Sequence[_Placed], number: int) -> list[int]:
         """Return a column for the power of each site. The bids of a disclosure begin at 0."""
-        feeds = {site: self._program.column(-np.inf, np.inf) for site in sites}
+        feeds = {site: self.program.column(-np.inf, np.inf) for site in sites}
         terms: dict[str, Expression] = {site: [(feed, 1)] for site, feed in feeds.items()}
         fixed_w = dict.fromkeys(sites, 0)
         for one in placed:
@@ -181,7 +194,7 @@ class _Market:
             terms[site] += [(column, -factor) for column, factor in one.expression(choice.power)]
             fixed_w[site] += choice.fixed_w
         for site in sites:
-            self._program.row(terms[site], fixed_w[site] / MILLION, fixed_w[site] / MILLION)
+            self.program.row(terms[site], fixed_w[site] / MILLION, fixed_w[site] / MILLION)
         return list(feeds.values())
 
     def _stop_waste(self) -> bool:
@@ -193,7 +206,7 @@ class _Market:
                     most_mw |= limits
                     self._limited.setdefault(id(one), set()).add(number)
         if most_mw:
-            self._program.bound(np.array([*most_mw]), np.zeros(len(most_mw)), np.array([*most_mw.values()]))
+            self.program.bound(np.array([*most_mw]), np.zeros(len(most_mw)), np.array([*most_mw.values()]))
         return bool(most_mw)
 
     def _waste(self, store: Store, placed: _Placed, duration_s: int) -> Iterator[tuple[int, dict[int, float]]]:

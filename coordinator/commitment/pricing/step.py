@@ -36,10 +36,10 @@ from coordinator.commitment.pricing.result import (
     Terms,
     with_positions,
 )
-from coordinator.commitment.pricing.solving import Region, solve
+from coordinator.commitment.pricing.solving import Market, Region, solve
 from coordinator.commitment.reserves import Reserves, total_requirements
 from coordinator.commitment.storage import energies_wh
-from coordinator.commitment.turn import MessageError
+from coordinator.commitment.turn import OWN_CHECKS, Checks, MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Record
 from coordinator.market.offers import MarketRules
@@ -116,24 +116,21 @@ def price_day(
     plans: Sequence[Plan],
     grid: Grid,
     rules: MarketRules,
+    checks: Checks = OWN_CHECKS,
 ) -> Generator[bytes, Mapping[str, bytes], Priced]:
     """Take a region through the round. `plans` are those of the last turn. Raises MessageError, SolverError."""
     heard = yield solution(disclosures, plans, rules) if day.region == leader else b""
     try:
-        found = checked(heard[leader], disclosures, plans, rules)
+        found = checks.run(checked, heard[leader], disclosures, plans, rules)
     except (CommitmentError, DecodeError) as error:
         raise MessageError(leader, str(error)) from None
     place = found.terms.regions.index(day.region)
     return _own_result(day, disclosures[place], found.terms, found.positions[place], *grid)
 
 
-def positions_of(
-    days: Sequence[RegionDay], disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules
-) -> list[dict[str, tuple[int, ...]]]:
-    """Return the power that each region's resources would sell, without a certificate. Raises as `solution`."""
-    _, found = solve([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules, 0)
-    own = (_own_positions(day, bids_of(day), positions) for day, positions in zip(days, found, strict=True))
-    return [{name: one.power_w for name, one in named.items()} for named in own]
+def market_of(disclosures: Sequence[Disclosure], plans: Sequence[Plan], rules: MarketRules) -> Market:
+    """Return the unsolved program. Each region has a block for each disclosed unit, store and site, in this order."""
+    return Market([*map(_region, disclosures, plans)], _empty_terms(disclosures), rules)
 
 
 def _empty_terms(disclosures: Sequence[Disclosure]) -> Terms:

@@ -13,8 +13,10 @@ from coordinator.commitment.model import (
     INTERVALS_MAX,
     MILLION,
     NO_LIMIT_W,
+    USUAL_EFFORT,
     Assets,
     CommitmentError,
+    Effort,
     Output,
     State,
     Store,
@@ -100,6 +102,7 @@ def region_days(
     *,
     day_ahead: bool = False,
     stores: Sequence[tuple[Store, str]] | None = None,
+    effort: Effort = USUAL_EFFORT,
 ) -> dict[str, RegionDay]:
     """Return each region's inputs for the intervals of one day. Units begin in the state that the case gives.
 
@@ -144,6 +147,7 @@ def region_days(
             own[region],
             list(reserve_w[region]),
             reserves=bought.get(region),
+            effort=effort,
             curved={} if segments else {name: own for name, own in curved[region].items() if _is_curved(own, rules)},
         )
         for region in regions

@@ -11,11 +11,21 @@ from typing import NamedTuple
 from coordinator.commitment.bands import continued, state_after
 from coordinator.commitment.costs import day_cost_micro, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay, Turn
-from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
+from coordinator.commitment.model import (
+    DEFAULT_NODES,
+    LARGE_FROM,
+    LARGE_GAP,
+    MILLION,
+    Output,
+    Unit,
+    UnitPlan,
+    gap_between,
+)
 from coordinator.commitment.pricing.refinement import with_focus
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.rehearsal import planned_outputs
 from coordinator.commitment.stage import MOST_REHEARSALS, Say, Stage, plan_day, quiet
+from coordinator.commitment.turn import headed
 from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, SidePayment
 from coordinator.day_ahead.uplift import day_lines
 from coordinator.interval.statements.topics import Interval
@@ -29,6 +39,8 @@ from topology.regions import RegionCut
 from topology.validation import counted
 from topology.varying import Values, of_network
 
+_UNSEEN_GAP = 5e-5
+"""A gap that is shown as 0.00%. The margins for rounding may cause it."""
 Results = Mapping[int, Mapping[str, tuple[int, float]]]
 """The market's dispatch of each resource in W, and its price per MWh, by the start of the interval."""
 
@@ -68,8 +80,23 @@ class PlanCost(NamedTuple):
         return PlanCost(time, hours, (turn.cost_micro + lowest_micro) / MILLION, (bound_micro + lowest_micro) / MILLION)
 
     def __str__(self) -> str:
-        gap = (self.cost - self.bound) / (max(abs(self.cost), abs(self.bound)) or 1)
+        gap = gap_between(self.cost, self.bound)
         return f"{self.hours:g} hours cost {self.cost:,.2f}; no plan costs less than {self.bound:,.2f} (gap {gap:.2%})"
+
+
+def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) -> str:
+    """Return a warning if a plan misses its gap. Unless one is asked for, only large days and cut searches have one."""
+    wanted = day.effort.gap
+    is_large = sum(len(plan.units) for plan in turn.plans) * day.assets.count > LARGE_FROM
+    if wanted is None and (is_large or day.effort.nodes < DEFAULT_NODES):
+        wanted = LARGE_GAP
+    if wanted is None or (figures := PlanCost.of("", day, turn, others)) is None:
+        return ""
+    gap = gap_between(figures.cost, figures.bound)
+    if gap <= wanted + _UNSEEN_GAP:
+        return ""
+    remedy = "give `plan_gap` and enough `plan_nodes`" if day.effort.gap is None else "raise `plan_nodes` or `plan_gap`"
+    return f"the plan has a gap of {gap:.2%}, and misses that of {100 * wanted:g}%; {remedy}"
 
 
 @dataclass(frozen=True)
@@ -107,6 +134,12 @@ class PlannedDay:
         """The expected cost and its bound. The plans of earlier releases have none."""
         day, *others = self.inputs.values()
         return PlanCost.of(self.intervals[0].time, day, self.stage.planned[day.region].turn, others)
+
+    @property
+    def missed_gap(self) -> str:
+        """The `gap_warning`, if any."""
+        day, *others = self.inputs.values()
+        return gap_warning(day, self.stage.planned[day.region].turn, others)
 
     @cached_property
     def scale(self) -> float:
@@ -176,6 +209,8 @@ def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[str]:
         yield line(short, f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW")
     if unsettled := [day for day in planned if not next(iter(day.stage.planned.values())).is_settled]:
         yield line(unsettled, f"limits or losses still changed after {MOST_REHEARSALS} rehearsals")
+    if wide := [day for day in planned if day.missed_gap]:
+        yield line(wide, wide[0].missed_gap)
     if cut := [day for day in planned if day.cut_off]:
         yield line(cut, counted("units whose series break a ramp or minimum time at once", cut[0].cut_off))
 
@@ -255,7 +290,7 @@ def planned_days(
             cut_off = [
                 one.name for day in inputs.values() for one in day.assets.units if one.before != states[one.name]
             ]
-        day_say = _after(f"day {count} of {len(all_days)}: ", say)
+        day_say = headed(f"day {count} of {len(all_days)}: ", say)
         last = replace(planned_day(intervals[numbers.start :], inputs, cut_with, rules, day_say), cut_off=(*cut_off,))
         yield last
 
@@ -280,7 +315,3 @@ def planned_day(
     planned = PlannedDay(intervals[: day.assets.count], offered, stage)
     say(str(planned.cost))
     return planned
-
-
-def _after(heading: str, say: Say) -> Say:
-    return lambda line: say(heading + line)

@@ -34,6 +34,8 @@ AT = {"name": "new", "bus": "c"}
 HOMES = [{"name": "elm", "count": 1, "buses": ["c"], "flexible_share": 0.5}]
 EVENT = {"caller": "alpha", "households": "elm", "interval": 1, "premium_per_mwh": 900, "wanted_kw": 1}
 TWO_DAYS = {"start": hour(0), "minutes": 1440, "factors": [1, 1.6]}
+LUMPY = {"case": "lumpy", "commitment": True, "devices.flexible_share": 0}
+"""The relaxation runs gas below its minimum, and only a search finds that oil is cheaper."""
 CHANGES = {
     "case": ("undated", {}),
     "allow_unread": (True, {}),
@@ -52,6 +54,8 @@ CHANGES = {
     "connection_limits": (True, {"case": "feeder", "voltage": True}),
     "commitment": (True, {}),
     "look_ahead_h": (0, {"case": "slow", "commitment": True, "load_profile": TWO_DAYS}),
+    "plan_gap": (0.2, LUMPY),
+    "plan_nodes": (0, LUMPY),
     "day_ahead": (True, {}),
     "forecast_errors": ({"demand": 0.1}, {"day_ahead": True}),
     "real_time_minutes": (30, {"day_ahead": True}),
@@ -87,6 +91,7 @@ REFUSED_BY_RUNS = {"plan", "pricing", "min_margin", "market.window_per_mwh"}
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
     **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes", "co2_price", "voltage")},
+    **{key: key for key in ("plan_gap", "plan_nodes")},
     **{
         "commitment": "commitment",
         "idle_stores": "idle_stores",
@@ -115,11 +120,13 @@ def cases(tmp_path_factory):
     usual = Case(Grid("three", 100, buses, (*lines,), units), (wind, CostRow("gas", (0, 50))), (*series,))
     stored = replace(usual, stores=(StoreRow("lake", "c", 9, 5, 5, initial_mwh=4),))
     slow, folder = replace(units[1], ramp_mw_per_h=0.5), tmp_path_factory.mktemp("cases")
+    with_oil = replace(usual.grid, resources=(*units, Resource("oil", "c", 0, 100)))
     for name, case in {
         "usual": usual,
         "undated": replace(usual, series=()),
         "dear": replace(usual, costs=(wind, CostRow("gas", (0, 9500)))),
         "curved": replace(usual, costs=(CostRow("wind", (0, 5, 0.1)), usual.costs[1])),
+        "lumpy": replace(usual, grid=with_oil, costs=(*usual.costs, CostRow("oil", (0, 52)))),
         "stored": stored,
         "feeder": feeder_case(sunny_lane()),
         "slow": replace(usual, series=(), grid=replace(usual.grid, resources=(units[0], slow))),
@@ -258,7 +265,14 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
     options = inspect.signature(getattr(command, name)).parameters.keys() - OF_OUTPUT
     assert options <= KEY_OF_OPTION.keys()
     assert set(KEY_OF_OPTION.values()) <= {*MARKET_KEYS, "market.asset"}
-    texts = {"convention": "matpower", "security": "n-1", "time": hour(1), "asset": "USD", "hours": "1"}
+    texts = {
+        "plan_gap": "0.1",
+        "convention": "matpower",
+        "security": "n-1",
+        "time": hour(1),
+        "asset": "USD",
+        "hours": "1",
+    }
     flags = {"losses": "--losses", "commitment": "--commitment", "relax_minimum": "--keep-minimum"}
     flags |= {
         "idle_stores": "--bidding-stores",
@@ -284,7 +298,7 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
     for option in (None, *sorted(options - {"case"})):
         words = [flags[option]] if option in flags else [f"--{option}".replace("_", "-"), texts.get(option, "2")]
         words = [words[0], "30", "--day-ahead"] if option == "real_time_minutes" else words
-        words += ["--commitment"] * (option == "look_ahead")
+        words += ["--commitment"] * (option in ("look_ahead", "plan_gap", "plan_nodes"))
         with suppress(_ReachedError):
             gridaccord(name, cases[0] / "usual", *words if option else ())
         assert option is None or seen[-1][KEY_OF_OPTION[option]] != seen[0][KEY_OF_OPTION[option]], option

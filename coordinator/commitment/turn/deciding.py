@@ -1,0 +1,175 @@
+"""A region's turn: it decides when its own units run. The step is pure, and its messages are bytes.
+
+The region takes the decisions of earlier turns as given. It searches for the best choice of its own units and those of
+the later regions, and proposes that to them. Once all regions have decided, a turn also holds the plan of each.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from coordinator.commitment.day_program import DayProgram, is_in_doubt
+from coordinator.commitment.disclosure import Decision, Disclosure, Running, Turn
+from coordinator.commitment.horizon import binding_part
+from coordinator.commitment.model import (
+    MILLION,
+    USUAL_EFFORT,
+    Effort,
+    Plan,
+    Unit,
+    UnitPlan,
+    gap_between,
+)
+from coordinator.commitment.program import Solved, Terms
+from coordinator.commitment.rounding import store_plan, unit_plan, with_required_reserve
+from coordinator.commitment.turn.reading import read_disclosures
+from coordinator.commitment.turn.search import Search
+from coordinator.commitment.unit_rows import UnitColumns
+from coordinator.market.errors import InfeasibleError
+from coordinator.market.offers import MarketRules
+
+_NOTHING_MW = 1e-6
+Say = Callable[[str], None]
+"""Receives a line about each step that begins."""
+
+
+def quiet(line: str) -> None:
+    """Show no progress."""
+
+
+def headed(heading: str, say: Say) -> Say:
+    return lambda line: say(heading + line)
+
+
+def take_turn(
+    region: str, messages: Mapping[str, bytes], previous: bytes | None, rules: MarketRules, later: Collection[str] = ()
+) -> bytes:
+    """Return a region's turn, given the disclosure of each region and the turn before, if any.
+
+    It has proposals for the regions `later`. The units of any other region that has not decided may be partly on.
+    Raises MessageError, InfeasibleError, SolverError.
+    """
+    before = None if previous is None else Turn.decode(previous)
+    return next_turn([region], read_disclosures(messages, region, rules), before, rules, later).encode()
+
+
+def next_turn(
+    deciding: Sequence[str],
+    disclosures: Sequence[Disclosure],
+    before: Turn | None,
+    rules: MarketRules,
+    later: Collection[str],
+    effort: Effort = USUAL_EFFORT,
+    say: Say = quiet,
+) -> Turn:
+    """Return the turn of the regions `deciding`, as `take_turn` does for one."""
+    before = before or Turn((), (), 0, 0)
+    decided = _by_region(before.decisions)
+    free = {*deciding, *later}
+    fixed = {name: on for name, on in decided.items() if name not in free}
+    search = Search(disclosures, fixed, free, rules, effort, say)
+    solved = search.best(deciding[0], decided | _by_region(before.proposals))
+    proposed = search.commitment(solved)
+    decided |= {region: proposed.pop(region) for region in deciding}
+    if len(decided) == len(disclosures):
+        turn = _dispatched(disclosures, decided, rules)
+    else:
+        missing_w = round(search.day.missing_mw(solved) * MILLION)
+        turn = Turn(_decisions(decided), (), round(solved.cost * MILLION), missing_w)
+    bound_micro = before.bound_micro if fixed else round(search.bound * MILLION)
+    return replace(turn, bound_micro=bound_micro, proposals=_decisions(proposed))
+
+
+def dispatch_again(
+    region: str,
+    messages: Mapping[str, bytes],
+    previous: bytes,
+    rules: MarketRules,
+    *,
+    has_new_steps: bool = False,
+    effort: Effort = USUAL_EFFORT,
+) -> bytes:
+    """Return a turn with the same decisions of all regions, and plans that fit newer disclosures.
+
+    New limits leave a bound true, but other losses, steps or tangents of feeders need a new one.
+    """
+    disclosures = read_disclosures(messages, region, rules)
+    before = Turn.decode(previous)
+    decided = _by_region(before.decisions)
+    turn = replace(_dispatched(disclosures, decided, rules), bound_micro=before.bound_micro)
+    if before.bound_micro is not None and (has_new_steps or is_in_doubt(disclosures)):
+        search = Search(disclosures, {}, decided, rules, effort, quiet)
+        if misses_gap(replace(turn, bound_micro=round(search.bound * MILLION)), effort):
+            search.best(region, decided)
+        turn = replace(turn, bound_micro=round(search.bound * MILLION))
+    return turn.encode()
+
+
+def misses_gap(turn: Turn, effort: Effort) -> bool:
+    """Return whether a gap is asked for, and the turn is further from its bound."""
+    if effort.gap is None or turn.bound_micro is None:
+        return False
+    return gap_between(turn.cost_micro, turn.bound_micro) > effort.gap
+
+
+def _by_region(decisions: Sequence[Decision]) -> dict[str, tuple[Running, ...]]:
+    return {one.region: one.on for one in decisions}
+
+
+def _decisions(by_region: Mapping[str, Sequence[Running]]) -> tuple[Decision, ...]:
+    return tuple(Decision(region, tuple(on)) for region, on in sorted(by_region.items()))
+
+
+def _dispatch(
+    disclosures: Sequence[Disclosure], decided: Mapping[str, Sequence[Running]], rules: MarketRules
+) -> tuple[DayProgram, Solved]:
+    """Return the dispatch of all decisions. It keeps the margins for rounding, unless they make it miss something."""
+    with suppress(InfeasibleError):
+        day = DayProgram(disclosures, decided, rules)
+        if day.missing_mw(solved := day.relaxed()) < _NOTHING_MW:
+            return day, solved
+    day = DayProgram(disclosures, decided, rules, is_exact=True)
+    return day, day.relaxed()
+
+
+def _dispatched(
+    disclosures: Sequence[Disclosure], decided: Mapping[str, Sequence[Running]], rules: MarketRules
+) -> Turn:
+    (day, solved), count = _dispatch(disclosures, decided, rules), disclosures[0].assets.count
+
+    def power_mw(power: Sequence[Terms]) -> list[float]:
+        return [sum(solved.values[column] * factor for column, factor in terms) for terms in power]
+
+    def of_unit(unit: Unit, on: Running, columns: UnitColumns) -> UnitPlan:
+        next_reserve_w = round(solved.values[columns.reserve[count : count + 1]].sum() * MILLION)
+        return binding_part(unit, unit_plan(unit, on, power_mw(columns.power)), count, next_reserve_w)
+
+    plans = []
+    for one, unit_columns, store_columns in zip(day.disclosures, day.units, day.stores, strict=True):
+        stores = zip(one.assets.stores, store_columns, strict=True)
+        excess_w = [0.0] * count
+        plans.append(
+            Plan(
+                tuple(map(of_unit, one.assets.units, decided[one.region], unit_columns)),
+                tuple(
+                    store_plan(store, power_mw(at.power[:count]), one.assets.duration_s, excess_w)
+                    for store, at in stores
+                ),
+            )
+        )
+    required_w = required_reserve_w(disclosures)
+    lacking_w = (least_w - sum(plan.reserve_w(number) for plan in plans) for number, least_w in enumerate(required_w))
+    return Turn(
+        _decisions(decided),
+        with_required_reserve(plans, required_w),
+        round(solved.cost * MILLION),
+        max(round(day.missing_mw(solved) * MILLION), *lacking_w),
+    )
+
+
+def required_reserve_w(disclosures: Sequence[Disclosure]) -> tuple[int, ...]:
+    """Return the reserve that all regions together require in each interval."""
+    by_interval = zip(*(one.periods for one in disclosures), strict=True)
+    return tuple(sum(period.reserve_w for period in periods) for periods in by_interval)
