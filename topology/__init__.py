@@ -19,6 +19,7 @@ csv_folder/   cases as folders of CSV files
 matpower/     cases as MATPOWER files
 pypsa/        cases as PyPSA networks
 imports/      cases from PSS/E, CGMES, pandapower and RTS-GMLC
+screening/    finds the outages that overload lines
 ac/           the AC power flow of a dispatch
 regions       cuts a grid into regions, whose networks are private and whose tie-lines are public
 case_files    the files of a case, and the user's choice of regions

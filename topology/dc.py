@@ -781,6 +781,18 @@ class PowerTransferFactors:
         solution[self._free] = self._solve(right_hand_side[self._free])
         return solution
 
+    def response(self, branches: IntArray) -> FloatArray:
+        """Return the flow on every branch if each of these branches' susceptance is sent between its ends, as a power.
+
+        The shape is (all branches, `branches`).
+        """
+        return np.asarray(self._flow_per_angle @ self._solve(self._flow_per_angle[branches].toarray().T))
+
+    @cached_property
+    def _flow_per_angle(self) -> sp.csr_matrix:
+        weights = sp.diags(self._network.susceptance_w_per_rad.astype(np.float64))
+        return sp.csr_matrix(weights @ self._network.incidence)[:, self._free]
+
     def row(self, branch: int) -> FloatArray:
         """Return the PTDF row of a branch. Entry i is the branch's flow if bus i sends 1 W to its reference bus."""
         return np.asarray(self.rows(np.array([branch], dtype=np.int64))[0])

@@ -110,7 +110,11 @@ class KronReduction(LaplacianReduction):
 
         The boundary angles stay fixed. The shape is (all branches, `branches`).
         """
-        return np.asarray(self._all_ends @ self.private_rows(branches).T)
+        return np.asarray(self._interior_ends @ self._solve(self._interior_ends[branches].toarray().T))
+
+    @cached_property
+    def _interior_ends(self) -> sp.csr_matrix:
+        return sp.csr_matrix(self._all_ends[:, self._interior])
 
     @cached_property
     def _all_ends(self) -> sp.csc_matrix:

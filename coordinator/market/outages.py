@@ -11,14 +11,15 @@ has no factors, and is left out.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import astuple, dataclass, field, replace
 from functools import partial
 from itertools import compress
+from threading import Lock
 from typing import NamedTuple
 
 import numpy as np
-import scipy.sparse as sp
+from cachetools import LRUCache, cached
 
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, multiply, to_fixed
@@ -26,15 +27,17 @@ from coordinator.market.limits import Bounds, Limits, Terms, refuse_first
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, JointOutage, PowerTransferFactors, Security, splitting_branches, splitting_sets
+from topology.screening.sieve import NO_EFFECT, Lines, OutageSieve, blocks
+from topology.screening.wanted import Wanted
 
 FACTOR_TOLERANCE = 2.0**-24
 """How far a stated factor may be from a computed one. On 1 GW, this is 60 W."""
-_NO_EFFECT = 2.0**-30
 _NEAR_LIMIT = 0.05
 _WORST_OUTAGES = 3
 """How many outages of a line become limits at once. More save rounds; fewer keep more lines private."""
-_BLOCK_ENTRIES, _KEPT_ENTRIES = 1 << 21, 1 << 25
-"""Factors are computed in blocks, and only small grids keep theirs: at most 256 MB."""
+_FEW_LINES = 500
+_KEPT_ENTRIES = 1 << 25
+"""The factors of joint outages are kept up to 256 MB."""
 
 
 @dataclass(frozen=True)
@@ -84,13 +87,8 @@ class OutageLimits(Limits):
     def search(
         cls, network: DcNetwork, rules: MarketRules
     ) -> Callable[[OutageLimits, FloatArray], OutageLimits | None]:
-        factors = OutageFactors.of(network)
-
-        def more(known: OutageLimits, flow_w: FloatArray) -> OutageLimits | None:
-            found = factors.screened(flow_w, known, min(rules.overload_w(2), rules.tolerance_w // 2), _NEAR_LIMIT)
-            return known + found.limits if found.overloaded.any() else None
-
-        return more
+        tolerance_w = min(rules.overload_w(2), rules.tolerance_w // 2)
+        return partial(OutageFactors.of(network).extended, tolerance_w=tolerance_w)
 
     @property
     def terms(self) -> Terms:
@@ -202,6 +200,13 @@ def joints_on(outages: Sequence[JointOutage], line_ids: Sequence[str], ends: tup
     return list(compress(found, (not splits for splits in splitting_sets(*ends, [one.lines for one in found]))))
 
 
+def _topology_key(network: DcNetwork) -> Hashable:
+    """Return all that the `OutageFactors` of a network depend on."""
+    assert network.security is not None, "only a secure network has outages"
+    lines = network.from_bus, network.to_bus, network.susceptance_w_per_rad, network.flow_min_w, network.flow_max_w
+    return np.stack([*lines, *astuple(network.security)]).tobytes(), network.branch_ids, network.joint_outages
+
+
 class OutageFactors:
     """The factors between some lines, in floating point.
 
@@ -225,20 +230,32 @@ class OutageFactors:
         self.security, self.joints = security, joints
         self._number = {frozenset(one.lines.tolist()): len(susceptance) + at for at, one in enumerate(joints)}
         self._of_joint: dict[int, tuple[FloatArray, FloatArray]] = {}
-        self._kept: list[tuple[IntArray, FloatArray]] | None = None
+        self._sieve: OutageSieve | None = None
+
+    def continue_from(self, earlier: OutageFactors) -> None:
+        """Reuse what another object has computed. Its lines must be the first of these."""
+        self._sieve = earlier._sieve
+
+    @classmethod
+    def of(cls, network: DcNetwork) -> OutageFactors:
+        """Return the factors of a whole network that has outages. Equal large networks share one object."""
+        if network.branch_count <= _FEW_LINES:
+            return cls._computed(network)
+        return cls._shared(network)
+
+    @classmethod
+    @cached(LRUCache(2), key=lambda _, network: _topology_key(network), lock=Lock())
+    def _shared(cls, network: DcNetwork) -> OutageFactors:
+        return cls._computed(network)
 
     @staticmethod
-    def of(network: DcNetwork) -> OutageFactors:
-        """Return the factors of a whole network that has outages."""
+    def _computed(network: DcNetwork) -> OutageFactors:
         assert network.security is not None, "only a secure network has outages"
         susceptance = network.susceptance_w_per_rad.astype(np.float64)
-        weighted, transfer = sp.csr_matrix(sp.diags(susceptance) @ network.incidence), PowerTransferFactors(network)
         security = network.security.without_outages(splitting_branches(network))
         is_tighter = security.is_tighter_than(network.flow_min_w, network.flow_max_w)
         joints = joints_on(network.joint_outages, network.branch_ids, (network.from_bus, network.to_bus))
-        found = OutageFactors(
-            lambda out: np.asarray(weighted @ transfer.rows(out).T), susceptance, security, is_tighter, joints
-        )
+        found = OutageFactors(PowerTransferFactors(network).response, susceptance, security, is_tighter, joints)
         # Regions may state an outage by any of its choices.
         for one in network.joint_outages:
             same = [frozenset(one.places(network.branch_ids, at).tolist()) for at in range(len(one.choices))]
@@ -278,25 +295,16 @@ class OutageFactors:
         """Return the flows after the outage of these lines, which must not split the grid."""
         return np.nan_to_num(flow_w + self._solved(failing)[1] @ flow_w[failing]) if failing.size else flow_w
 
-    def _columns(self, outages: IntArray) -> FloatArray:
-        response, own = self._response(outages), (outages, np.arange(len(outages)))
-        factors = response / (self._susceptance[outages] - response[own])
-        factors[own] = np.nan
-        return np.asarray(factors)
-
-    def _blocks(self) -> Iterator[tuple[IntArray, FloatArray]]:
-        """Yield some outages at a time with their factors. A factor is NaN unless the outage limits the line."""
-        if self._kept is not None:
-            yield from self._kept
-            return
-        outages, lines, kept = np.flatnonzero(self.security.can_fail), len(self._susceptance), []
-        is_small, size = lines * len(outages) <= _KEPT_ENTRIES, max(1, _BLOCK_ENTRIES // max(1, lines))
-        for block in (outages[first : first + size] for first in range(0, len(outages), size)):
-            factors = self._columns(block)
-            factors[(np.abs(factors) < _NO_EFFECT) & ~self._is_tighter[:, None]] = np.nan
-            kept += [(block, factors)] * is_small
-            yield block, factors
-        self._kept = kept if is_small else None
+    def _single_factors(self, line: IntArray, outage: IntArray) -> FloatArray:
+        """Compute the factor of each pair. Its last bits depend on these pairs alone, and not on earlier searches."""
+        factors = np.zeros(len(line))
+        for block in blocks(np.unique(outage)):
+            response = self._response(block)
+            pairs = np.flatnonzero((block[0] <= outage) & (outage <= block[-1]))
+            column = np.searchsorted(block, outage[pairs])
+            divisor = self._susceptance[outage[pairs]] - response[outage[pairs], column]
+            factors[pairs] = response[line[pairs], column] / divisor
+        return np.where(line == outage, np.nan, factors)
 
     def check(self, limits: OutageLimits, labels: Sequence[str]) -> None:
         """Raise CertificateError if a limit has a wrong factor, or an outage that does not count."""
@@ -318,9 +326,7 @@ class OutageFactors:
     def _factors_of(self, limits: OutageLimits) -> FloatArray:
         """Return the factors of each limit's failing lines, in the order of `outage` and `more`."""
         true, single = np.zeros((len(limits), 1 + limits.more.shape[1])), ~limits.is_joint
-        if single.any():
-            outages, column = np.unique(limits.outage[single], return_inverse=True)
-            true[single, 0] = self._columns(outages)[limits.line[single], column]
+        true[single, 0] = self._single_factors(limits.line[single], limits.outage[single])
         for limit in np.flatnonzero(~single).tolist():
             failing = np.array([*dict.fromkeys(limits.failing(limit))])
             true[limit, : len(failing)] = self._solved(failing)[1][limits.line[limit]]
@@ -331,7 +337,19 @@ class OutageFactors:
 
         If the clearing has to break a known limit of a line, return all of the line's other broken limits.
         """
-        line, outage, factor, after_w = self._loaded(flow_w, tolerance_w, margin)
+        line, outage, is_over = self._lacking(flow_w, known, tolerance_w, margin)
+        return Screened(self._limits_of(line, outage), is_over)
+
+    def extended(self, known: OutageLimits, flow_w: FloatArray, tolerance_w: float) -> OutageLimits | None:
+        """Return the known limits and those that the flows break or come near, or None if they break no new one."""
+        line, outage, is_over = self._lacking(flow_w, known, tolerance_w, _NEAR_LIMIT)
+        return known + self._limits_of(line, outage) if is_over.any() else None
+
+    def _lacking(
+        self, flow_w: FloatArray, known: OutageLimits, tolerance_w: float, margin: float
+    ) -> tuple[IntArray, IntArray, BoolArray]:
+        """Return the line and the outage of each limit of `screened`, and whether it is broken."""
+        line, outage, after_w = self._loaded(flow_w, tolerance_w, margin, known.line)
         low_w, high_w = self.security.flow_min_w[line] - tolerance_w, self.security.flow_max_w[line] + tolerance_w
         excess_w, count = np.maximum(after_w - high_w, low_w - after_w), len(flow_w) + len(self.joints) + 1
         is_known, is_over = np.isin(line * count + outage, known.line * count + self.numbers(known)), excess_w > 0
@@ -342,10 +360,13 @@ class OutageFactors:
         is_hopeless = np.isin(line, line[is_known & is_over])
         is_chosen = ~is_known & ((rank < _WORST_OUTAGES) | (is_over & is_hopeless))
         chosen = order[is_chosen[order]]
-        rows = map(
-            self._row, line[chosen].tolist(), outage[chosen].tolist(), to_fixed(factor[chosen], FACTOR_BITS).tolist()
-        )
-        return Screened(OutageLimits.of_rows([*rows]), is_over[chosen])
+        return line[chosen], outage[chosen], is_over[chosen]
+
+    def _limits_of(self, line: IntArray, outage: IntArray) -> OutageLimits:
+        single = outage < len(self._susceptance)
+        factor = np.zeros_like(line)
+        factor[single] = to_fixed(self._single_factors(line[single], outage[single]), FACTOR_BITS)
+        return OutageLimits.of_rows([*map(self._row, line.tolist(), outage.tolist(), factor.tolist())])
 
     def _row(self, line: int, outage: int, factor: int) -> tuple[int, list[int], list[int]]:
         if (joint := outage - len(self._susceptance)) < 0:
@@ -355,26 +376,31 @@ class OutageFactors:
 
     def overloaded(self, flow_w: FloatArray, tolerance_w: float) -> tuple[IntArray, IntArray, FloatArray]:
         """Return the line, the outage's number and the flow after it, for every limit that these flows break."""
-        line, outage, _, after_w = self._loaded(flow_w, tolerance_w, 0.0)
-        return line, outage, after_w
+        line, outage, after_w = self._loaded(flow_w, tolerance_w, 0.0, np.arange(len(flow_w)))
+        order = np.lexsort((outage, line, np.maximum(outage, len(flow_w) - 1)))
+        return line[order], outage[order], after_w[order]
 
     def _loaded(
-        self, flow_w: FloatArray, tolerance_w: float, margin: float
-    ) -> tuple[IntArray, IntArray, FloatArray, FloatArray]:
-        """Return line, outage, factor and the flow after it, for all limits within the margin. Joint factors are 0."""
+        self, flow_w: FloatArray, tolerance_w: float, margin: float, watched: IntArray
+    ) -> tuple[IntArray, IntArray, FloatArray]:
+        """Return line, outage and the flow after it, for limits within the margin.
+
+        They include the worst outages of each line, and all that overload a `watched` line.
+        """
         low_w, high_w = self.security.flow_min_w - tolerance_w, self.security.flow_max_w + tolerance_w
-        rise_w, fall_w = (high_w * (1 - margin) - flow_w)[:, None], (low_w * (1 - margin) - flow_w)[:, None]
-        found = [(NO_OUTAGE_LIMITS.line, NO_OUTAGE_LIMITS.outage, np.zeros(0), np.zeros(0))]
-        for block, factors in self._blocks():
-            moved_w = factors * flow_w[block]
-            rows, columns = np.nonzero((moved_w > rise_w) | (moved_w < fall_w))
-            found.append((rows, block[columns], factors[rows, columns], moved_w[rows, columns]))
+        fall_w = low_w * (1 - margin) - flow_w
+        rise_w = high_w * (1 - margin) - flow_w
+        is_watched = np.zeros(len(flow_w), dtype=np.bool_)
+        is_watched[watched] = True
+        wanted = Wanted(fall_w, rise_w, low_w - flow_w, high_w - flow_w, is_watched, _WORST_OUTAGES, tolerance_w + 1)
+        if self._sieve is None or len(self._sieve) < len(flow_w):
+            lines = Lines(self._response, self._susceptance, self.security.can_fail, self._is_tighter)
+            self._sieve = OutageSieve(lines, flow_w, self._sieve)
+        found = [(NO_OUTAGE_LIMITS.line, NO_OUTAGE_LIMITS.outage, np.zeros(0)), *self._sieve.search(flow_w, wanted)]
         for joint, (_, failing) in enumerate(self.joints):
             factors = self.of_joint(joint)[1]
-            moved_w, has_effect = factors @ flow_w[failing], (np.abs(factors) >= _NO_EFFECT).any(axis=1)
-            rows = np.flatnonzero(
-                ((moved_w > rise_w[:, 0]) | (moved_w < fall_w[:, 0])) & (has_effect | self._is_tighter)
-            )
-            found.append((rows, np.full_like(rows, len(flow_w) + joint), np.zeros(len(rows)), moved_w[rows]))
-        line, outage, factor, moved_w = map(np.concatenate, zip(*found, strict=True))
-        return line, outage, factor, flow_w[line] + moved_w
+            moved_w, has_effect = factors @ flow_w[failing], (np.abs(factors) >= NO_EFFECT).any(axis=1)
+            rows = np.flatnonzero(((moved_w > rise_w) | (moved_w < fall_w)) & (has_effect | self._is_tighter))
+            found.append((rows, np.full_like(rows, len(flow_w) + joint), moved_w[rows]))
+        line, outage, moved_w = map(np.concatenate, zip(*found, strict=True))
+        return line, outage, flow_w[line] + moved_w

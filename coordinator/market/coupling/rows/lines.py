@@ -12,8 +12,7 @@ from topology.arrays import IntArray
 from topology.dc import UNLIMITED_W
 from topology.kron import KronReduction
 from topology.regions import RegionGrid
-
-_BLOCK = 512
+from topology.screening.sieve import blocks
 
 
 class CommittedLines:
@@ -37,7 +36,7 @@ class CommittedLines:
         network, found = self._region.network, np.zeros(self._region.network.branch_count)
         if network.security is not None:
             outages = np.flatnonzero(network.security.can_fail)
-            for block in (outages[first : first + _BLOCK] for first in range(0, len(outages), _BLOCK)):
+            for block in blocks(outages):
                 inside = reduction.interior_response(block)[block, np.arange(len(block))]
                 found[block] = network.susceptance_w_per_rad[block] - inside
         return to_fine(np.where(np.abs(found) < 0.5, 0.0, found))

@@ -94,26 +94,39 @@ class Screen:
         place_of = {key: place for place, key in enumerate(keys)}
         gates = np.array([*foreign.values()], dtype=np.int64)
         line_of_gate = np.array([place_of.get((gate.owner, gate.branch), -1) for gate in rows.gates], dtype=np.int64)
-        self._seen = _Seen(keys, gates, line_of_gate, self._factors(rows, gates, np.array([key[0] for key in keys])))
+        factors = self._factors(rows, gates)
+        if self._seen is not None and self._seen.keys == keys[: len(self._seen.keys)]:
+            factors.continue_from(self._seen.factors)
+        self._seen = _Seen(keys, gates, line_of_gate, factors)
         return self._seen
 
-    def _factors(self, rows: ActiveRows, foreign: IntArray, owner: IntArray) -> OutageFactors:
+    def _factors(self, rows: ActiveRows, foreign: IntArray) -> OutageFactors:
         public, network, own = self._public, self._region.network, self._own
         ties, gates = public.interconnection, [rows.gates[place] for place in foreign]
         others = [*public.tie_flowgates, *gates]
-        sent = np.zeros((len(owner), len(ties.boundary_ids)))
-        sent[:own, self._block] = self._own_rows
-        for place, gate in enumerate(others, own):
-            sent[place] = public.angle_row(gate)
-        factor = np.vstack([self._factor, *(gate.row for gate in others)])
-        is_own, is_tie = owner == self._region.index, owner == TIE
+        by_own_boundary = np.vstack([self._factor[:, self._block], *(gate.row[self._block] for gate in others)])
+        of_ties = np.array([gate.row for gate in public.tie_flowgates]).reshape(-1, len(ties.boundary_ids))
+
+        def to_own(outages: IntArray) -> FloatArray:
+            flows = by_own_boundary @ self._own_rows[outages].T
+            flows[:own] += self._reduction.interior_response(outages)
+            return np.asarray(flows)
 
         def response(outages: IntArray) -> FloatArray:
-            flows, inner = factor @ sent[outages].T, np.flatnonzero(outages < own)
-            flows[:own, inner] += self._reduction.interior_response(outages[inner])
-            is_known = is_own[:, None] | is_own[outages] | (is_tie[:, None] & is_tie[outages])
-            is_known[outages, np.arange(len(outages))] = True
-            return np.where(is_known, flows, np.nan)
+            if (is_own := outages < own).all():
+                return to_own(outages)
+            flows = np.full((len(by_own_boundary), len(outages)), np.nan)
+            if is_own.any():
+                flows[:, is_own] = to_own(outages[is_own])
+            outer = np.flatnonzero(~is_own)
+            failing = [others[line - own] for line in outages[outer].tolist()]
+            sent = np.array([public.angle_row(gate) for gate in failing])
+            reached = np.flatnonzero(sent.any(axis=0))
+            flows[:own, outer] = self._factor.take(reached, axis=1) @ sent[:, reached].T
+            is_tie = outages[outer] < own + len(of_ties)
+            flows[own : own + len(of_ties), outer[is_tie]] = of_ties @ sent[is_tie].T
+            flows[outages[outer], outer] = (np.array([gate.row for gate in failing]) * sent).sum(axis=1)
+            return flows
 
         def of_others(name: str) -> IntArray:
             return np.array([getattr(gate, name) for gate in others], dtype=np.int64)
