@@ -33,6 +33,7 @@ from __future__ import annotations
 
 import hashlib
 import logging
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
@@ -41,6 +42,7 @@ import scipy.sparse as sp
 
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError
+from coordinator.market.limits import worst_rows
 from coordinator.market.linear_program import LinearProgram, Solution
 from coordinator.market.offers import MAGNIFICATION, MICRO
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -107,6 +109,28 @@ def _displacement_w(seed: bytes, row: str) -> int:
     return size if digest[1] % 2 else -size
 
 
+class FactorsBySite(ABC):
+    """A matrix of factors that is not stored whole. Columns of the same `site` are equal."""
+
+    site: IntArray
+    __array_ufunc__ = None  # NumPy then leaves `vector @ self` to this class.
+
+    @property
+    @abstractmethod
+    def line(self) -> IntArray:
+        """The line that each row limits."""
+
+    @abstractmethod
+    def part(self, rows: IntArray, sites: IntArray) -> FloatArray:
+        """Return the factors of some sites on some rows."""
+
+    @abstractmethod
+    def __matmul__(self, by_column: FloatArray) -> FloatArray: ...
+
+    @abstractmethod
+    def __rmatmul__(self, by_row: FloatArray) -> FloatArray: ...
+
+
 @dataclass(frozen=True)
 class FlowgateProgram:
     """The public problem. Quantities in W, prices in micro-units per MWh, factors dimensionless.
@@ -120,7 +144,7 @@ class FlowgateProgram:
     lower_w: FloatArray
     upper_w: FloatArray
     balance: ComponentBalance
-    factors: FloatArray | sp.csr_matrix | sp.csc_matrix
+    factors: FloatArray | sp.csr_matrix | sp.csc_matrix | FactorsBySite
     base_w: FloatArray
     gate_base_w: FloatArray
     gate_min_w: FloatArray
@@ -300,6 +324,8 @@ class _LazyProgram:
         )
         if len(own) < program.balance.columns:
             self._model.expect_new_columns()
+        if isinstance(program.factors, FactorsBySite):
+            self._pools = self._model.pool_columns(program.factors.site)
         self._blocks = [(len(own), components)]
         """The first column and the number of rows of each block of slack columns."""
         self._append(self._rows, np.zeros(components + gates))
@@ -338,17 +364,22 @@ class _LazyProgram:
         penalty = self._line_price * np.where([names[gate].startswith(BUS_ROW) for gate in gates], _BUS_PRICE_FACTOR, 1)
         factors, width = self._program.factors, self._model.column_count
         rows: FloatArray | sp.csr_matrix
-        if isinstance(factors, np.ndarray) and np.array_equal(self._columns, np.arange(factors.shape[1])):
+        places = None
+        if isinstance(factors, FactorsBySite):
+            places, sites = self._pools
+            rows = factors.part(gates, sites)
+        elif isinstance(factors, np.ndarray) and np.array_equal(self._columns, np.arange(factors.shape[1])):
             rows = factors[gates]
         else:
             own = self._part(gates, self._columns)
             rows = sp.csr_matrix((own.data, self._places[own.indices], own.indptr), (len(gates), width))
-        self._model.add_elastic_rows(rows, lower, upper, penalty)
+        self._model.add_elastic_rows(rows, lower, upper, penalty, places)
         self._blocks.append((width, len(gates)))
 
     def _part(self, gates: IntArray, columns: IntArray) -> sp.csr_matrix:
         """Return some of the factors. The first selection follows the order in which the matrix is stored."""
         factors = self._program.factors
+        assert not isinstance(factors, FactorsBySite), "a program with pools begins with all columns"
         if isinstance(factors, sp.csc_matrix):
             return sp.csr_matrix(factors[:, columns][gates])
         return sp.csr_matrix(factors[gates])[:, columns]
@@ -465,7 +496,11 @@ class _LazyProgram:
         gates = np.flatnonzero(outside)
         lower, upper = self._gate_bounds(gates, shift)
         excess = np.maximum(flow_w[gates] - upper * POWER_UNIT_W, lower * POWER_UNIT_W - flow_w[gates])
-        return gates[excess > LAZY_TOLERANCE_W]
+        is_violated = excess > LAZY_TOLERANCE_W
+        gates = gates[is_violated]
+        if isinstance(factors := self._program.factors, FactorsBySite):
+            return gates[worst_rows(excess[is_violated], factors.line[gates], len(self._rows))]
+        return gates
 
     def _with_all_gates(self, solution: Solution, quantity_w: FloatArray) -> _LazySolution:
         program = self._program

@@ -31,6 +31,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors
 from topology.units import LARGEST_WEIGHT
 
+ROWS_AT_ONCE = 64
 Bounds = tuple[IntArray, IntArray]
 """The lower and the upper limit of each row, in W."""
 
@@ -247,6 +248,18 @@ class FlowSums(Limits):
         lines = np.array([len(one.branches) for one in self.sums], dtype=np.int64) * (mu != 0)
         in_fine = dot(mu, rest_fine) + dot(np.abs(mu), lines * (LARGEST_WEIGHT + 1))
         return gap + (in_fine >> FINE_BITS) + (exact_sum(lines) << 40)
+
+
+def worst_rows(excess_w: FloatArray, line: IntArray, loaded: int) -> IntArray:
+    """Return the places of the broken rows that a solver should get next, if it has `loaded` rows so far.
+
+    Keeping a few rows mends most others, above all those of the same `line`, and each row slows the solver down.
+    """
+    if len(excess_w) <= ROWS_AT_ONCE:
+        return np.arange(len(excess_w))
+    order = np.lexsort((-excess_w, line))
+    rank = np.arange(len(order)) - np.searchsorted(line[order], line[order])
+    return np.sort(order[np.lexsort((-excess_w[order], rank))[: max(ROWS_AT_ONCE, loaded // 4)]])
 
 
 def refuse_first(check: str, is_wrong: BoolArray, label: Callable[[int], str], problem: str) -> None:

@@ -8,21 +8,25 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypeVar
 
 import highspy
 import numpy as np
 import scipy.sparse as sp
+from numpy.typing import NDArray
 
 from coordinator.market.errors import InfeasibleError, SolverError
 from topology.arrays import FloatArray, IntArray
 
 Algorithm = Literal["simplex", "ipm"]
+_Entry = TypeVar("_Entry", bound=np.generic)
 
 _LOG = logging.getLogger(__name__)
 _FEASIBILITY = 1e-9
 _SMALLEST_ENTRY = 1e-12
 _SEARCH_NODES = 200
+_FEW_COLUMNS = 1000
+_FEW_IN_GROUP = 3
 _STEEPEST_EDGE, _CHOOSE_SIMPLEX = 2, 0
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
 
@@ -79,6 +83,7 @@ class LinearProgram:
         presolve: bool = True,
     ) -> None:
         self._algorithm = algorithm
+        self._sum_rows = np.zeros(0, dtype=np.int64)
         self._highs = highspy.Highs()
         for option, value in (
             ("output_flag", False),
@@ -106,7 +111,8 @@ class LinearProgram:
     def set_row_bounds(self, row_lower: FloatArray, row_upper: FloatArray) -> None:
         """Replace all row bounds."""
         count = len(row_lower)
-        self._highs.changeRowsBounds(count, np.arange(count, dtype=np.int32), row_lower, row_upper)
+        rows = self._without_sums(np.arange(count + len(self._sum_rows), dtype=np.int32))
+        self._highs.changeRowsBounds(count, rows, row_lower, row_upper)
 
     def set_column_bounds(self, columns: IntArray, lower: FloatArray, upper: FloatArray) -> None:
         """Replace the bounds of some columns."""
@@ -122,12 +128,18 @@ class LinearProgram:
         self.set_column_bounds(columns, np.zeros_like(upper), upper)
 
     def add_elastic_rows(
-        self, matrix: FloatArray | sp.csr_matrix, row_lower: FloatArray, row_upper: FloatArray, penalty: FloatArray
+        self,
+        matrix: FloatArray | sp.csr_matrix,
+        row_lower: FloatArray,
+        row_upper: FloatArray,
+        penalty: FloatArray,
+        places: IntArray | None = None,
     ) -> None:
         """Append rows whose bounds may be exceeded, at a cost of `penalty` per unit.
 
         `matrix` has the new rows' coefficients. If it has fewer columns than the program, the remaining coefficients
-        are zero. Each new row also gets two slack columns, one for each bound.
+        are zero. Each new row also gets two slack columns, one for each bound. `places` has the program's column
+        for each column of a dense matrix.
         """
         rows, columns = matrix.shape
         first = self._highs.getNumCol()
@@ -145,14 +157,54 @@ class LinearProgram:
             starts = (matrix.indptr[:-1] + 2 * own).astype(np.int32)
             self._highs.addRows(rows, row_lower, row_upper, values.size, starts, indices.astype(np.int32), values)
             return
-        indices = np.hstack(
-            [np.tile(np.arange(columns), (rows, 1)), (first + own)[:, None], (first + rows + own)[:, None]]
-        )
+        places = np.arange(columns) if places is None else places
+        indices = np.hstack([np.tile(places, (rows, 1)), (first + own)[:, None], (first + rows + own)[:, None]])
         values = np.hstack([matrix, np.ones((rows, 1)), -np.ones((rows, 1))])
         starts = (np.arange(rows) * (columns + 2)).astype(np.int32)
         self._highs.addRows(
             rows, row_lower, row_upper, values.size, starts, indices.ravel().astype(np.int32), values.ravel()
         )
+
+    def pool_columns(self, site: IntArray) -> tuple[IntArray, IntArray]:
+        """Let one column stand for all columns of the same site, in the rows that are added from now on.
+
+        `site` has an entry for each column. Return the columns that need entries in those rows, and their sites. This
+        makes dense rows much shorter. Solutions and `set_row_bounds` leave out the rows that tie the pools to their
+        columns, so call it only once.
+        """
+        if len(site) <= _FEW_COLUMNS:
+            return np.arange(len(site)), site
+        # The steps at a site differ by tiny prices. Perturbed costs would mix them up, which takes long to undo.
+        self._set("dual_simplex_cost_perturbation_multiplier", 0.0)
+        # Factors are near 1 or near 0. Scaling would inflate the tiny ones and the duals, until the simplex gives up.
+        self._set("simplex_scale_strategy", 0)
+        is_pooled = np.bincount(site) > _FEW_IN_GROUP
+        single = np.flatnonzero(~is_pooled[site])
+        pooled = np.flatnonzero(is_pooled)
+        columns = np.append(single, self.column_count + np.arange(len(pooled)))
+        self._add_sums(np.where(is_pooled[site], np.searchsorted(pooled, site), -1), len(pooled))
+        return columns, np.append(site[single], pooled)
+
+    def _add_sums(self, group: IntArray, groups: int) -> None:
+        """Append a free column for each group, and a row that makes it the sum of the group. -1 is no group."""
+        first = self.column_count
+        zero = np.zeros(groups)
+        self.add_columns(zero, sp.csc_matrix((1, groups)), zero - np.inf, zero + np.inf)
+        members = np.flatnonzero(group >= 0)
+        entries = np.append(group[members], np.arange(groups)), np.append(members, first + np.arange(groups))
+        matrix = sp.csr_matrix((np.append(np.ones(len(members)), zero - 1), entries), (groups, first + groups))
+        self._sum_rows = self._highs.getNumRow() + np.arange(groups)
+        self._highs.addRows(groups, zero, zero, matrix.nnz, matrix.indptr[:-1], matrix.indices, matrix.data)
+
+    def start_from(self, other: LinearProgram) -> None:
+        """Begin with the basis of a program of the same shape."""
+        basis = other._highs.getBasis()
+        if basis.valid:
+            basis.alien = True
+            self._highs.setBasis(basis)
+
+    def _without_sums(self, by_row: NDArray[_Entry]) -> NDArray[_Entry]:
+        return np.delete(by_row, self._sum_rows) if self._sum_rows.size else by_row
 
     def expect_new_columns(self) -> None:
         """Do without scaling, which HiGHS would compute anew after each `add_columns`. Keep exact edge weights."""
@@ -219,8 +271,8 @@ class LinearProgram:
         solution = self._highs.getSolution()
         return Solution(
             columns=np.array(solution.col_value),
-            rows=np.array(solution.row_value),
-            duals=np.array(solution.row_dual),
+            rows=self._without_sums(np.array(solution.row_value)),
+            duals=self._without_sums(np.array(solution.row_dual)),
             objective=self._highs.getInfo().objective_function_value,
         )
 

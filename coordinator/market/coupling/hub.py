@@ -46,7 +46,7 @@ from coordinator.market.coupling.round_problem import PublishedMarket, RoundProb
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, expect_scope, from_fine, integers, only, parse
 from coordinator.market.errors import CertificateError, ProtocolError
-from coordinator.market.fixed_point import FACTOR_BITS, exact_sum, from_fixed, multiply, row_dots
+from coordinator.market.fixed_point import FACTOR_BITS, exact_sum, from_fixed, multiply
 from coordinator.market.flowgate_program import solve_flowgates
 from coordinator.market.offers import MarketRules
 from coordinator.market.outages import OutageLimits
@@ -259,7 +259,7 @@ class Hub:
         if self._public.interconnection.tie_security is None:
             return computed
         quantity_fine = np.append(announced.accepted_w, announced.link_w) << FINE_BITS
-        flow_fine = row_dots(displaced.factors[:gates], quantity_fine) + displaced.loading_fine[:gates]
+        flow_fine = displaced.factors.exact_flows(quantity_fine, of_gates_only=True) + displaced.loading_fine[:gates]
         flow_w = (flow_fine + (1 << (FINE_BITS - 1))) >> FINE_BITS
         return replace(computed, state=replace(computed.state, gate_flow_w=flow_w))
 
@@ -313,10 +313,10 @@ class Hub:
             return np.zeros(0)
         block, columns = self._public.interconnection.boundary_of(region), self._problem.steps_of(region)
         rows = np.array([gates[i].row[block] for i in foreign])
-        factors = from_fixed(self._problem.displaced.factors[foreign, columns], FACTOR_BITS)
-        expected = (
-            from_fine(self._published[region].loading_fine[foreign]) + factors @ self._announced.accepted_w[columns]
-        )
+        factors = self._problem.displaced.factors
+        accepted_w = np.zeros(len(factors.site))
+        accepted_w[columns] = self._announced.accepted_w[columns]
+        expected = from_fine(self._published[region].loading_fine[foreign]) + (factors @ accepted_w)[foreign]
         for end in self._public.link_ends:
             carried = int(self._announced.link_w[end.link])
             if end.region == region and carried:

@@ -24,9 +24,10 @@ import numpy as np
 
 from coordinator.market.certificate import price_tolerance
 from coordinator.market.component_balance import ComponentBalance
+from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.coupling.wire import HUB, expect, from_bitmap, integers, overwritten, scattered
 from coordinator.market.errors import CertificateError
-from coordinator.market.fixed_point import PRICE_BITS, row_dots
+from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.flowgate_program import FAR_W, ROOM_W, imbalance_price_factor
 from coordinator.market.offers import MAGNIFICATION
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -44,7 +45,7 @@ class DisplacedProblem:
     lower_w: IntArray
     upper_w: IntArray
     balance: ComponentBalance
-    factors: IntArray
+    factors: SiteFactors
     base_w: IntArray
     loading_fine: IntArray
     gate_min_w: IntArray
@@ -66,7 +67,7 @@ class DisplacedProblem:
         def seen(distance: IntArray, bits: int = 0) -> IntArray:
             return times * distance.clip(-2 * FAR_W << bits, 2 * FAR_W << bits)
 
-        supply_fine, caused_fine = self.balance.exact_sums(centre_fine), row_dots(self.factors, centre_fine)
+        supply_fine, caused_fine = self.balance.exact_sums(centre_fine), self.factors.exact_flows(centre_fine)
         flow_w, rest_fine = np.divmod(caused_fine + self.loading_fine, 1 << 10)
         return replace(
             self,
@@ -207,7 +208,7 @@ def _raise_if_missed(problem: DisplacedProblem, missed_fine: IntArray, refused: 
 def _check_gates(problem: DisplacedProblem, witness: IntArray, shadow: IntArray, tolerance_fine: int) -> None:
     """Check that the witness respects displaced limits, and that only binding limits have a shadow price."""
     wider = np.abs(problem.displacement_w[len(problem.base_w) :])
-    flow = row_dots(problem.factors, witness) + problem.loading_fine
+    flow = problem.factors.exact_flows(witness) + problem.loading_fine
     below = flow - ((problem.gate_min_w - wider) << 10)
     above = ((problem.gate_max_w + wider) << 10) - flow
     ceiling, tolerance = problem.line_violation_micro_per_mwh << PRICE_BITS, price_tolerance(shadow)
@@ -232,8 +233,7 @@ def _check_reduced_costs(
     and rejected if it is positive. Raises CertificateError otherwise.
     """
     value = problem.balance.worth(energy)
-    priced = np.flatnonzero(shadow)
-    weighted = row_dots(problem.factors[priced].T, shadow[priced])
+    weighted = problem.factors.exact_prices(shadow)
     reduced = (problem.price_micro_per_mwh << PRICE_BITS) - value - weighted
     tolerance = price_tolerance(energy, shadow)
     low = witness <= (problem.lower_w << 10) + tolerance_fine

@@ -145,6 +145,8 @@ class PublicNetwork:
         """`groups` are the numbers of the members that stand for several regions. They have all of their loss zones."""
         self.interconnection = interconnection
         self.equivalents = tuple(equivalents)
+        self._last_opened: dict[bytes, ActiveFlowgate] = {}
+        """The lines of the last opening by their messages. All parties in a process read the same opening in turn."""
         parsed = [parse(pb.BoundaryEquivalent, data, region) for region, data in enumerate(equivalents)]
         _check_equivalents(interconnection, parsed)
         self.topology_id = topology_id(equivalents)
@@ -357,7 +359,12 @@ class PublicNetwork:
         """Return the flowgates that an announcement of the hub activates. Raises ProtocolError."""
         known = all(tie < len(self.interconnection.tie_ids) for tie in opening.tie_line)
         expect(known, HUB, "the announced flowgates include an unknown tie-line")
-        lines = [self.region_flowgate(gate) for gate in opening.flowgates]
+        messages = [gate.SerializeToString(deterministic=True) for gate in opening.flowgates]
+        lines = [
+            self._last_opened.get(message) or self.region_flowgate(gate)
+            for message, gate in zip(messages, opening.flowgates, strict=True)
+        ]
+        self._last_opened = dict(zip(messages, lines, strict=True))
         return lines + [self.tie_flowgate(tie) for tie in opening.tie_line]
 
     def tie_flow_exact(self, angle: IntArray) -> WideArray:

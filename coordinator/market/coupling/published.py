@@ -180,11 +180,14 @@ class FactorCache:
 
     def __init__(self) -> None:
         self._values = np.full((0, 0), _UNKNOWN, dtype=np.int64)
+        self._buses = np.zeros(0, dtype=np.int64)
+        """The bus of each column, in ascending order. Most buses never publish an offer, and need none."""
 
     def copy(self) -> FactorCache:
         """Return an independent copy."""
         other = FactorCache()
         other._values = self._values.copy()
+        other._buses = self._buses
         return other
 
     def at(self, region: int, gate_count: int, bus: int) -> IntArray:
@@ -197,18 +200,25 @@ class FactorCache:
         known = known and (not len(buses) or buses.max() < MAXIMUM_BUSES)
         expect(known, region, f"a factor block names an unknown flowgate, or a bus beyond the limit of {MAXIMUM_BUSES}")
         expect(len(block.factor) == len(gates) * len(buses), region, "a factor block has the wrong number of factors")
-        rows, columns = self._values.shape
-        if len(buses) and (gate_count > rows or buses.max() >= columns):
-            grown = np.full((gate_count, max(columns, int(buses.max()) + 1)), _UNKNOWN, dtype=np.int64)
-            grown[:rows, :columns] = self._values
+        if not len(buses):
+            return
+        if gate_count > len(self._values) or not self._has(buses):
+            all_buses = np.union1d(self._buses, buses)
+            grown = np.full((gate_count, len(all_buses)), _UNKNOWN, dtype=np.int64)
+            grown[: len(self._values), all_buses.searchsorted(self._buses)] = self._values
             self._values = grown
-        self._values[np.ix_(gates, buses)] = integers(block.factor).reshape(len(gates), len(buses))
+            self._buses = all_buses
+        columns = self._buses.searchsorted(buses)
+        self._values[np.ix_(gates, columns)] = integers(block.factor).reshape(len(gates), len(buses))
+
+    def _has(self, buses: IntArray) -> bool:
+        return bool((self._buses.searchsorted(buses) < self._buses.searchsorted(buses, side="right")).all())
 
     def get(self, region: int, gate_count: int, buses: IntArray) -> IntArray:
         if gate_count == 0 or not buses.size:
             return np.zeros((gate_count, len(buses)), dtype=np.int64)
-        rows, columns = self._values.shape
-        factors = self._values[:gate_count, buses] if buses.max() < columns and gate_count <= rows else None
+        is_known = gate_count <= len(self._values) and self._has(buses)
+        factors = self._values[:gate_count].take(self._buses.searchsorted(buses), axis=1) if is_known else None
         if factors is None or (factors == _UNKNOWN).any():
             raise ProtocolError(region, "a factor is missing; publish one for each published step and active flowgate")
         return factors

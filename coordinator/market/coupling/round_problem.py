@@ -11,10 +11,10 @@ from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.price_rule import DisplacedProblem
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.published import FactorCache, Published
+from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import from_fine, integers
 from coordinator.market.direct.fair_shares import NO_PART, Effects, Room, Steps, shared_fairly
-from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.flowgate_program import FlowgateProgram, Optimum, displacements_w
 from coordinator.market.offers import MAGNIFICATION
 from coordinator.market.sites import ConvertedSteps, joined_conversions
@@ -54,8 +54,9 @@ class RoundProblem:
         program, quantity_w = self.program, optimum.quantity_w
         balance = np.full(len(quantity_w), NO_PART)
         balance[: self.step_count] = np.where(self.component < program.component_count, self.component, NO_PART)
-        factors = np.asarray(program.factors)
-        steps = Steps.of(program.price_micro_per_mwh, program.upper_w, quantity_w, balance, factors[:zones])
+        factors = self.displaced.factors
+        on_losses = factors.part(np.arange(zones), factors.site)
+        steps = Steps.of(program.price_micro_per_mwh, program.upper_w, quantity_w, balance, on_losses)
         flow_w = program.gate_base_w + factors @ quantity_w
         room = flow_w - program.gate_min_w, program.gate_max_w - flow_w, optimum.shadow_price != 0
         return replace(optimum, quantity_w=shared_fairly(steps, Room(Effects.of(factors), *room)))
@@ -85,7 +86,7 @@ class PublishedMarket:
             lower_w=displaced.lower_w.astype(np.float64),
             upper_w=displaced.upper_w.astype(np.float64),
             balance=displaced.balance,
-            factors=from_fixed(displaced.factors, FACTOR_BITS),
+            factors=displaced.factors,
             base_w=displaced.base_w.astype(np.float64),
             gate_base_w=from_fine(displaced.loading_fine),
             gate_min_w=displaced.gate_min_w.astype(np.float64),
@@ -113,7 +114,7 @@ class PublishedMarket:
             lower_w=np.concatenate([np.zeros_like(width), link_min_w]),
             upper_w=np.concatenate([width, link_max_w]),
             balance=self._balance(component),
-            factors=rows.of_all_rows(self._factors()),
+            factors=self._factors(rows),
             base_w=np.stack([kept.base_w for kept in self.published]).sum(axis=0),
             loading_fine=rows.of_all_rows(loading + integers(gate.base_fine for gate in gates)),
             gate_min_w=low_w,
@@ -127,13 +128,18 @@ class PublishedMarket:
             magnification=self.magnification,
         )
 
-    def _factors(self) -> IntArray:
-        count = len(self.gates)
-        steps = [
-            cache.get(region, count, kept.buses)
-            for region, (cache, kept) in enumerate(zip(self.factors, self.published, strict=True))
-        ]
-        return np.hstack([*steps, self._link_factors()])
+    def _factors(self, rows: ActiveRows) -> SiteFactors:
+        """Return the factors of all columns. Each link counts as a site."""
+        parts = []
+        site = []
+        sites = 0
+        for region, (cache, kept) in enumerate(zip(self.factors, self.published, strict=True)):
+            buses, place = np.unique(kept.buses, return_inverse=True)
+            parts.append(cache.get(region, len(self.gates), buses))
+            site.append(sites + place)
+            sites += len(buses)
+        of_gates = np.ascontiguousarray(np.hstack([*parts, self._link_factors()]))
+        return SiteFactors(of_gates, np.concatenate([*site, np.arange(sites, of_gates.shape[1])]), rows.outages)
 
     def _link_factors(self) -> IntArray:
         """Return the flow that 1 W on each link causes on each flowgate. Links are lossless here.

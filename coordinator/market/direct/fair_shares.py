@@ -20,7 +20,7 @@ from coordinator.market.central import CentralSolution
 from coordinator.market.clearing import Problem
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
-from coordinator.market.flowgate_program import DUAL_NOISE_MICRO, POWER_UNIT_W
+from coordinator.market.flowgate_program import DUAL_NOISE_MICRO, POWER_UNIT_W, FactorsBySite
 from coordinator.market.limits import Limits
 from coordinator.market.linear_program import LinearProgram
 from coordinator.market.sites import site_matrix
@@ -65,7 +65,7 @@ class Effects(NamedTuple):
     of_weights: Callable[[FloatArray], FloatArray]
 
     @staticmethod
-    def of(matrix: FloatArray | sp.csr_matrix | sp.csc_matrix) -> Effects:
+    def of(matrix: FloatArray | sp.csr_matrix | sp.csc_matrix | FactorsBySite) -> Effects:
         return Effects(lambda move_w: np.asarray(matrix @ move_w), lambda weights: np.asarray(weights @ matrix))
 
 

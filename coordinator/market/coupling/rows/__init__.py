@@ -1,10 +1,11 @@
 """The constraints of a coupling besides its balances: lines, limits after outages, and weighted sums of flows.
 
-lines        a region's commitment to the lines that can become flowgates
-table        the constraints that are active, which everybody knows
-screening    a region finds the outages that overload lines, although it sees only a part of the grid
-own_rows     a region's part in the rows of one kind of limit
-own_losses   a region's rows for its losses
-stated_rows  a region's rows of the limits that follow the dispatch
-own_factors  the flow that each of a region's sites causes on each flowgate
+lines         a region's commitment to the lines that can become flowgates
+site_factors  the factors of a round's steps on all rows, stored once for each site and flowgate
+table         the constraints that are active, which everybody knows
+screening     a region finds the outages that overload lines, although it sees only a part of the grid
+own_rows      a region's part in the rows of one kind of limit
+own_losses    a region's rows for its losses
+stated_rows   a region's rows of the limits that follow the dispatch
+own_factors   the flow that each of a region's sites causes on each flowgate
 """

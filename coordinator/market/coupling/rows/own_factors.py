@@ -101,11 +101,13 @@ class OwnFactors:
     def unsent(self, sites: IntArray, pseudonym: IntArray) -> list[pb.FactorBlock]:
         """Return the factors of these sites that the hub lacks, as matrices with a row for each flowgate."""
         missing, blocks = ~self._sent[:, sites], []
-        for pattern in np.unique(missing, axis=0):
-            if pattern.any():
-                gates, chosen = np.flatnonzero((missing == pattern).all(axis=1)), sites[pattern]
+        gates_of_pattern: dict[bytes, list[int]] = {}
+        for gate, packed in enumerate(np.packbits(missing, axis=1)):
+            gates_of_pattern.setdefault(packed.tobytes(), []).append(gate)
+        for _, gates in sorted(gates_of_pattern.items()):
+            if (chosen := sites[missing[gates[0]]]).size:
                 index = np.ix_(gates, chosen)
                 self._sent[index] = True
                 factor = to_fixed(self.values[index], FACTOR_BITS).ravel().tolist()
-                blocks.append(pb.FactorBlock(flowgate=gates.tolist(), bus=pseudonym[chosen].tolist(), factor=factor))
+                blocks.append(pb.FactorBlock(flowgate=gates, bus=pseudonym[chosen].tolist(), factor=factor))
         return blocks
