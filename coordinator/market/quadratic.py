@@ -9,8 +9,8 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
-_DOUBLINGS = 30
-MOST_EXTRA_STEPS = 2 * _DOUBLINGS + 4
+DOUBLINGS = 30
+MOST_EXTRA_STEPS = 2 * DOUBLINGS + 4
 """The most steps that a focus, the two knees and 0 MW add to the equal steps."""
 _FINEST_PER_MWH = 2e-5
 """The rise in price across the narrowest step. Congestion can multiply this error at other buses."""
@@ -89,7 +89,7 @@ class QuadraticCost:
         cuts = [self.low_mw + range_mw * number / equal_steps for number in range(1, equal_steps)]
         if focus_mw is not None:
             centre_mw = self._knee_mw(focus_mw) or focus_mw
-            distances = (self.finest_mw * growth**power for power in range(_DOUBLINGS))
+            distances = (self.finest_mw * growth**power for power in range(DOUBLINGS))
             near = [distance for distance in distances if distance < range_mw / equal_steps]
             cuts += [centre_mw, *(centre_mw + sign * distance for distance in near for sign in (-1, 1))]
         corners = (self.low_mw, self.high_mw, 0.0, *self.knees_mw)

@@ -20,7 +20,7 @@ from actors.fleet.plan import PER_MILLE, Course, FleetPlan, Late, Lying, Planned
 from actors.look_ahead.periods import StoreSite as StoreSite
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.direct.refinement import refined
+from coordinator.market.direct.refinement import Refiner
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.forecast import Forecast, expected_prices
@@ -177,10 +177,13 @@ def expected_dispatch(
     if parameters.segments or not has_quadratic_costs(case):
         return {}
     honest, networks = replace(parameters, focus_w={}), networks_of(case.grid, markets, build)
-    return {
-        market.start_s: refined(network, honest.offers(case, market, number), {}, parameters.rules).focus_w
-        for number, (market, network) in enumerate(zip(markets, networks, strict=True))
-    }
+    focus_w = {}
+    refiner = None
+    for number, (market, network) in enumerate(zip(markets, networks, strict=True)):
+        if refiner is None or refiner.network is not network:
+            refiner = Refiner(network, parameters.rules)
+        focus_w[market.start_s] = refiner.refined(honest.offers(case, market, number), {}).focus_w
+    return focus_w
 
 
 def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str]:

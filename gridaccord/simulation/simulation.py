@@ -19,7 +19,7 @@ from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.connection_limits import ConnectionLimit
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.direct.refinement import refined
+from coordinator.market.direct.refinement import Refiner
 from coordinator.market.errors import (
     CertificateError,
     FixedPointRangeError,
@@ -128,6 +128,7 @@ class _Network:
         )
         kinds = ((grid.branches, set(network.branch_ids)), (grid.links, set(network.link_ids)))
         self.in_service = np.array([one.id in ids for lines, ids in kinds for one in lines], np.bool_)
+        self.refiner = Refiner(network, market.parameters.rules)
         self.coupled: CoupledClearing | None = None
 
     @cached_property
@@ -179,11 +180,12 @@ class Simulation:
         )
         self._connections = Connections(setting)
         self._network: _Network | None = None
-        self._zonal: tuple[Values, DcNetwork] | None = None
+        self._zonal: tuple[Values, Refiner] | None = None
 
     def __deepcopy__(self, memo: dict[int, object]) -> Simulation:
         """A solver cannot be copied. Both simulations get new ones, so that both choose alike among equal offers."""
         self._network = None
+        self._zonal = None
         vars(self).pop("markets", None)
         found = copy(self)
         vars(found).update(deepcopy(vars(self), memo))
@@ -267,8 +269,8 @@ class Simulation:
         is_zonal = setting.tables.market is not setting.market
         # Stores keep to both plans, because redispatch must compare offers of the same kind.
         plan = setting.market.parameters.planned.get(timed.start_s, {}) if is_zonal else {}
-        book, honest = self._books(network.venue.network, plan, mark_up_per_mwh)
-        zonal_book = self._books(self._zonal_network(), self._zonal_stores(), mark_up_per_mwh)[0] if is_zonal else None
+        book, honest = self._books(network.refiner, plan, mark_up_per_mwh)
+        zonal_book = self._books(self._zonal_refiner(), self._zonal_stores(), mark_up_per_mwh)[0] if is_zonal else None
         cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
         start = datetime.fromtimestamp(timed.start_s, UTC)
@@ -367,14 +369,15 @@ class Simulation:
         planned = market.parameters.planned.get(market.intervals[self.number].start_s, {})
         return {name: offer for name, offer in planned.items() if name in self._bidders.stores}
 
-    def _zonal_network(self) -> DcNetwork:
+    def _zonal_refiner(self) -> Refiner:
         market = self.setting.tables.market
         values = of_network(market.intervals[self.number].changes)
         if self._zonal is None or values != self._zonal[0]:
-            self._zonal = values, market.network_of(varied_grid(market.case.grid, values))
+            network = market.network_of(varied_grid(market.case.grid, values))
+            self._zonal = values, Refiner(network, market.parameters.rules)
         return self._zonal[1]
 
-    def _books(self, network: DcNetwork, plan: Mapping[str, Offer], mark_up: FloatArray | None) -> tuple[Book, Book]:
+    def _books(self, refiner: Refiner, plan: Mapping[str, Offer], mark_up: FloatArray | None) -> tuple[Book, Book]:
         """Return the offers and the true costs. The steps of honest quadratic costs are narrowest at the optimum."""
         tables, parameters = self.setting.tables, self.setting.market.parameters
 
@@ -391,7 +394,7 @@ class Simulation:
         named = zip(tables.names, tables.sites, book.curves(), strict=True)
         offers = [curved.get(name) or curve.offer(name, site) for name, site, curve in named]
         focus_w = (parameters.focus_w or {}).get(self.setting.market.intervals[self.number].start_s)
-        found = refined(network, offers, {}, parameters.rules, focus_w).offers
+        found = refiner.refined(offers, {}, focus_w).offers
         return books({**plan, **{one.id: one for one in found if one.id in curved}})
 
     def _clear(self, network: _Network, interval: Interval, book: Book) -> Dispatch:

@@ -1,9 +1,10 @@
 """Clearing by one solver that knows a whole network, without rounds and messages.
 
 fair_shares  how equal offers share what is accepted of them, in every way of clearing
-refinement   places the steps of quadratic costs where the optimum lies
 program      a linear program that stays in the solver from one interval to the next
 clearing     the fast clearing of many intervals, for studies
+step_grid    the steps of many quadratic costs, as arrays
+refinement   places the steps of quadratic costs where the optimum lies
 overloads    the overloads of a given dispatch, also after each outage
 alone        the certified clearing of a single region without the others
 """

@@ -6,7 +6,10 @@ It does not know the price rule, which chooses among equally good prices. The ca
 from __future__ import annotations
 
 import itertools
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
@@ -17,8 +20,10 @@ from coordinator.market.direct.fair_shares import Effects, Room, Steps, balance_
 from coordinator.market.direct.program import CLEAR_OF_BOUND_W, Optimum, Rows, StepProgram, limits_w
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.limits import LimitResult, Limits, Operation
+from coordinator.market.limits import LimitResult, Limits, Operation, worst_rows
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepLoads, StepTable
+from coordinator.market.outages import OutageLimits
 from coordinator.market.sites import site_matrix, values_at_sites
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
@@ -28,7 +33,19 @@ _NEAR_PER_MWH = 1e-4
 """Only steps whose price is this near to their LMP can have equal ones to share with."""
 _REVIEW_INTERVALS = 100
 """After this many intervals, the program drops the lines that have not been full since the last review."""
+_FEW_OUTAGE_LIMITS = 200
+"""Beyond so many, a limit after an outage waits outside the program until a flow reaches it."""
 _LINES = -1
+_LOSSES = -2
+
+
+class _Waiting(NamedTuple):
+    """All known rows of a kind, of which the program has only some. Each limits a `line`."""
+
+    weights: sp.csr_matrix
+    low_w: IntArray
+    high_w: IntArray
+    line: IntArray
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,18 +73,28 @@ class DirectClearing:
         self._at_bus, self._balance = site_matrix(network, np.arange(len(network.site_ids))), balance_of_sites(network)
         self._factors = np.asarray(np.unique(network.components)[:, None] == network.components, dtype=np.float64)
         self._balances, zero = len(self._factors), np.zeros(len(self._factors))
-        low_w, high_w = (one.astype(np.float64) for one in (network.link_min_w, network.link_max_w))
+        self._zones = 0 if network.resistance is None else self._balances
+        self._loss_shares = np.zeros((network.bus_count, self._zones))
+        """The losses of each zone count as a further link, which takes its power from the buses in these shares."""
+        self._losses: Losses | None = None
         penalty = rules.line_violation_micro_per_mwh / MICRO
-        self._program = StepProgram(self._rows(self._factors, zero, zero), low_w, high_w, penalty)
+        link_bounds_w = self._link_bounds_w(np.zeros(self._zones))
+        self._program = StepProgram(self._rows(self._factors, zero, zero), *link_bounds_w, penalty)
         self._kind, self._row = np.zeros((2, 0), dtype=np.int64)
         """For each limit of the program: the position of its kind in `_limits` or `_LINES`, and its row or line."""
         self._has_bound, self._cleared = np.zeros(network.branch_count, dtype=np.bool_), 0
-        self._limits = list(first_limits(network))
+        self._limits = [one for one in first_limits(network) if not isinstance(one, Losses)]
+        self._waiting: dict[int, _Waiting] = {}
         self._rules, self._following = rules, [kind for kind, one in enumerate(self._limits) if one.follows_dispatch]
         self._is_able = all(one.withdrawal is None for one in self._limits)
-        self._searches = [one.search(network, rules) for one in self._limits if self._is_able]
+        if self._zones:
+            self._append(_LOSSES, np.arange(self._zones), np.zeros_like(self._factors), zero, zero)
         for kind, limits in enumerate(self._limits if self._is_able else ()):
             self._use(kind, limits, 0)
+
+    @cached_property
+    def _searches(self) -> list[Callable[[Limits, FloatArray], Limits | None]]:
+        return [one.search(self._network, self._rules) for one in self._limits]
 
     def clear(
         self,
@@ -82,10 +109,58 @@ class DirectClearing:
         Return None if the solver finds none, or if the network has losses. Their rows differ from region to region.
         Feeders need the `loads`.
         """
-        if not self._is_able or (self._following and loads is None):
+        if self._zones or not self._is_able or (self._following and loads is None):
             return None
         self._review()
-        problem, operation = self._begin(site, width_w, price_per_mwh, fixed_w, loads), None
+        problem = self._begin(site, width_w, price_per_mwh, fixed_w, loads)
+        solved = self._within_limits(site, width_w, price_per_mwh, fixed_w, width_w > 0, problem)
+        if solved is None:
+            return None
+        optimum, lmp, flow_w = solved
+        results = self._results(optimum, flow_w)
+        return Direct(optimum.accepted_w, lmp, flow_w, optimum.link_w, optimum.is_unique, *results)
+
+    def dispatch(
+        self,
+        site: IntArray,
+        width_w: FloatArray,
+        price_per_mwh: FloatArray,
+        fixed_w: FloatArray,
+        is_shared: BoolArray,
+        losses: Losses | None = None,
+    ) -> tuple[FloatArray, Losses | None] | None:
+        """Return the optimal power of each step, and the rows for losses. Only steps that are marked share fairly.
+
+        Without given `losses`, their rows are those of `solve_central`. Return None for feeders, or without an optimum.
+        """
+        if self._following or not self._is_able:
+            return None
+        self._review()
+        self._program.reserve(site)
+        rows = losses or Losses.first(self._network)
+        for _round in range(MAXIMUM_ROUNDS):
+            if rows is not None and rows is not self._losses:
+                self._use_losses(rows)
+            solved = self._within_limits(site, width_w, price_per_mwh, fixed_w, is_shared & (width_w > 0))
+            if solved is None:
+                break
+            optimum, _, flow_w = solved
+            if rows is None or losses or (better := rows.following(_whole(flow_w), self._rules)) is None:
+                return optimum.accepted_w, rows
+            rows = better
+        return None
+
+    def _within_limits(
+        self,
+        site: IntArray,
+        width_w: FloatArray,
+        price_per_mwh: FloatArray,
+        fixed_w: FloatArray,
+        is_shared: BoolArray,
+        problem: Problem | None = None,
+    ) -> tuple[Optimum, FloatArray, FloatArray] | None:
+        """Solve until the program lacks no limit. Return the optimum with fair shares, the LMPs and the flows."""
+        operation = None
         for number in itertools.count():
             try:
                 optimum = self._program.solve(site, width_w, price_per_mwh, fixed_w)
@@ -93,7 +168,7 @@ class DirectClearing:
                 return None
             lmp = optimum.duals @ self._factors
             margin = price_per_mwh - values_at_sites(self._network, lmp)[site]
-            tied = np.flatnonzero((np.abs(margin) < _NEAR_PER_MWH) & (width_w > 0))
+            tied = np.flatnonzero((np.abs(margin) < _NEAR_PER_MWH) & is_shared)
             accepted_w = optimum.accepted_w
             if len(tied) > 1:
                 steps = Steps.of(price_per_mwh[tied], width_w[tied], accepted_w[tied], self._balance[site[tied]])
@@ -102,11 +177,27 @@ class DirectClearing:
             flow_w = self._flow_w(fixed_w + np.bincount(site, accepted_w, len(fixed_w)), optimum.link_w)
             if problem is not None:
                 operation = problem.operation(_whole(accepted_w), _whole(optimum.link_w))
-            if not (self._add_full_lines(flow_w) or self._add_missing_rows(flow_w, operation)):
+            if not (
+                self._add_full_lines(flow_w) or self._add_waiting(flow_w) or self._add_missing_rows(flow_w, operation)
+            ):
                 break
             if problem is not None and number > MAXIMUM_ROUNDS:
                 raise SolverError(UNSETTLED)
-        return Direct(accepted_w, lmp, flow_w, optimum.link_w, optimum.is_unique, *self._results(optimum, flow_w))
+        return optimum, lmp, flow_w
+
+    def _link_bounds_w(self, loss_range_w: FloatArray) -> tuple[FloatArray, FloatArray]:
+        return np.append(self._network.link_min_w, -loss_range_w), np.append(self._network.link_max_w, loss_range_w)
+
+    def _use_losses(self, losses: Losses) -> None:
+        """Replace the rows for losses, which follow the balances."""
+        zones = slice(self._balances, self._balances + self._zones)
+        self._losses = losses
+        self._loss_shares = losses.shares()
+        self._factors[zones], shift_w = self._by_injection(losses.matrix(self._network.branch_count))
+        rows = self._rows(self._factors, self._program.rows.low_w.copy(), self._program.rows.high_w.copy())
+        rows.low_w[zones] = rows.high_w[zones] = losses.limit_w - shift_w
+        rows.at_link[zones, -self._zones :] -= np.eye(self._zones)
+        self._program.change(rows, *self._link_bounds_w(losses.range_w.astype(np.float64)))
 
     def _begin(
         self, site: IntArray, width_w: FloatArray, price: FloatArray, fixed_w: FloatArray, loads: StepLoads | None
@@ -129,6 +220,9 @@ class DirectClearing:
 
     def _flow_w(self, site_w: FloatArray, link_w: FloatArray) -> FloatArray:
         network, injection_w = self._network, self._at_bus @ site_w
+        if self._zones:
+            link_w, loss_w = np.split(link_w, [-self._zones])
+            injection_w -= self._loss_shares @ loss_w
         np.add.at(injection_w, network.link_to, link_w)
         np.subtract.at(injection_w, network.link_from, link_w)
         angle_rad = self._transfer.angles_rad(injection_w)
@@ -137,23 +231,37 @@ class DirectClearing:
 
     def _rows(self, factors: FloatArray, low_w: FloatArray, high_w: FloatArray) -> Rows:
         at_link = factors[:, self._network.link_to] - factors[:, self._network.link_from]
+        at_link = np.hstack([at_link, -(factors @ self._loss_shares)])
         return Rows(values_at_sites(self._network, factors), at_link, low_w, high_w)
 
     def _add_full_lines(self, flow_w: FloatArray) -> bool:
         network = self._network
-        is_full = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) > -CLEAR_OF_BOUND_W
+        excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
+        is_full = excess_w > -CLEAR_OF_BOUND_W
         self._has_bound |= is_full
         is_full[self._row[self._kind == _LINES]] = False
         if (new := np.flatnonzero(is_full & self._is_checked)).size:
             weights = sp.csr_matrix(sp.identity(network.branch_count, format="csr"))
+            new = new[worst_rows(excess_w[new], new, len(self._row))]
             self._add(_LINES, new, weights, network.flow_min_w, network.flow_max_w)
         return bool(new.size)
+
+    def _add_waiting(self, flow_w: FloatArray) -> bool:
+        for kind, (weights, low_w, high_w, line) in self._waiting.items():
+            value_w = weights @ flow_w
+            excess_w = np.maximum(value_w - high_w, low_w - value_w)
+            excess_w[self._row[self._kind == kind]] = -np.inf
+            if (new := np.flatnonzero(excess_w > -CLEAR_OF_BOUND_W)).size:
+                self._add(kind, new[worst_rows(excess_w[new], line[new], len(self._row))], weights, low_w, high_w)
+                return True
+        return False
 
     def _add_missing_rows(self, flow_w: FloatArray, operation: Operation | None) -> bool:
         for kind, search in enumerate(self._searches):
             self._limits[kind] = known = self._limits[kind] if operation is None else self._limits[kind].at(operation)
             if (more := search(known, flow_w)) is not None:
                 self._use(kind, more, 0 if more.follows_dispatch else len(known))
+                self._add_waiting(flow_w)
                 return True
         return False
 
@@ -162,16 +270,30 @@ class DirectClearing:
         self._limits[kind], network = limits, self._network
         if limits.follows_dispatch and kind in self._kind:
             self._keep(np.flatnonzero(self._kind != kind))
-        if first < len(limits):
-            self._add(
-                kind, np.arange(first, len(limits)), limits.matrix(network.branch_count), *limits.bounds_w(network)
-            )
+        if first >= len(limits):
+            return
+        rows = limits.matrix(network.branch_count), *limits.bounds_w(network)
+        if isinstance(limits, OutageLimits) and len(limits) > _FEW_OUTAGE_LIMITS:
+            self._waiting[kind] = _Waiting(*rows, limits.line)
+        else:
+            self._add(kind, np.arange(first, len(limits)), *rows)
+
+    def _by_injection(self, weights: sp.csr_matrix) -> tuple[FloatArray, FloatArray]:
+        """Return the factors of weighted sums of flows at each bus, and their values without any injection."""
+        network, lines = self._network, np.unique(weights.indices).astype(np.int64)
+        if self._zones:
+            pulls = weights @ sp.diags(network.susceptance_w_per_rad.astype(np.float64)) @ network.incidence
+            factors = np.array([self._transfer.solve(pull) for pull in pulls.toarray()])
+        else:
+            factors = np.asarray(weights[:, lines] @ self._transfer.rows(lines))
+        return factors, weights @ network.shift_flow_w + factors @ network.shift_injection_w
 
     def _add(self, kind: int, rows: IntArray, weights: sp.csr_matrix, low_w: IntArray, high_w: IntArray) -> None:
-        network, lines = self._network, np.unique(weights[rows].indices).astype(np.int64)
-        factors = np.asarray(weights[rows][:, lines] @ self._transfer.rows(lines))
-        shift_w = weights[rows] @ network.shift_flow_w + factors @ network.shift_injection_w
-        self._program.add_limits(self._rows(factors, limits_w(low_w[rows]) - shift_w, limits_w(high_w[rows]) - shift_w))
+        factors, shift_w = self._by_injection(weights[rows])
+        self._append(kind, rows, factors, limits_w(low_w[rows]) - shift_w, limits_w(high_w[rows]) - shift_w)
+
+    def _append(self, kind: int, rows: IntArray, factors: FloatArray, low_w: FloatArray, high_w: FloatArray) -> None:
+        self._program.add_limits(self._rows(factors, low_w, high_w))
         self._kind, self._row = np.append(self._kind, np.full_like(rows, kind)), np.append(self._row, rows)
         self._factors = np.vstack([self._factors, factors])
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -50,6 +51,8 @@ class StepProgram:
         self._link_bounds = link_min_w / POWER_UNIT_W, link_max_w / POWER_UNIT_W
         self._site, self._is_used = np.zeros(0, dtype=np.int64), np.zeros(0, dtype=np.bool_)
         self._model: LinearProgram | None = None
+        self._blocks: list[int] = []
+        self._in_solver = _NONE, _NONE
 
     def add_limits(self, limits: Rows) -> None:
         self.rows = Rows(*(np.concatenate(parts) for parts in zip(self.rows, limits, strict=True)))
@@ -60,6 +63,21 @@ class StepProgram:
         """Drop all limits except those at these places."""
         places = np.concatenate([np.arange(self._balances), self._balances + kept])
         self.rows, self._model = Rows(*(part[places] for part in self.rows)), None
+
+    def change(self, rows: Rows, link_min_w: FloatArray, link_max_w: FloatArray) -> None:
+        """Replace the rows and the bounds of links by as many others. The solver keeps its basis."""
+        self.rows = rows
+        self._link_bounds = link_min_w / POWER_UNIT_W, link_max_w / POWER_UNIT_W
+        if (earlier := self._model) is not None:
+            self._model = self._built(*self._in_solver, self._blocks)
+            self._model.start_from(earlier)
+
+    def reserve(self, site: IntArray) -> None:
+        """Give each of these steps a column, even while it is empty. The program then lasts when the step widens."""
+        if not (np.array_equal(site, self._site) and self._is_used.all()):
+            self._site = site
+            self._is_used = np.ones(len(site), dtype=np.bool_)
+            self._model = None
 
     def solve(self, site: IntArray, width_w: FloatArray, price_per_mwh: FloatArray, fixed_w: FloatArray) -> Optimum:
         """Return the optimum, given the steps and the fixed injection at each site. Raises SolverError."""
@@ -74,7 +92,7 @@ class StepProgram:
         model.set_row_bounds(low, high)
         solution = model.solve()
         steps, ends = len(cost), len(cost) + len(self._link_bounds[0])
-        taken, links, overloads = solution.columns[:steps], solution.columns[steps:ends], solution.columns[ends:]
+        taken, links, _, overloads = np.split(solution.columns, [steps, ends, self._first_slack])
         # At a vertex, one variable for each row is basic. If none of them is at a bound, the duals are unique.
         inside = _inside(taken, 0, upper) + _inside(links, *self._link_bounds) + _inside(overloads, 0, np.inf)
         accepted_w = np.zeros(len(site))
@@ -104,33 +122,47 @@ class StepProgram:
 
     def _loaded(self, cost: FloatArray, upper: FloatArray) -> LinearProgram:
         if self._model is None:
-            balances = Rows(*(part[: self._balances] for part in self.rows))
-            lowest, highest = self._link_bounds
-            self._model = LinearProgram(
-                np.concatenate([cost, np.zeros(len(lowest))]),
-                sp.csc_matrix(self._matrix(balances)),
-                balances.low_w,
-                balances.high_w,
-                np.concatenate([np.zeros(len(cost)), lowest]),
-                np.concatenate([upper, highest]),
-                presolve=False,
-            )
-            self._limit_of_slack = np.zeros(0, dtype=np.int64)
-            self._add(self._model, Rows(*(part[self._balances :] for part in self.rows)))
+            self._model = self._built(cost, upper, [len(self.rows.low_w) - self._balances])
             self._in_solver = cost, upper
         changed = np.flatnonzero((cost != self._in_solver[0]) | (upper != self._in_solver[1]))
         self._model.change_columns(changed, cost[changed], upper[changed])
         self._in_solver = cost, upper
         return self._model
 
+    def _built(self, cost: FloatArray, upper: FloatArray, blocks: list[int]) -> LinearProgram:
+        """Return a new program. It gets its limits in `blocks` of these sizes, which decide the order of slacks."""
+        balances = Rows(*(part[: self._balances] for part in self.rows))
+        lowest, highest = self._link_bounds
+        site = np.append(self._site[self._is_used], self.rows.at_site.shape[1] + np.arange(len(lowest)))
+        model = LinearProgram(
+            np.concatenate([cost, np.zeros(len(lowest))]),
+            sp.csc_matrix(_matrix(balances, site)),
+            balances.low_w,
+            balances.high_w,
+            np.concatenate([np.zeros(len(cost)), lowest]),
+            np.concatenate([upper, highest]),
+            presolve=False,
+        )
+        self._places, self._site_of_place = model.pool_columns(site)
+        self._first_slack = model.column_count
+        self._limit_of_slack = np.zeros(0, dtype=np.int64)
+        self._blocks = []
+        for first, end in pairwise(accumulate(blocks, initial=self._balances)):
+            self._add(model, Rows(*(part[first:end] for part in self.rows)))
+        return model
+
     def _add(self, model: LinearProgram, limits: Rows) -> None:
         low, high = limits.low_w / POWER_UNIT_W, limits.high_w / POWER_UNIT_W
-        model.add_elastic_rows(self._matrix(limits), low, high, np.full(len(low), self._penalty))
+        penalty = np.full(len(low), self._penalty)
+        model.add_elastic_rows(_matrix(limits, self._site_of_place), low, high, penalty, self._places)
+        self._blocks.append(len(low))
         new = len(self._limit_of_slack) // 2 + np.arange(len(low))
         self._limit_of_slack = np.concatenate([self._limit_of_slack, new, new])
 
-    def _matrix(self, rows: Rows) -> FloatArray:
-        return np.hstack([rows.at_site[:, self._site[self._is_used]], rows.at_link])
+
+def _matrix(rows: Rows, site: IntArray) -> FloatArray:
+    """Return the columns of these sites. Links count as further sites."""
+    return np.hstack([rows.at_site, rows.at_link])[:, site]
 
 
 def limits_w(limit_w: IntArray) -> FloatArray:

@@ -11,23 +11,29 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from itertools import accumulate, pairwise
+from math import isnan
 from typing import NamedTuple
 
 import numpy as np
 
 from coordinator.market.central import CentralSolution, rounded_clearing, solve_central, solve_central_flowgates
 from coordinator.market.clearing import Problem
+from coordinator.market.direct.clearing import DirectClearing
+from coordinator.market.direct.step_grid import StepGrid
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, TabulatedBook, build_book, tabulate
 from coordinator.market.sites import price_at_sites
+from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.units import W_PER_MW, watts
 
 MOST_PASSES, _PASSES_WITH_NEW_LOSSES = 60, 24
+_EQUAL_STEPS = 4
 _SETTLED_WIDTHS = 5
 """A unit has settled if the steps at its dispatch are at most this many times as wide as its narrowest."""
 
@@ -47,7 +53,7 @@ class StepError(NamedTuple):
 
 
 def focused(
-    offer: Offer, rules: MarketRules, focus_w: int | None = None, equal_steps: int = 4, growth: int = 2
+    offer: Offer, rules: MarketRules, focus_w: int | None = None, equal_steps: int = _EQUAL_STEPS, growth: int = 2
 ) -> Offer:
     """Return an offer with narrow steps around `focus_w`. Without a quadratic cost, the offer stays as it is.
 
@@ -77,23 +83,103 @@ def refined(
 
     Raises OfferError, SolverError.
     """
-    if all(offer.true_cost is None for offer in offers):
-        return Refined(list(offers), {})
-    focus, earlier, losses, given = dict(focus_w or {}), list[dict[str, int]](), None, tuple[Limits, ...]()
-    for _ in range(MOST_PASSES):
-        stepped = [focused(offer, rules, focus.get(offer.id)) for offer in offers]
-        table = _tabulated(network, stepped, demand_w, rules)
-        solution = solve_central_flowgates(Problem(network, table.steps, rules, losses, given))
-        power_w = np.array([offer.fixed_w for offer in stepped], dtype=np.int64)
+    return Refiner(network, rules).refined(offers, demand_w, focus_w)
+
+
+class Refiner:
+    """Refines the intervals of one network. Its program, basis and limits last through all passes and intervals."""
+
+    def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
+        self.network = network
+        self._rules = rules
+
+    @cached_property
+    def _direct(self) -> DirectClearing:
+        return DirectClearing(self.network, self._rules)
+
+    def refined(
+        self, offers: Sequence[Offer], demand_w: Mapping[str, int], focus_w: Mapping[str, int] | None = None
+    ) -> Refined:
+        """Return the result of the function `refined`."""
+        if all(offer.true_cost is None for offer in offers):
+            return Refined(list(offers), {})
+        market = _Market(self.network, offers, demand_w, self._rules)
+        centre_w = np.array([(focus_w or {}).get(unit, np.nan) for unit in market.units], dtype=np.float64)
+        earlier: list[bytes] = []
+        kept = _Rows()
+        for _ in range(MOST_PASSES):
+            power_w, rows = market.solve(self._direct, centre_w, kept)
+            if market.grid.is_among_narrowest(power_w, _SETTLED_WIDTHS):
+                return Refined(market.offers_at(centre_w), market.by_unit(power_w))
+            if power_w.tobytes() in earlier or len(earlier) >= _PASSES_WITH_NEW_LOSSES:
+                kept = rows
+            earlier.append(power_w.tobytes())
+            centre_w = power_w
+        raise SolverError(f"quadratic costs have not settled after {MOST_PASSES} passes; give piecewise linear costs")
+
+
+class _Rows(NamedTuple):
+    """The rows that follow the dispatch, as a `Problem` takes them."""
+
+    losses: Losses | None = None
+    given: tuple[Limits, ...] = ()
+
+
+class _Market:
+    """The offers of an interval. Arrays of power have an entry for each of the `units` with a quadratic cost."""
+
+    def __init__(
+        self, network: DcNetwork, offers: Sequence[Offer], demand_w: Mapping[str, int], rules: MarketRules
+    ) -> None:
+        self._network = network
+        self._demand_w = demand_w
+        self._rules = rules
+        self._offers = [focused(offer, rules) for offer in offers]
+        self._is_unit = np.array([offer.true_cost is not None for offer in offers])
+        self.units = [offer.id for offer in offers if offer.true_cost]
+        self.grid = StepGrid([offer.true_cost for offer in self._offers if offer.true_cost], _EQUAL_STEPS)
+        position = {site: place for place, site in enumerate(network.site_ids)}
+        book = build_book(self._offers, demand_w, position, rules)
+        stays = ~self._is_unit[book.offer]
+        staying = {name: getattr(book, name)[stays] for name in ("offer", "bus", "width_w", "price_micro_per_mwh")}
+        self._other_steps = tabulate(replace(book, **staying, loads=None), rules).steps
+        site_of_unit = np.array([position[offer.bus] for offer in offers if offer.true_cost])
+        self._site = np.append(site_of_unit[self.grid.owner], self._other_steps.bus)
+
+    def by_unit(self, power_w: FloatArray) -> dict[str, int]:
+        return {unit: int(power) for unit, power in zip(self.units, power_w.tolist(), strict=True) if not isnan(power)}
+
+    def offers_at(self, centre_w: FloatArray) -> list[Offer]:
+        focus_w = self.by_unit(centre_w)
+        return [focused(offer, self._rules, focus_w.get(offer.id)) for offer in self._offers]
+
+    def solve(self, direct: DirectClearing, centre_w: FloatArray, kept: _Rows) -> tuple[FloatArray, _Rows]:
+        """Return the optimal powers if the narrowest steps are at `centre_w`, and the rows of that optimum."""
+        width_w, price_per_mwh = self.grid.move_to(centre_w)
+        others = self._other_steps
+        is_curved = np.arange(len(self._site)) < len(width_w)
+        solved = direct.dispatch(
+            self._site,
+            np.append(width_w, others.width_w),
+            np.append(price_per_mwh, others.price_micro_per_mwh / MICRO),
+            -others.withdrawal_w.astype(np.float64),
+            is_curved,
+            kept.losses,
+        )
+        if solved is None:
+            return self._solve_centrally(centre_w, kept)
+        accepted_w, losses = solved
+        whole_w = np.rint(accepted_w[is_curved]).clip(0, width_w)
+        return self.grid.lowest_w + np.bincount(self.grid.owner, whole_w), _Rows(losses)
+
+    def _solve_centrally(self, centre_w: FloatArray, kept: _Rows) -> tuple[FloatArray, _Rows]:
+        """Solve a market with feeders, whose rows need the owner of each step, or find out why there is no optimum."""
+        table = _tabulated(self._network, self.offers_at(centre_w), self._demand_w, self._rules)
+        solution = solve_central_flowgates(Problem(self._network, table.steps, self._rules, *kept))
         whole_w = np.rint(solution.accepted_w).astype(np.int64).clip(0, table.steps.width_w)
-        np.add.at(power_w, table.book.offer, table.accepted_by_row(whole_w))
-        focus = {one.id: power for one, power in zip(stepped, power_w.tolist(), strict=True) if one.true_cost}
-        if all(has_settled(offer, focus[offer.id]) for offer in stepped if offer.true_cost):
-            return Refined(stepped, focus)
-        if focus in earlier or len(earlier) >= _PASSES_WITH_NEW_LOSSES:
-            losses, given = solution.losses, tuple(one for one in solution.others if one.follows_dispatch)
-        earlier.append(focus)
-    raise SolverError(f"quadratic costs have not settled after {MOST_PASSES} passes; give piecewise linear costs")
+        accepted_w = np.bincount(table.book.offer, table.accepted_by_row(whole_w), len(self._offers))
+        following = tuple(limits for limits in solution.others if limits.follows_dispatch)
+        return self.grid.lowest_w + accepted_w[self._is_unit], _Rows(solution.losses, following)
 
 
 def true_optimum(
