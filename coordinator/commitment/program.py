@@ -142,16 +142,16 @@ class Program:
         self._highs.changeColsBounds(len(columns), columns.astype(np.int32), low, high)
 
     @contextmanager
-    def fixed(self, columns: IntArray, values: FloatArray) -> Iterator[None]:
-        """Fix some columns for a while."""
+    def trial(self, columns: IntArray) -> Iterator[tuple[FloatArray, FloatArray, FloatArray]]:
+        """Yield the costs and the two bounds of some columns, and restore them afterwards."""
         self._pass_on()
         model = self._highs.getLp()
-        low, high = np.array(model.col_lower_)[columns], np.array(model.col_upper_)[columns]
-        self.bound(columns, values, values)
+        costs, low, high = (np.array(part)[columns] for part in (model.col_cost_, model.col_lower_, model.col_upper_))
         try:
-            yield
+            yield costs, low, high
         finally:
             self.bound(columns, low, high)
+            self.set_costs(columns, costs)
 
     def relaxed(self) -> Solved:
         """Return the optimum without integrality. Raises InfeasibleError, SolverError."""

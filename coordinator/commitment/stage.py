@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from coordinator.commitment.check import check_assets, check_plan, check_reserve
-from coordinator.commitment.day_program import LIMIT_DOUBT
+from coordinator.commitment.day_program import LIMIT_DOUBT, is_in_doubt
 from coordinator.commitment.disclosure import Decision, Disclosure, RegionDay, Turn, disclose, own_plan
 from coordinator.commitment.horizon import joined, lasting_unit, whole
 from coordinator.commitment.model import CommitmentError, Plan, is_large
@@ -34,6 +34,7 @@ from coordinator.commitment.turn import (
     next_turn,
     read_disclosures,
     required_reserve_w,
+    with_new_bound,
 )
 from coordinator.commitment.turn import Say as Say
 from coordinator.commitment.turn import quiet as quiet
@@ -106,6 +107,8 @@ def region_stage(
     messages = yield disclose(day, known.networks, known.states)
     disclosures = checks.run(read_disclosures, messages, day.region, rules)
     turn = yield from _turns(day, order, disclosures, None, rules, say, is_plain, checks)
+    # Other losses need another bound. In one process, only the last one matters, unless it must keep a gap.
+    defers_bound = checks.are_shared and day.effort.gap is None and is_in_doubt(disclosures)
     for _ in range(MOST_REHEARSALS - 1):
         plan = own_plan(day, turn.encode())
         if has_feeders and day.reserves is not None:
@@ -122,11 +125,12 @@ def region_stage(
         earlier, disclosures = disclosures, checks.run(read_disclosures, messages, day.region, rules)
         if is_settled := not has_new_tangents and _is_as_expected(earlier, disclosures):
             break
-        before, leader = turn, order[0]
+        before = replace(turn, bound_micro=None) if defers_bound else turn
+        leader = order[0]
         said = b""
         if day.region == leader:
             said = dispatch_again(
-                leader, messages, turn.encode(), rules, has_new_steps=has_new_tangents, effort=day.effort
+                leader, messages, before.encode(), rules, has_new_steps=has_new_tangents, effort=day.effort
             )
         heard = yield said
         turn = checks.run(_checked_turn, leader, heard[leader], disclosures, before, ())
@@ -135,6 +139,8 @@ def region_stage(
         has_lost_gap = checks.are_shared and misses_gap(turn, day.effort) and not misses_gap(before, day.effort)
         if turn.missing_w > before.missing_w or is_dearer or has_lost_gap:
             turn = yield from _turns(day, order, disclosures, turn, rules, say, is_plain, checks)
+    if defers_bound and turn.bound_micro is None:
+        turn = checks.run(with_new_bound, turn, earlier if is_settled else disclosures, rules, day.effort)
     planned = Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
     if day.reserves is None:
         return planned

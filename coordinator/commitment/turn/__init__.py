@@ -14,6 +14,7 @@ from coordinator.commitment.turn.deciding import (
     quiet,
     required_reserve_w,
     take_turn,
+    with_new_bound,
 )
 from coordinator.commitment.turn.reading import OWN_CHECKS, Checks, MessageError, read_disclosures
 
@@ -30,4 +31,5 @@ __all__ = [
     "read_disclosures",
     "required_reserve_w",
     "take_turn",
+    "with_new_bound",
 ]

@@ -97,14 +97,19 @@ def dispatch_again(
     """
     disclosures = read_disclosures(messages, region, rules)
     before = Turn.decode(previous)
-    decided = _by_region(before.decisions)
-    turn = replace(_dispatched(disclosures, decided, rules), bound_micro=before.bound_micro)
+    turn = replace(_dispatched(disclosures, _by_region(before.decisions), rules), bound_micro=before.bound_micro)
     if before.bound_micro is not None and (has_new_steps or is_in_doubt(disclosures)):
-        search = Search(disclosures, {}, decided, rules, effort, quiet)
-        if misses_gap(replace(turn, bound_micro=round(search.bound * MILLION)), effort):
-            search.best(region, decided)
-        turn = replace(turn, bound_micro=round(search.bound * MILLION))
+        turn = with_new_bound(turn, disclosures, rules, effort)
     return turn.encode()
+
+
+def with_new_bound(turn: Turn, disclosures: Sequence[Disclosure], rules: MarketRules, effort: Effort) -> Turn:
+    """Return a last turn with the bound of the relaxation, or with that of a search if the gap asks for it."""
+    decided = _by_region(turn.decisions)
+    search = Search(disclosures, {}, decided, rules, effort, quiet)
+    if misses_gap(replace(turn, bound_micro=round(search.bound * MILLION)), effort):
+        search.best(disclosures[0].region, decided)
+    return replace(turn, bound_micro=round(search.bound * MILLION))
 
 
 def misses_gap(turn: Turn, effort: Effort) -> bool:

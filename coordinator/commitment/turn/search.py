@@ -29,6 +29,9 @@ _GOOD_GAP, _WIDE_GAP = 0.005, 0.02
 _FEW_CHOICES = 600
 _NEAR, _SPARED_IDLE = 2, 3
 _WHOLE = 1e-6
+_DIVE_NODES = 20
+_REWARD = 10
+"""In a dive, a unit gets this multiple of the cost of its shortest run for each interval."""
 _COARSE_SHARE = 0.1
 _SEARCH_SHARE = 0.8
 """The parts of a gap that coarse costs and the search may use. The rest is left for the margins of the dispatch."""
@@ -66,7 +69,7 @@ class Search:
         self._relaxed = day.relaxed()
         self.bound = self._relaxed.cost
         self._scale = min(abs(day.production_cost(self._relaxed)), 2 * _full_cost(day.disclosures) or np.inf)
-        self._enough = None if effort.gap is None else _SEARCH_SHARE * effort.gap * min(self._scale, abs(self.bound))
+        self._enough = self._wanted_excess()
         self._tolerance = GAP * self._scale if self._enough is None else self._enough
         self._on = np.zeros(len(self._relaxed.values))
         self._best: Solved | None = None
@@ -76,24 +79,26 @@ class Search:
         relaxed = self._relaxed
         if _is_whole(relaxed.values[self._whole]):
             return relaxed
-        for unit in self._units:
-            self._on[unit.on] = unit.rounded_up(relaxed.values[unit.on])
+        rounded = self._rounded_up(relaxed.values)
+        self._on[self._whole] = rounded
         start = np.array([row for name in self._units_of for row in proposed.get(name, ())], dtype=np.float64).ravel()
-        rounded = self._on[self._whole]
         if len(start) == len(self._whole):
             self._try(start)
         is_first = self._best is None
         is_large_day = self.day.program.is_large
-        may_be_enough = is_large_day or self._enough is not None
-        if (may_be_enough and self._goes_on(GAP)) or not self._effort.nodes:
+        if (self._enough is not None and self._goes_on(GAP)) or not self._effort.nodes:
             self._try(rounded)
+        if is_large_day and self._effort.nodes and (self._goes_on(GAP) or self._excess() > GAP * self._scale):
+            self._dive()
         if has_many := sum((unit.least != unit.most).sum() for unit in self._units) > _FEW_CHOICES:
             if is_first:
                 self._search_changes()
             self._improve(self._units if is_large_day else self._units_of[region])
-        may_search_all = self._enough is not None or not (is_large_day and has_many)
+        may_search_all = self._effort.gap is not None or not (is_large_day and has_many)
         if may_search_all and self._goes_on(_WIDE_GAP if has_many else GAP):
-            self._search({*self._whole.tolist()}, NODES if self._enough is None else self._effort.nodes, is_all=True)
+            self._search(
+                {*self._whole.tolist()}, NODES if self._effort.gap is None else self._effort.nodes, is_all=True
+            )
         assert self._best is not None
         return self._best
 
@@ -103,12 +108,50 @@ class Search:
             for region, units in self._units_of.items()
         }
 
+    def _wanted_excess(self) -> float | None:
+        """Return how far above the bound the search ends, or None if each of its parts has its own gap."""
+        gap = self._effort.gap
+        scale = self._scale
+        if self.day.program.is_large:
+            gap = LARGE_GAP if gap is None else gap
+            scale += max(self.bound - self.day.production_cost(self._relaxed), 0)
+        return None if gap is None else _SEARCH_SHARE * gap * min(scale, abs(self.bound))
+
+    def _excess(self) -> float:
+        return np.inf if self._best is None else self._best.cost - self.bound
+
     def _goes_on(self, usual_gap: float) -> bool:
         """Return whether there is no solution yet, or nodes are left and the gap is too wide."""
         if self._best is None:
             return True
         enough = usual_gap * self._scale if self._enough is None else self._enough
-        return self._used_nodes < self._effort.nodes and self._best.cost - self.bound > enough
+        return self._used_nodes < self._effort.nodes and self._excess() > enough
+
+    def _dive(self) -> None:
+        """Round in steps, each of which is a node. A unit that partly runs gets a reward for running wholly.
+
+        If it still runs partly, its minimum would overload a line, so it is switched off.
+        """
+        program = self.day.program
+        values = self._relaxed.values
+        is_rewarded = np.zeros(len(self._whole), dtype=np.bool_)
+        rewards = np.array([_REWARD * abs(unit.shortest_run_cost) + 1 for unit in self._units for _ in unit.on])
+        with suppress(InfeasibleError), program.trial(self._whole) as (costs, low, high):
+            for _ in range(min(_DIVE_NODES, self._effort.nodes - self._used_nodes)):
+                on = values[self._whole]
+                is_partly = abs(on - on.round()) > _WHOLE
+                if not is_partly.any():
+                    break
+                high = np.where(is_partly & is_rewarded, 0, high)
+                is_rewarded |= on > _WHOLE
+                program.bound(self._whole, low, high)
+                program.set_costs(self._whole, costs - rewards * is_rewarded)
+                self._used_nodes += 1
+                values = self.day.relaxed().values
+        self._try(self._rounded_up(values))
+
+    def _rounded_up(self, values: FloatArray) -> FloatArray:
+        return np.array([unit.rounded_up(values[unit.on]) for unit in self._units], dtype=np.float64).ravel()
 
     def _search_changes(self) -> None:
         """Search among a few intervals, and then among a few units of each region."""
@@ -152,7 +195,8 @@ class Search:
         return solved
 
     def _dispatch(self, on: FloatArray) -> Solved:
-        with self.day.program.fixed(self._whole, on):
+        with self.day.program.trial(self._whole):
+            self.day.program.bound(self._whole, on, on)
             return self.day.relaxed()
 
     def _try(self, on: FloatArray) -> None:
