@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -20,7 +20,7 @@ import yaml
 
 from benchmarks.cases import Column, Criterion, Row, progress
 from benchmarks.measured_run import Config
-from benchmarks.process_clocks import Role, processes, proportional_mb
+from benchmarks.process_clocks import Clocks, Role, clocks, processes, proportional_mb
 from benchmarks.processes import ROOT, environment
 from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX
 
@@ -45,38 +45,50 @@ COLUMNS = (
 
 def measured(config: Config, folder: Path) -> Row:
     """Run a configuration in an empty folder. Return the largest sample, with the memory of each role in it."""
-    file, run, log = folder / "scenario.yaml", folder / "run", folder / "output.log"
     scenario = config.scenario.model_dump(mode="json", exclude_unset=True, by_alias=True)
     # A fleet's readings must fit into one batch, and the largest region may have twice the average number of meters.
     fleets = 1 + 2 * config.devices // (config.regions * BATCH_COLUMNS_MAX)
     scenario["devices"] |= {"gateway_batches": True, "fleets": fleets}
     scenario |= dict.fromkeys(("pace", "hub_pace"), _PACE)
+    row: Row = {"kind": KIND, "name": config.name, "devices": config.devices, "regions": config.regions}
+    return row | measured_command(scenario, folder)
+
+
+def measured_command(scenario: Mapping[str, object], folder: Path) -> Row:
+    """Run the command for a scenario with these keys. Return its time and memory, or its error."""
+    file, run, log = folder / "scenario.yaml", folder / "run", folder / "output.log"
+    used: Clocks = {}
     file.write_text(yaml.safe_dump(scenario), encoding="utf-8")
     command = [sys.executable, "-m", "gridaccord.cli", "run", str(file), "-o", str(run)]
     variables, started = environment() | {"PYTHONPATH": str(ROOT)}, time.monotonic()
     with log.open("w") as out, subprocess.Popen(command, stdout=out, stderr=out, cwd=ROOT, env=variables) as process:
-        peak_s, peak = max(_samples(process), key=lambda sample: sample[1].total())
-    row: Row = {"kind": KIND, "name": config.name, "devices": config.devices, "regions": config.regions}
-    row |= {"peak_mb": peak.total(), "peak_at_s": peak_s, **{f"{role}_mb": peak[role] for role in Role}}
+        peak_s, peak = max(_samples(process, used), key=lambda sample: sample[1].total())
+    row: Row = {"peak_mb": peak.total(), "peak_at_s": peak_s, **{f"{role}_mb": peak[role] for role in Role}}
     if process.returncode:
         output = log.read_text(encoding="utf-8").strip()[-_ERROR_CHARACTERS:]
         return row | {"error": f"stopped above {_ABORT_MB:,} MB" if peak.total() > _ABORT_MB else output or "killed"}
     events = [json.loads(line) for line in (run / "events.jsonl").read_text(encoding="utf-8").splitlines()]
     return row | {
         "seconds": time.monotonic() - started,
+        "cpu_s": sum(used.values()),
+        "alone": sum(len(event["alone"]) for event in events if event["kind"] == "interval_ended"),
         "disk_mb": sum(path.stat().st_size for path in run.rglob("*") if path.is_file()) / 1e6,
         "readings": sum(one["readings"] for one in events if one["kind"] == "interval_ended"),
         "error": None,
     }
 
 
-def _samples(process: subprocess.Popen[bytes]) -> Iterator[tuple[float, Counter[Role]]]:
-    """Yield the time and the MB of each role until a run ends. Kill the run if it endangers the machine."""
+def _samples(process: subprocess.Popen[bytes], used: Clocks) -> Iterator[tuple[float, Counter[Role]]]:
+    """Yield the time and the MB of each role until a run ends. Kill the run if it endangers the machine.
+
+    `used` collects the last seen CPU seconds of each thread.
+    """
     started, count = time.monotonic(), 0
     while process.poll() is None:
         roles, found = processes(process.pid), Counter[Role]()
         for member, role in roles.items():
             found[role] += round(proportional_mb(member))
+        used.update(clocks(process.pid))
         yield time.monotonic() - started, found
         if (count := count + 1) % _PROGRESS_SAMPLES == 0:
             progress(f"{found.total():,} MB: {', '.join(f'{role} {found[role]:,}' for role in Role)}")

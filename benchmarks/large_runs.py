@@ -1,0 +1,124 @@
+"""Measure time and memory of `gridaccord run` on Ray for large cases, from the start to the verified report.
+
+    python -m benchmarks.large_runs [units] [europe] [day] [--tiny] [--hours N] [--keep FOLDER]
+
+units   950 units at one bus, sold a day ahead
+europe  two hours of PGLib's 9241_pegase in 8 regions, with N-1
+day     a day of PGLib's 2000_goc with N-1, losses and commitment
+
+Each chain has four validators. The load follows a cosine, and the costs of starts are drawn.
+"""
+
+from __future__ import annotations
+
+import argparse
+import csv
+import math
+import random
+import shutil
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from benchmarks.cases import Column, Criterion, Row, case_path, conclude, print_table, progress, read_case
+from benchmarks.run_memory import measured_command
+
+_COLUMNS = (
+    Column("run", "name"),
+    Column("hours", "hours"),
+    Column("s to the report", "seconds", ",.0f"),
+    Column("CPU s", "cpu_s", ",.0f"),
+    Column("peak MB", "peak_mb", ",.0f"),
+    Column("MB on disk", "disk_mb", ",.0f"),
+)
+_PEAK_HOUR = 17
+_MW_PER_MINIMUM_HOUR = 100
+
+
+def _write(path: Path, header: str, rows: Iterable[Sequence[object]]) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("w", encoding="utf-8", newline="") as file:
+        csv.writer(file).writerows([header.split(","), *rows])
+
+
+def _units(folder: Path, tiny: bool) -> Row:
+    draw = random.Random(1)
+    sizes_mw = {f"u{number}": draw.randint(50, 300) for number in range(10 if tiny else 950)}
+    _write(folder / "system.csv", "key,value", [("base_mva", 100)])
+    _write(folder / "buses.csv", "id,demand_mw", [("land", 0.9 * sum(sizes_mw.values()))])
+    _write(folder / "branches.csv", "id,from_bus,to_bus,resistance_pu,reactance_pu", [])
+    units = [(name, "land", size_mw // 10, size_mw) for name, size_mw in sizes_mw.items()]
+    _write(folder / "units.csv", "id,bus,min_mw,max_mw", units)
+    costs = [(name, 0, round(draw.uniform(10, 90), 3)) for name in sizes_mw]
+    _write(folder / "cost_polynomials.csv", "unit,c0,c1", costs)
+    return {"case": str(folder), "day_ahead": True}
+
+
+def _europe(folder: Path, tiny: bool) -> Row:
+    folder.mkdir(parents=True)
+    case = shutil.copy(case_path("30_ieee" if tiny else "9241_pegase"), folder)
+    return {"case": str(case), "regions": "2" if tiny else "8", "security": "n-1"}
+
+
+def _day(folder: Path, tiny: bool) -> Row:
+    name = "24_ieee_rts" if tiny else "2000_goc"
+    draw = random.Random(1)
+    limits = []
+    starts = []
+    for unit in read_case(name).grid.resources:
+        if unit.in_service and 0 < unit.min_mw < unit.max_mw:
+            hours = min(8, math.ceil(unit.max_mw / _MW_PER_MINIMUM_HOUR))
+            ramp_mw_per_h = round(0.6 * unit.max_mw, 2)
+            limits.append((unit.id, hours, hours, ramp_mw_per_h, ramp_mw_per_h))
+            starts.append((unit.id, round(unit.max_mw * draw.uniform(20, 60))))
+    _write(folder / "commitment" / "units.csv", "id,min_up_h,min_down_h,ramp_up_mw_per_h,ramp_down_mw_per_h", limits)
+    _write(folder / "commitment" / "starts.csv", "unit,cost", starts)
+    case = shutil.copy(case_path(name), folder)
+    return {"case": str(case), "security": "n-1", "losses": True, "commitment": True}
+
+
+RUNS = {"units": (_units, 24, 2_000), "europe": (_europe, 2, 14_000), "day": (_day, 24, 3_000)}
+"""Each run's writer of its case, its hours, and its meters."""
+
+
+def scenario_of(name: str, folder: Path, hours: int, tiny: bool) -> Row:
+    """Write the case of a run into a folder, and return the keys of its scenario."""
+    write_case, _, meters = RUNS[name]
+    factors = [round(0.765 + 0.135 * math.cos((hour - _PEAK_HOUR) * math.pi / 12), 4) for hour in range(hours)]
+    return write_case(folder / "grid", tiny) | {
+        "name": name,
+        "load_profile": {"start": "2030-07-01T00:00:00Z", "factors": factors},
+        "devices": {"meters": 200 if tiny else meters, "flexible_share": 0, "gateway_batches": True},
+    }
+
+
+def measured(name: str, folder: Path, hours: int | None = None, tiny: bool = False) -> Row:
+    """Carry out a run in a new folder, and return its row."""
+    hours = hours or (2 if tiny else RUNS[name][1])
+    progress(f"{name}: {hours} hours in {folder}")
+    return {"name": name, "hours": hours} | measured_command(scenario_of(name, folder, hours, tiny), folder)
+
+
+def _verdict(row: Row) -> Criterion:
+    detail = row["error"] or f"{row['alone']} markets cleared alone"
+    return Criterion(f"{row['name']}: verified and coupled", not row["error"] and not row["alone"], str(detail))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("runs", nargs="*", metavar="RUN", help="by default, all three")
+    parser.add_argument("--tiny", action="store_true", help="use small cases, to try the benchmark itself")
+    parser.add_argument("--hours", type=int)
+    parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keep cases and results in this new folder")
+    arguments = parser.parse_args()
+    if unknown := {*arguments.runs} - {*RUNS}:
+        parser.error(f"there is no run {min(unknown)}; choose from {', '.join(RUNS)}")
+    with TemporaryDirectory() as scratch:
+        folder = Path(arguments.keep or scratch).resolve()
+        rows = [measured(name, folder / name, arguments.hours, arguments.tiny) for name in arguments.runs or RUNS]
+    print_table("Large runs on Ray; the memory is that of all processes together (PSS)", _COLUMNS, rows)
+    conclude([_verdict(row) for row in rows])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,19 @@
+"""The cases of the benchmark of large runs are valid scenarios."""
+
+import pytest
+import yaml
+
+import gridaccord
+from benchmarks.large_runs import RUNS, scenario_of
+from gridaccord.runner.prepare import prepare
+from gridaccord.runner.run_folder import RunFolder
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", RUNS)
+def test_a_tiny_case_is_ready_to_run(name, tmp_path):
+    file = tmp_path / "scenario.yaml"
+    file.write_text(yaml.safe_dump(scenario_of(name, tmp_path, hours=2, tiny=True)), encoding="utf-8")
+    run = prepare(gridaccord.read_scenario(file), RunFolder(tmp_path / "run"), resume=False)
+    assert len(run.intervals) == 2
+    assert bool(run.plans) == (name != "europe")
