@@ -26,6 +26,7 @@ _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
 If a chain has refused readings, the bills may never come. The run then uses the shorter timeout.
 """
 _BILLS_S_PER_METER = 0.001
+_BILLS_S_PER_RESOURCE = 0.05
 _HUB_S = 180.0
 
 
@@ -251,6 +252,9 @@ class Driver:
         last, started = self._run.intervals[-1], time.monotonic()
         longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
         longest_s += _BILLS_S_PER_METER * sum(len(part.meter_keys) for part in self._run.parts)
+        longest_s += _BILLS_S_PER_RESOURCE * sum(
+            len(fleet.entries) for part in self._run.parts for fleet in part.fleets
+        )
         hint = ", perhaps because readings were refused" if self._lacks_readings else " (see the logs of its nodes)"
         # A region that only carries power has nothing to bill.
         billing = [part.region for part in self._run.parts if any(fleet.entries for fleet in part.fleets)]

@@ -54,6 +54,12 @@ CREDIT = 10**15
 _LIMIT = 10**15
 _ANY_TIME_S = 10**11
 """About 3,000 years. This disables the time limits for readings, because a run may simulate any date."""
+_FEW_RESOURCES = 400
+_RESOURCES_PER_WAITED_S = 2
+_EXTRA_WAIT_MAX_S = 3600
+_DELAY_MS_PER_RESOURCE = 10
+_DELAYS_MAX_MS = {"pace": 60_000, "hub_pace": 5_000}
+"""The windows of settlements assume that the hub makes at most five blocks within its delay."""
 
 
 def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
@@ -146,6 +152,27 @@ def _choices(scenario: Scenario) -> dict[str, str]:
     """
     batches = {GATEWAY_BATCHES: OWNERS} if scenario.devices.gateway_batches else {}
     return batches if scenario.faults else batches | {GATES_FOR_READINGS: "2"}
+
+
+def with_patience(scenario: Scenario, resources: int) -> Scenario:
+    """Return the scenario with default timeouts that suit its number of resources. Stated timeouts stay as they are.
+
+    Consensus discards a block that takes longer than its view, and the hub excludes a region that computes too long.
+    """
+    extra = max(0, resources - _FEW_RESOURCES)
+    market = scenario.market
+    waits_s = {
+        key: getattr(market, key) + min(extra // _RESOURCES_PER_WAITED_S, _EXTRA_WAIT_MAX_S)
+        for key in ("step_s", "absent_s")
+        if key not in market.model_fields_set
+    }
+    changes: dict[str, object] = {"market": market.model_copy(update=waits_s)}
+    for key, most_ms in _DELAYS_MAX_MS.items():
+        if key not in scenario.model_fields_set:
+            pace = getattr(scenario, key)
+            delay_ms = min(pace.delay_ms + _DELAY_MS_PER_RESOURCE * extra, most_ms)
+            changes[key] = pace.model_copy(update={"delay_ms": delay_ms})
+    return scenario.model_copy(update=changes)
 
 
 def _check_region_name(scenario: Scenario, region: str) -> None:
