@@ -19,7 +19,7 @@ from coordinator.consensus.header import HEADER_BYTES, Header, decode_header
 from coordinator.consensus.signing import VoteKind
 from coordinator.consensus.wire import SIGNATURE_BYTES, ZERO_HASH, Reader, sized
 
-MAX_PAYLOAD_BYTES = 4 << 20
+MAX_PAYLOAD_BYTES = 68 << 20
 MAX_HEADERS = 256
 MAX_JUSTIFICATION = 5
 MAX_MESSAGE_BYTES = max(MAX_PAYLOAD_BYTES, MAX_HEADERS * HEADER_BYTES + 8 * MAX_CERTIFICATE_BYTES) + 1024

@@ -43,7 +43,6 @@ NAME = "day_ahead_hub"
 PREFIX = NAME.encode() + b"/"
 POST, LEAVE, RULES = "day_ahead_message", "day_ahead_leave", "day_ahead_rules"
 RULES_KEY, DAY_KEY, _MESSAGE_KEY = b"rules", b"day/", b"message/"
-MESSAGE_MAX = 1_000_000
 ROUNDS_MAX = 1_000
 DAYS_MAX = 4
 """The most days on the board that one region has joined."""
@@ -135,8 +134,9 @@ class Board:
 def _on_post(context: Context, content: bytes) -> None:
     board, post = Board(context.records), Post.decode(content)
     _check_operator(context, post.region)
-    if len(post.message) > MESSAGE_MAX or post.round > ROUNDS_MAX:
-        raise Rejected("too_long", f"a day has at most {ROUNDS_MAX} rounds, and a message {MESSAGE_MAX} bytes")
+    most_bytes = context.view.sizes.day_ahead_message_bytes
+    if len(post.message) > most_bytes or post.round > ROUNDS_MAX:
+        raise Rejected("too_long", f"a day has at most {ROUNDS_MAX} rounds, and a message {most_bytes} bytes")
     days = board.days()
     rounds = days.get(post.day, Rounds(_now(context)))
     if post.round == rounds.round == 0 and post.region not in rounds.joined:

@@ -41,8 +41,6 @@ INSTRUCT = "day_ahead_instructions"
 INSTRUCTIONS_KEY = b"orders/"
 RULES_EVENT = "plan_rules"
 RULES_KEY = b"rules/"
-ASSETS_MAX = 1000
-"""The most units and stores in a plan. Each may need an event in one block."""
 
 
 @dataclass(frozen=True, slots=True)

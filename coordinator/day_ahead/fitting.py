@@ -18,9 +18,10 @@ from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_off
 from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.connections import resource_at_gate
 from coordinator.interval.statements.schedules import Curve, Offers
-from coordinator.interval.statements.signed import Statement
+from coordinator.interval.statements.signed import read_statement
 from coordinator.interval.statements.topics import Interval, Step
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.receipt import EVENTS_MAX
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
@@ -34,7 +35,7 @@ def _plan_to_fit(context: Context) -> DayPlan | None:
 
 
 def fit_offers(context: Context) -> None:
-    """Replace the offers that do not follow the plan, and report each new offer in an event."""
+    """Replace the offers that do not follow the plan, and report the new offers in events."""
     region, planned = RegionIntervals(context), _plan_to_fit(context)
     gate = region.gate
     if planned is None or gate is None or not are_offers_final(context.view, gate):
@@ -46,6 +47,7 @@ def fit_offers(context: Context) -> None:
     number = planned.intervals.index(gate)
     bidding = planned.assets.stores if DayAhead(context.records).rules(planned.day).has(Rule.PLANNED_STORES_BID) else ()
     store_limits = {store.name: Band(-store.charge_w[number], store.discharge_w[number]) for store in bidding}
+    fitted = []
     for name, output in _planned_offers(planned, number):
         resource, released = resource_at_gate(region, gate, name), DayAhead(context.records).released(planned.day, name)
         if resource is None or (released is not None and released <= gate):
@@ -58,7 +60,10 @@ def fit_offers(context: Context) -> None:
         curve = curve or _fitted(given.get(name), band) or Curve.of(within(output, band).offer(name, ""))
         if curve != given.get(name):
             region.records.put(OFFER_KEY + gate.encode() + name.encode(), OwnOffer(resource.owner, curve).encode())
-            context.emit(FITTED_EVENT, Offers(gate, ((name, curve),)).encode())
+            fitted.append((name, curve))
+    per_event = 1 + len(fitted) // EVENTS_MAX
+    for first in range(0, len(fitted), per_event):
+        context.emit(FITTED_EVENT, Offers(gate, tuple(sorted(fitted[first : first + per_event]))).encode())
 
 
 def _planned_offers(planned: DayPlan, number: int) -> Iterator[tuple[str, Output]]:
@@ -93,5 +98,5 @@ def _store_offer(curve: Curve | None, limits: Band | None) -> Curve | None:
 
 def guard_schedule(context: Context, content: bytes) -> None:
     """Refuse a schedule of offers that have not been fitted to the plan."""
-    if _plan_to_fit(context) is not None and Statement.decode(content).topic.step is Step.SCHEDULE:
+    if _plan_to_fit(context) is not None and read_statement(content, context.block.version).topic.step is Step.SCHEDULE:
         raise Rejected("not_fitted", "the offers are fitted to the plan at the end of the block; schedule them later")

@@ -8,7 +8,7 @@ day_ahead_instructions  `Instructions` for one day, from the operator
 
 Events
 plan_rules         `PlanRules`
-fitted_offer       `Offers` with the offer that replaces one that did not follow the plan
+fitted_offer       `Offers` that replace those that did not follow the plan
 released           `Released`
 settled_positions  `Settled`
 side_payments      `SidePayments`

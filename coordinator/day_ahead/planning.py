@@ -10,7 +10,6 @@ from coordinator.commitment.pricing.certificate import check_bid, check_region, 
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.reserves import Reserves, check_reserves
 from coordinator.day_ahead.books import (
-    ASSETS_MAX,
     INSTRUCTIONS_KEY,
     MODEL_KEY,
     PAID_KEY,
@@ -34,6 +33,7 @@ from coordinator.interval.chain.region.books import OFFER_KEY, PREFIX
 from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.formats.state_tree import KEY_MAX
 from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.versions import Rule, refuse_additions
@@ -43,7 +43,7 @@ from coordinator.market.offers import MarketRules
 
 PLANS_AHEAD_MAX = 7
 _NAME_BYTES_MAX = KEY_MAX - len(PREFIX + OFFER_KEY) - INTERVAL_BYTES
-_INSTRUCTION_BYTES_MAX = 8 << 20
+_INSTRUCTION_BYTES_MAX = LARGE.transaction_bytes
 _SWITCH_MAX_MICRO = 10**15
 
 
@@ -104,8 +104,9 @@ def _check_day(region: RegionIntervals, day: Interval, assets: Assets, *, may_be
         raise Rejected("no_such_interval", f"a day consists of intervals of {length_s} s, which begin at {opens_s} s")
     if day.start_s < region.first_open_s:
         raise Rejected("gate_closed", f"the gate of the interval at {day.start_s} s is closed; plan a later day")
-    if not len({*names}) == len(names) <= ASSETS_MAX:
-        raise Rejected("bad_model", f"give at most {ASSETS_MAX} units and stores, and each of them once")
+    sizes = region.records.view.sizes
+    if not len({*names}) == len(names) <= sizes.planned_assets:
+        raise Rejected("bad_model", f"give at most {sizes.planned_assets} units and stores, and each of them once")
     if assets.count > EARLIER_INTERVALS_MAX and not Rule.LONG_DAYS.applies(region.records.view):
         raise Rejected("bad_model", f"a day has {assets.count} intervals; give 1 to {EARLIER_INTERVALS_MAX}")
     try:

@@ -46,7 +46,7 @@ from coordinator.node.between.interval_engine import RegionSeat
 from coordinator.node.between.own_transactions import OwnTransactions
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Gate, Trust
-from coordinator.node.network.frames import STREAM_MESSAGE_BYTES
+from coordinator.node.network.frames import REPLY_BYTES, STREAM_MESSAGE_BYTES
 from coordinator.node.network.keepalive import KEEPALIVE
 from coordinator.node.network.transport import Transport
 from coordinator.node.parties.service import PartyService
@@ -60,7 +60,6 @@ from coordinator.node.setup.pauses import return_free_memory, shorten_pauses
 from coordinator.node.transactions.signatures import RememberedSignatures, RememberingSigner
 from protos.gridaccord.v1 import service_pb2 as pb
 
-_BLOCK_REPLY_BYTES = 8 * 2**20
 _READINGS_VALID_BLOCKS = 64
 """A transaction with the hash of a batch of readings expires after this many blocks.
 
@@ -76,7 +75,7 @@ _WATCH_S = 1.0
 _GRACE_S = 1.0
 _SERVER_OPTIONS = (
     ("grpc.max_receive_message_length", STREAM_MESSAGE_BYTES),
-    ("grpc.max_send_message_length", _BLOCK_REPLY_BYTES),
+    ("grpc.max_send_message_length", REPLY_BYTES),
     ("grpc.max_concurrent_streams", 1_024),
     ("grpc.max_allowed_incoming_connections", _CONNECTIONS_MAX),
     ("grpc.max_metadata_size", 16_384),

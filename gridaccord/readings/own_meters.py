@@ -18,9 +18,10 @@ from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.records import Device, checked_name
+from coordinator.ledger.formats.sizes import SMALL
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.meter_log import EVENTS_AT_ONCE, METER_EVENTS, MeterEvent, MeterEvents
-from coordinator.ledger.machine.registry import BYTES_AT_ONCE, participant_of
+from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import allowance
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH
 from coordinator.node.setup.errors import CallFailed
@@ -127,11 +128,11 @@ class OwnMeters:
         return height
 
     async def amend(self, amendments: Sequence[Amendment]) -> None:
-        """Send amendments. Wait for new blocks whenever half of the organization's allowance of bytes is used."""
+        """Send amendments. Wait for new blocks whenever the organization's allowance of bytes runs low."""
         largest_bytes = max((len(amendment.marks) for amendment in amendments), default=0)
         count = min(AT_ONCE, max(1, _AMENDED_BYTES // (largest_bytes + 1)))
         for first in range(0, len(amendments), count):
-            while self._allowance_bytes() < BYTES_AT_ONCE // 2:
+            while self._allowance_bytes() < SMALL.allowance_bytes // 2:
                 await self._reach(self.ledger.height + 1)
             content = Amendments(tuple(amendments[first : first + count])).encode()
             await self._confirm(await self._calls.send(AMEND, content))
@@ -139,8 +140,9 @@ class OwnMeters:
     def _allowance_bytes(self) -> int:
         with self.ledger.meters() as (_, facts):
             participant = participant_of(facts.view, self.organization)
+            sizes = facts.view.sizes
         assert participant is not None, "it has registered meters"
-        return allowance(participant, self.ledger.height)
+        return allowance(participant, self.ledger.height, sizes)
 
     async def deliver(self, columns: Sequence[Column]) -> None:
         """Sign columns, and return once they are final."""

@@ -8,9 +8,11 @@ from dataclasses import dataclass, replace
 from coordinator.commitment.disclosure import Turn
 from coordinator.commitment.stage import Planned, Say, Stage, quiet
 from coordinator.consensus.errors import DecodeError
-from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.books import PLAN, DayPlan
 from coordinator.ledger.formats.codec import Int64, Record
+from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.storage.files import replace_file
+from coordinator.node.network.day_ahead_calls import DayAheadRefused, check_carried
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.real_time import stored_real_time
 from gridaccord.runner.run_folder import RunFolder
@@ -38,6 +40,16 @@ class _Days(Record):
 def make_plans(market: ScenarioMarket, say: Say = quiet) -> list[PlannedDay]:
     """Take all regions through the day-ahead stage in this process. Raises CommitmentError, SolverError."""
     return list(market.planned_days(say))
+
+
+def check_sizes(days: Sequence[PlannedDay]) -> None:
+    """Raise DayAheadRefused if a new chain could not carry one of these plans."""
+    for day in days:
+        for region, plan in plans_for_chains(day).items():
+            if len(plan.names) > LARGE.planned_assets:
+                problem = f"its plan has {len(plan.names):,} units and stores, and may have {LARGE.planned_assets:,}"
+                raise DayAheadRefused(f"chain {region}: {problem}; divide the grid into more regions")
+            check_carried(region, PLAN, plan.encode(), LARGE)
 
 
 def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:

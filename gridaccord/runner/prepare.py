@@ -15,14 +15,14 @@ from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.layout import Groups
 from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.runner.day_ahead import as_planned, make_plans, plans_for_chains, store_plans, stored_plans
+from gridaccord.runner.day_ahead import as_planned, check_sizes, make_plans, plans_for_chains, store_plans, stored_plans
 from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
 from gridaccord.runner.real_time import anchor_ratings_w, rehearse, store_real_time, stored_real_time
 from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runner.run_market import store_market, stored_market, with_stored_targets
 from gridaccord.scenario.case_plan import case_intervals
-from gridaccord.scenario.consortium import write_consortium
+from gridaccord.scenario.consortium import with_patience, write_consortium
 from gridaccord.scenario.day_ahead.planning import plan_warnings
 from gridaccord.scenario.grid_changes import feeder_changes, grid_changes
 from gridaccord.scenario.groups import can_begin, check_fits, groups_of, runs_as_tree
@@ -44,7 +44,7 @@ def prepare(
 
     A new run with commitment calls `begin_planning` after all quick checks. Its result gets the progress of the plans.
 
-    Raises ConfigurationError, GridError, OfferError, FleetError and FileExistsError.
+    Raises ConfigurationError, DayAheadRefused, GridError, OfferError, FleetError and FileExistsError.
     """
     if resume:
         scenario = folder.with_kept_series(scenario, only_missing=True)
@@ -82,6 +82,7 @@ def prepare(
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
     if not has_begun:
+        check_sizes(days)
         convention, relaxed = market.case.grid.convention, market.parameters.relax_minimum
         folder.write_manifest(scenario, RUNNING, places=market.places, convention=convention, relaxed_minimum=relaxed)
         store_market(folder, market)
@@ -95,7 +96,7 @@ def prepare(
         ]
         ports, tree = _ports(scenario), groups if is_tree else None
         write_consortium(
-            scenario,
+            with_patience(scenario, len(market.case.grid.resources) + len(market.case.load_buses)),
             market.region_of_site,
             market.intervals,
             stores,

@@ -50,7 +50,7 @@ from coordinator.interval.statements.decisions import (
 from coordinator.interval.statements.grids import NEW_GRID, GridSummary, summary_topic
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.shipments import Batch
-from coordinator.interval.statements.signed import STATEMENT, Statement, check_quorum, digest_of
+from coordinator.interval.statements.signed import STATEMENT, check_quorum, digest_of, read_statement
 from coordinator.interval.statements.topics import HUB_STEPS, SETTLEMENT_STEPS, Interval, Step, Topic
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record, Uint32
@@ -72,7 +72,9 @@ class BreakerChanged(Record):
 
 
 def _on_statement(context: Context, content: bytes) -> None:
-    books, statement, block = HubIntervals(context), Statement.decode(content), context.block
+    books = HubIntervals(context)
+    block = context.block
+    statement = read_statement(content, block.version)
     chains: Chains = books.escrow.chains
     if statement.chain_id == block.chain_id:
         validators = validator_set(context.view, CURRENT, block.chain_id, block.epoch)

@@ -13,8 +13,8 @@ from coordinator.interval.party.changed_grid import changed_grid, with_feeders
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.region_party import UNUSABLE, RegionKnowledge
 from coordinator.interval.statements.grids import AS_AT_GENESIS, GridChange, GridSummary, Summaries, summary_topic
-from coordinator.interval.statements.signed import MESSAGE_MAX
 from coordinator.interval.statements.topics import Interval, Topic
+from coordinator.ledger.formats.sizes import SMALL
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
@@ -70,7 +70,8 @@ class OwnGrid:
         summary = GridSummary(
             equivalent, *(tuple(sorted(one.items())) for one in (changed.ties, changed.links))
         ).encode()
-        expect(len(summary) <= MESSAGE_MAX, self._number, "its grid has too many islands for a statement")
+        # This limit decides which changes count, so it is the same under all protocol versions.
+        expect(len(summary) <= SMALL.statement_bytes, self._number, "its grid has too many islands for a statement")
         problem = changed_public(known.public, ((self._number, summary),)).unusable.get(self._number)
         expect(problem is None, self._number, f"the others would refuse its grid ({problem})")
         known = replace(known, grid=with_feeders(known.grid, changed.feeders))

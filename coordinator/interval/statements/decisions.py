@@ -9,6 +9,7 @@ from coordinator.interval.statements.positions import ForPositions
 from coordinator.ledger.formats.codec import Hash, Int64, OneOf, Record, Rest, Size, Uint32, check_ascending
 
 _COUNT_MAX = 4096
+TIES_MAX = 4096
 Numbers = Annotated[tuple[Uint32, ...], Size(0, _COUNT_MAX)]
 """A list of regions, each identified by its position in the hub's genesis."""
 ROUNDING_MAX = 64
@@ -92,7 +93,7 @@ class Agreed(Record):
     gap_micro_per_h: Int64
     regions: Annotated[tuple[Transfer, ...], Size(0, _COUNT_MAX)]
     owners: Annotated[tuple[Transfer, ...], Size(0, _COUNT_MAX)]
-    ties: Annotated[tuple[TieSchedule, ...], Size(0, _COUNT_MAX)] = ()
+    ties: Annotated[tuple[TieSchedule, ...], Size(0, TIES_MAX)] = ()
     opening: Rest = b""
 
 

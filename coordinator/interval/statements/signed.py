@@ -24,11 +24,11 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.codec import Hash, Height, Long, Record, Signature, Size, Uint32, check_ascending
 from coordinator.ledger.formats.receipt import DONE, Receipt
+from coordinator.ledger.formats.sizes import LARGE, sizes_of
 
 STATEMENT = "statement"
 """Kind of the transaction that carries a statement."""
-MESSAGE_MAX = 2**20 - 2**16
-"""Maximum size of a message in bytes. The rest of the transaction has room for a thousand signatures."""
+MESSAGE_MAX = LARGE.statement_bytes
 _DOMAIN = b"gridaccord/v1/interval/statement"
 
 
@@ -69,6 +69,14 @@ class _Signed(Record):
     epoch: Height
     topic: Topic
     digest: Hash
+
+
+def read_statement(content: bytes, version: int) -> Statement:
+    """Decode a statement for a chain with this protocol version. Raises DecodeError."""
+    statement = Statement.decode(content)
+    if len(statement.message) > (most_bytes := sizes_of(version).statement_bytes):
+        raise DecodeError(f"the message has {len(statement.message)} bytes; send at most {most_bytes}")
+    return statement
 
 
 def check_quorum(statement: Statement, validators: ValidatorSet, target: bytes, scheme: Scheme) -> None:

@@ -2,6 +2,7 @@
 
 Each receipt and each record of the state has exactly one valid encoding. Decoders refuse all other encodings.
 
+sizes          the limits of transactions, blocks and plans in each protocol version
 codec          turns records into bytes and back
 messages       strict decoding of protobuf messages
 envelope       signed messages

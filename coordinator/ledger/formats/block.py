@@ -10,10 +10,11 @@ from coordinator.consensus.header import HEADER_BYTES, Header, decode_header, pa
 from coordinator.ledger.formats.envelope import ENVELOPE_MAX
 from coordinator.ledger.formats.history import leaves_root
 from coordinator.ledger.formats.messages import parse
+from coordinator.ledger.formats.sizes import LARGE, SMALL
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
-PAYLOAD_MAX = 4 * 2**20
+PAYLOAD_MAX = LARGE.block_bytes
 TRANSACTIONS_MAX = 10_000
 _BLOCK_MAX = PAYLOAD_MAX + HEADER_BYTES + 64
 _ENTRY_OVERHEAD = 8
@@ -55,12 +56,12 @@ def decode_payload(payload: bytes) -> tuple[SignedTransaction, ...]:
     return tuple(decode_transaction(encoded) for encoded in message.transactions)
 
 
-def fits(transactions: Sequence[SignedTransaction]) -> int:
+def fits(transactions: Sequence[SignedTransaction], most_bytes: int = SMALL.block_bytes) -> int:
     """Return the largest n such that the first n transactions fit into one block."""
     size = 0
     for number, signed in enumerate(transactions):
         size += len(signed.encoded) + _ENTRY_OVERHEAD
-        if size > PAYLOAD_MAX or number >= TRANSACTIONS_MAX:
+        if size > most_bytes or number >= TRANSACTIONS_MAX:
             return number
     return len(transactions)
 

@@ -39,9 +39,14 @@ from dataclasses import dataclass, fields
 from enum import IntEnum
 from functools import lru_cache
 from itertools import pairwise
+from operator import itemgetter
+from threading import Lock
 from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 
+from cachetools import LRUCache, cached
+
 from coordinator.consensus.errors import DecodeError
+from coordinator.ledger.formats.sizes import LARGE
 
 INT64_MAX = 2**63 - 1
 INT64_MIN = -(2**63)
@@ -125,8 +130,10 @@ class Record:
         Raises DecodeError if they are malformed or if bytes are left over.
         """
         size = len(data)
-        if type(data) is not bytes or size > _RECENT_BYTES:
+        if type(data) is not bytes or _RECENT_BYTES < size <= LONG_BYTES:
             record: Self = _decoded(cls, data)
+        elif size > LONG_BYTES:
+            record, _ = _long(cls, data)
         else:
             record = (_remembered if size <= _REMEMBERED_BYTES else _recent)(cls, data)
         return record
@@ -190,9 +197,9 @@ def remembering(size: int) -> Callable[[Callable[..., _Decoded]], Callable[..., 
     """Make a decoder remember its last `size` results, until `forget_decoded` is called."""
 
     def decorate(decode: Callable[..., _Decoded]) -> Callable[..., _Decoded]:
-        cached = lru_cache(size)(decode)
-        _forgetters.append(cached.cache_clear)
-        return cached
+        decoder = lru_cache(size)(decode)
+        _forgetters.append(decoder.cache_clear)
+        return decoder
 
     return decorate
 
@@ -209,6 +216,14 @@ _remembered: Callable[[Any, bytes], Any] = remembering(2**13)(_decoded)
 _RECENT_BYTES = 4096
 _recent: Callable[[Any, bytes], Any] = remembering(2**7)(_decoded)
 """A statement is decoded when it arrives, while it waits, in its block, and by those who follow the chain."""
+LONG_BYTES = 2**18
+_LONG_RECORDS = 16
+
+
+@cached(LRUCache(LARGE.block_bytes, getsizeof=itemgetter(1)), lock=Lock())
+def _long(kind: Any, data: bytes) -> tuple[Any, int]:
+    """Return a record with its weight in the cache. Each interval reads the plan, which can take seconds."""
+    return _decoded(kind, data), max(len(data), LARGE.block_bytes // _LONG_RECORDS)
 
 
 class OneOf(Generic[_T]):

@@ -14,6 +14,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Scheme, Signer
 from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.formats.messages import parse
+from coordinator.ledger.formats.sizes import LARGE
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 DOMAIN = b"gridaccord/sign1"
@@ -21,7 +22,7 @@ CHAIN_ID_SIZE = 32
 ANY_CHAIN = bytes(CHAIN_ID_SIZE)
 """Takes the place of the chain id in a signature that is valid on every chain."""
 SIGNATURE_SIZE = 64
-PAYLOAD_MAX = 2**20
+PAYLOAD_MAX = LARGE.transaction_bytes
 _OVERHEAD_MAX = 128
 ENVELOPE_MAX = PAYLOAD_MAX + _OVERHEAD_MAX
 

@@ -35,9 +35,10 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import OpeningError
 from coordinator.ledger.formats.codec import Hash, Record, Salt, Size, Uint32
 from coordinator.ledger.formats.merkle import HASH_SIZE, SALT_SIZE
+from coordinator.ledger.formats.sizes import LARGE
 
 KEY_MAX = 128
-VALUE_MAX = 2**20
+VALUE_MAX = LARGE.transaction_bytes
 EMPTY_ROOT = bytes(HASH_SIZE)
 NO_SALT = bytes(SALT_SIZE)
 UNSALTED = b"unsalted"

@@ -14,8 +14,17 @@ from dataclasses import dataclass
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Signer
 from coordinator.ledger.formats.codec import remembering
-from coordinator.ledger.formats.envelope import PAYLOAD_MAX, Envelope, SignedType, decode_envelope, seal, signed_bytes
+from coordinator.ledger.formats.envelope import (
+    ENVELOPE_MAX,
+    PAYLOAD_MAX,
+    Envelope,
+    SignedType,
+    decode_envelope,
+    seal,
+    signed_bytes,
+)
 from coordinator.ledger.formats.messages import parse
+from coordinator.ledger.formats.sizes import Sizes
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 NAME_MAX = 48
@@ -54,6 +63,11 @@ class SignedTransaction:
     def digest(self, chain_id: bytes) -> bytes:
         """Return the digest that identifies the transaction: SHA-256 of its signed bytes."""
         return digest_of(chain_id, self.envelope.payload)
+
+    def fits(self, sizes: Sizes) -> bool:
+        """Return whether a chain with these limits can carry the transaction."""
+        most_bytes = sizes.transaction_bytes
+        return len(self.envelope.payload) <= most_bytes and len(self.encoded) <= most_bytes + ENVELOPE_MAX - PAYLOAD_MAX
 
 
 def decode_transaction(data: bytes) -> SignedTransaction:

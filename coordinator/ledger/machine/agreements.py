@@ -17,11 +17,11 @@ from typing import Annotated
 
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Record, Rest, Size, check_ascending
-from coordinator.ledger.formats.state_tree import VALUE_MAX
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.view import BlockContext, View
 
 PARTIES_MAX = 64
+_CONTENT_MAX = 2**19
 OPEN_MAX_MS = 90 * 86_400_000
 AGREEMENT, _EXPIRY = b"agreement/", b"expiry/"
 
@@ -78,8 +78,8 @@ def propose(view: View, block: BlockContext, signer: str, content: bytes) -> Pro
         raise Rejected("unknown_participant", f"party {unknown[0][:60]!r} is not registered")
     if not block.time_ms <= agreement.until_ms <= block.time_ms + OPEN_MAX_MS:
         raise Rejected("bad_time", f"until_ms must be within {OPEN_MAX_MS // 86_400_000} days from now")
-    if len(content) > VALUE_MAX // 2:
-        raise Rejected("too_long", f"the agreement has {len(content):,} bytes; use at most {VALUE_MAX // 2:,}")
+    if len(content) > _CONTENT_MAX:
+        raise Rejected("too_long", f"the agreement has {len(content):,} bytes; use at most {_CONTENT_MAX:,}")
     view.put(_expiry(agreement), b"\x01")
     return _accepted(view, signer, Proposal((), agreement))
 

@@ -34,8 +34,8 @@ ROUNDING_OWNER = "rounding"
 QUORUM = "quorum"
 """When a quorum of validators makes a change, this name is used as the signer. No participant can register it."""
 PREVIOUS, CURRENT, NEXT, PENDING = "previous", "current", "next", "pending"
-BYTES_AT_ONCE, BYTES_PER_BLOCK = 16 * 2**20, 64 * 2**10
-"""A participant may send up to 16 MiB of transactions at once. Each block refills this allowance by 64 KiB."""
+BYTES_PER_BLOCK = 64 * 2**10
+"""Each block refills a participant's allowance for transactions by this much."""
 VALIDATORS = "validators"
 """The kind of change that chooses a new set of validators."""
 _SIGNALS = b"signal/"
@@ -149,7 +149,8 @@ def use_up_allowance(view: View, name: str, height: int) -> None:
     """Set a new participant's byte allowance to zero. The allowance refills with each later block."""
     participant = participant_of(view, name)
     assert participant is not None, "it was registered"
-    view.put(Participant.key(name), replace(participant, used_bytes=BYTES_AT_ONCE, used_height=height).encode())
+    exhausted = replace(participant, used_bytes=view.sizes.allowance_bytes, used_height=height)
+    view.put(Participant.key(name), exhausted.encode())
 
 
 def add_device(view: View, name: str, owner: str, account: str, public_key: bytes) -> None:

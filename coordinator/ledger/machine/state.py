@@ -32,13 +32,13 @@ from coordinator.ledger.formats.codec import Record, Rest
 from coordinator.ledger.formats.history import Frontier, leaves_root
 from coordinator.ledger.formats.receipt import DONE, END_OF_BLOCK, Event, Receipt
 from coordinator.ledger.formats.records import Participant
+from coordinator.ledger.formats.sizes import SMALL, Sizes, sizes_of
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.accounts import QUORUM
 from coordinator.ledger.machine.agreements import Proposal, accept, close, drop_expired, drop_impossible, propose
 from coordinator.ledger.machine.invariants import check_changes
 from coordinator.ledger.machine.registry import (
-    BYTES_AT_ONCE,
     BYTES_PER_BLOCK,
     CURRENT,
     NEXT,
@@ -49,7 +49,7 @@ from coordinator.ledger.machine.registry import (
     signal,
     validator_set,
 )
-from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS, VERSION_1
+from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS, VERSION_1, remedy_for
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 
 EPOCH_LENGTH = "epoch_length"
@@ -204,6 +204,8 @@ class Machine:
         self._check_place(state, header)
         if payload_digest(block.payload) != header.payload_digest:
             raise InvalidBlock("payload_digest", "it is not the digest of the payload")
+        if len(block.payload) > (most_bytes := sizes_of(header.version).block_bytes):
+            raise InvalidBlock("payload", f"it has {len(block.payload)} bytes; send at most {most_bytes}")
         try:
             transactions = decode_payload(block.payload)
         except DecodeError as error:
@@ -220,7 +222,8 @@ class Machine:
     def build(self, state: LedgerState, candidates: Iterable[SignedTransaction], time_ms: int) -> tuple[Block, Applied]:
         """Build a block from the candidates in their order. Leave out those that would make the block invalid."""
         considered = tuple(_few_agreements(candidates))
-        outcome = self._execute(state, time_ms, considered[: fits(considered)], leave_out=True)
+        count = fits(considered, state.view.sizes.block_bytes)
+        outcome = self._execute(state, time_ms, considered[:count], leave_out=True)
         payload = encode_payload(outcome.transactions)
         current, following = state.epoch_configs()
         parent = state.header
@@ -322,6 +325,8 @@ class Machine:
         Use up the transaction's sequence number, and charge its size to the signer's byte allowance.
         """
         transaction = signed.transaction
+        sizes = sizes_of(block.version)
+        check_size(signed, sizes)
         participant = participant_of(view, transaction.signer)
         if participant is None:
             raise InvalidTransaction(f"signer {transaction.signer!r} is not registered on this chain")
@@ -340,15 +345,15 @@ class Machine:
             )
         if not signed.envelope.is_signed_by(participant.public_key, block.chain_id, self.scheme):
             raise InvalidTransaction(f"the signature was not made with the key of {transaction.signer} for this chain")
-        left = allowance(participant, block.height) - len(signed.encoded)
+        left = allowance(participant, block.height, sizes) - len(signed.encoded)
         if left < 0:
             reason = (
-                f"{transaction.signer} would exceed its allowance of {BYTES_AT_ONCE:,} bytes; "
+                f"{transaction.signer} would exceed its allowance of {sizes.allowance_bytes:,} bytes; "
                 "wait until new blocks refill it"
             )
             raise InvalidTransaction(reason)
         sequence = participant.next_sequence + 1
-        used_bytes = BYTES_AT_ONCE - left
+        used_bytes = sizes.allowance_bytes - left
         used = Participant(participant.public_key, sequence, participant.frozen, used_bytes, block.height)
         view.put(Participant.key(transaction.signer), used.encode())
 
@@ -430,10 +435,19 @@ class Machine:
         return Receipt(block.chain_id, block.height, place, END_OF_BLOCK, DONE, tuple(events))
 
 
-def allowance(participant: Participant, height: int) -> int:
+def check_size(signed: SignedTransaction, sizes: Sizes) -> None:
+    """Raise InvalidTransaction if a transaction is too long for a chain with these limits."""
+    if not signed.fits(sizes):
+        problem = (
+            f"the transaction has {len(signed.encoded):,} bytes, and the chain carries {sizes.transaction_bytes:,}"
+        )
+        raise InvalidTransaction(f"{problem}; {remedy_for(sizes, 'send less at once')}")
+
+
+def allowance(participant: Participant, height: int, sizes: Sizes = SMALL) -> int:
     """Return how many bytes of transactions a participant can still send in the block at this height."""
     regained = (height - participant.used_height) * BYTES_PER_BLOCK
-    return BYTES_AT_ONCE - max(0, participant.used_bytes - regained)
+    return sizes.allowance_bytes - max(0, participant.used_bytes - regained)
 
 
 def _few_agreements(candidates: Iterable[SignedTransaction]) -> Iterator[SignedTransaction]:

@@ -17,6 +17,7 @@ from enum import Enum, unique
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.codec import Record, has_additions
+from coordinator.ledger.formats.sizes import LARGE, LARGE_SINCE, Sizes
 from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.view import View
 
@@ -79,6 +80,7 @@ class Rule(Enum):
     FEEDER_CONTROLS = 4, "Schedules state taps and reactive power. No roof is curtailed for the slope of a load."
     REACTIVE_SETPOINTS = 4, "A schedule can give a resource a set point for reactive power."
     REACTIVE_PROFILES = 4, "An operator can change the reactive power in feeders, and the voltages of their heads."
+    LARGE_REGIONS = LARGE_SINCE, "A transaction may have 64 MiB, and a plan 10,000 units and stores."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since
@@ -92,6 +94,12 @@ class Rule(Enum):
 def in_force(view: View, version: int) -> bool:
     """Return whether the rules that came with `version` apply: in the block being executed, or else in the next."""
     return protocol(view).version >= version
+
+
+def remedy_for(sizes: Sizes, otherwise: str) -> str:
+    """Return the advice for something that exceeds these limits."""
+    upgrade = f"raise the chain's protocol version to {Rule.LARGE_REGIONS.since}"
+    return otherwise if sizes == LARGE else f"{upgrade}, or {otherwise}"
 
 
 def refuse_additions(view: View, record: Record) -> None:

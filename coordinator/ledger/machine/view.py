@@ -9,9 +9,11 @@ from typing import TypeVar
 
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import Record
+from coordinator.ledger.formats.codec import LONG_BYTES, Record
 from coordinator.ledger.formats.receipt import EVENT_PAYLOAD_MAX, EVENTS_MAX, Event
-from coordinator.ledger.formats.state_tree import KEY_MAX, VALUE_MAX, StateTree
+from coordinator.ledger.formats.records import PROTOCOL, Protocol
+from coordinator.ledger.formats.sizes import SMALL, Sizes, sizes_of
+from coordinator.ledger.formats.state_tree import KEY_MAX, StateTree
 
 _R = TypeVar("_R", bound=Record)
 
@@ -38,6 +40,8 @@ class View:
     def find(self, key: bytes, kind: type[_R]) -> _R | None:
         """Return the record under a key, or None."""
         data = self.tree.get(key)
+        if data is not None and len(data) > LONG_BYTES:
+            return kind.decode(data)
         return None if data is None else _decoded(kind, data)  # type: ignore[arg-type]  # A class is hashable.
 
     def put(self, key: bytes, value: bytes) -> None:
@@ -55,6 +59,12 @@ class View:
         If `after` is given, yield only the keys that sort after it. `after` must itself start with `prefix`.
         """
         return self.tree.items(prefix, after)
+
+    @property
+    def sizes(self) -> Sizes:
+        """The limits in force: in the block being executed, or else in the next."""
+        protocol = self.find(PROTOCOL, Protocol)
+        return SMALL if protocol is None else sizes_of(protocol.version)
 
     @property
     def touched(self) -> tuple[bytes, ...]:
@@ -78,9 +88,10 @@ class Records:
 
     def put(self, key: bytes, value: bytes) -> None:
         """Write an entry. Raises Rejected if it is too long."""
-        if len(self.prefix) + len(key) > KEY_MAX or len(value) > VALUE_MAX:
+        most_bytes = (SMALL if len(value) <= SMALL.transaction_bytes else self.view.sizes).transaction_bytes
+        if len(self.prefix) + len(key) > KEY_MAX or len(value) > most_bytes:
             sizes = f"a key of {len(self.prefix) + len(key)} bytes and a value of {len(value)} bytes"
-            raise Rejected("too_long", f"an entry has {sizes}; at most {KEY_MAX} and {VALUE_MAX} are allowed")
+            raise Rejected("too_long", f"an entry has {sizes}; at most {KEY_MAX} and {most_bytes} are allowed")
         self.view.put(self.prefix + key, value)
 
     def delete(self, key: bytes) -> None:

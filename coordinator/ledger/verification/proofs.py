@@ -29,10 +29,11 @@ from coordinator.ledger.formats.block import TRANSACTIONS_MAX
 from coordinator.ledger.formats.history import DEPTH_MAX, prove_leaf, verify_inclusion
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.storage.store import Store
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
-PROOF_MAX = MAX_CERTIFICATE_BYTES + 2**20
+PROOF_MAX = MAX_CERTIFICATE_BYTES + LARGE.transaction_bytes
 _HASH_SIZE = 32
 
 

@@ -16,6 +16,7 @@ from coordinator.ledger.errors import InvalidTransaction
 from coordinator.node.api.server import LEDGER_SERVICE
 from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.between.relay import PROOF_KINDS
+from coordinator.node.network.access import IN_PARTS
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.identity import Identity
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -39,7 +40,8 @@ class OwnNodeService:
         """Return the gRPC handler of the method."""
         codecs = pb.NodeRequest.FromString, pb.NodeReply.SerializeToString
         method = grpc.unary_unary_rpc_method_handler(self._submit, *codecs)
-        return grpc.method_handlers_generic_handler(LEDGER_SERVICE, {"SubmitForNode": method})
+        methods = dict.fromkeys(("SubmitForNode", "SubmitForNode" + IN_PARTS), method)
+        return grpc.method_handlers_generic_handler(LEDGER_SERVICE, methods)
 
     async def _submit(self, request: pb.NodeRequest, context: Any) -> pb.NodeReply:
         if self._identify(context.auth_context()).public_key != self._key:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from cachetools import FIFOCache
 
+from coordinator.ledger.formats.sizes import SMALL
 from coordinator.ledger.storage.store import Finalized
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -13,7 +14,7 @@ _KEPT_BYTES = 16 * 2**20
 _BLOCK_BYTES, _ENTRY_BYTES = 16 * 2**10, 2**10
 """Estimates of the memory for a block without its payload, and for an entry that it has changed."""
 _REPLY_BYTES = 7 * 2**20
-"""Clients refuse replies that are much longer."""
+"""Clients of release 0.4.0 refuse replies that are much longer."""
 
 
 def reply_with_results(final: Finalized) -> pb.BlockReply:
@@ -46,9 +47,9 @@ class RecentResults:
             self._blocks[final.block.header.height] = final
 
     def reply(self, height: int) -> pb.BlockReply | None:
-        """Return a block with its results, or None if it is not kept."""
+        """Return a block with its results, or None if it is too long or not kept."""
         self._is_wanted = True
-        if height not in self._blocks:
+        if height not in self._blocks or len(self._blocks[height].block.payload) > SMALL.block_bytes:
             return None
         if height not in self._replies:
             self._replies[height] = reply_with_results(self._blocks[height])

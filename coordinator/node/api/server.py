@@ -21,6 +21,7 @@ from coordinator.node.api.submitting import TRANSACTIONS_PER_CALL, reply_of, sub
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
+from coordinator.node.network.access import IN_PARTS
 from coordinator.node.network.transport import Transport
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
 from coordinator.node.setup.home import NodeSettings
@@ -228,8 +229,8 @@ class LedgerService:
         """Return a signed checkpoint of the history."""
         return await self._read(request.chain_id, context, "checkpoint")
 
-    async def stream(self, request: pb.StreamRequest, context: Any) -> None:
-        """Send the final blocks from a given height on, including future ones, as fast as the caller reads them.
+    async def stream(self, request: pb.StreamRequest, context: Any) -> AsyncIterator[pb.BlockReply]:
+        """Yield the final blocks from a given height on, including future ones, as fast as the caller reads them.
 
         Access is checked again for each block, because a stream can outlast the caller's certificate.
         """
@@ -242,7 +243,7 @@ class LedgerService:
             while height <= host.durable_state.header.height:
                 await self._private(request.chain_id, context)
                 reply = None if recent is None else recent.reply(height)
-                await context.write(reply or await self._read(request.chain_id, context, "block", height, b""))
+                yield reply or await self._read(request.chain_id, context, "block", height, b"")
                 height += 1
             await coming.wait()
 
@@ -317,6 +318,7 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
         "GetSettlement": ledger.settlement,
     }
     methods = {name: _unary(name, behavior) for name, behavior in unary.items()}
+    methods["Submit" + IN_PARTS] = methods["Submit"]
     methods["StreamBlocks"] = grpc.unary_stream_rpc_method_handler(
         ledger.stream, pb.StreamRequest.FromString, pb.BlockReply.SerializeToString
     )

@@ -51,7 +51,7 @@ _LAG_BLOCKS = 256
 _AHEAD_BLOCKS = 16
 _SIGNATURES_KEPT = 1_024
 """A follower has no queue of transactions. It meets a signature twice only in the certificates of the newest blocks."""
-_RUN_BLOCKS, _RUN_BYTES = 4096, 16 * PAYLOAD_MAX
+_RUN_BLOCKS, _RUN_BYTES = 4096, 3 * PAYLOAD_MAX
 """Limits on the number and total size of blocks that a source may send in a row without a certificate."""
 _IN_VAIN = 10
 """After `_IN_VAIN * Pace.stalled_after_s` seconds without a block, the node tries all peers, not just validators.

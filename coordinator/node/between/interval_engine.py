@@ -186,7 +186,7 @@ class IntervalEngine:
 
     def _statement_signer(self, signer: Signer, source: bytes, target: bytes, side: Side) -> StatementSigner:
         patience_s = _PATIENCE_DELAYS * side.host.pace.delay_ms / 1000
-        exchange = SignatureExchange(signer, self._scheme, target)
+        exchange = SignatureExchange(signer, self._scheme, target, lambda: side.host.durable_state.view.sizes)
         return StatementSigner(self._me, exchange, patience_s, to_hub=target != source or target == self._hub.chain_id)
 
     @property

@@ -11,7 +11,7 @@ from coordinator.node.network.transport import Chain
 from coordinator.node.network.waiting import Notice
 
 _MESSAGES_MAX, _MESSAGES_BYTES_MAX = 1_024, 16 * 2**20
-"""Maximum number and total size of the queued messages from one peer."""
+"""A peer's queue is full once it has reached this number or size of messages."""
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class Mailbox(Chain):
     def put(self, peer: bytes, message: SignatureMessage, size_bytes: int) -> None:
         """Store a decoded message."""
         waiting = self._waiting.setdefault(peer, _Waiting())
-        if len(waiting.messages) < _MESSAGES_MAX and waiting.size_bytes + size_bytes <= _MESSAGES_BYTES_MAX:
+        if len(waiting.messages) < _MESSAGES_MAX and waiting.size_bytes < _MESSAGES_BYTES_MAX:
             waiting.messages.append(message)
             waiting.size_bytes += size_bytes
             self.has_messages.set()

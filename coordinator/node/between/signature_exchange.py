@@ -6,20 +6,23 @@ signature if it finds the draft correct. Once a quorum has signed, the validator
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, Protocol
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Scheme, Signer
 from coordinator.consensus.validators import ValidatorSet
-from coordinator.interval.statements.signed import MESSAGE_MAX, Statement, digest_of
+from coordinator.interval.statements.signed import Statement, digest_of
 from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.formats.codec import Hash, OneOf, Record, Signature
+from coordinator.ledger.formats.sizes import MIB, SMALL, Sizes
+from coordinator.ledger.machine.versions import remedy_for
 
 ASK_AGAIN_S = 1.0
-_REQUESTS, _REQUESTS_BYTES = 16, 2 * MESSAGE_MAX
-"""Maximum number and total size of the requests kept from one validator. The oldest are dropped first."""
+_REQUESTS = 16
+_REQUESTS_BYTES = MIB
+"""The room for one validator's requests, besides its longest one. The oldest are dropped first."""
 
 
 class Author(Protocol):
@@ -77,10 +80,19 @@ class _Collection:
     asked_s: float = float("-inf")
 
 
+def _are_too_many(requests: Collection[Statement]) -> bool:
+    lengths = [len(request.message) for request in requests]
+    return len(lengths) > _REQUESTS or sum(lengths) - max(lengths) > _REQUESTS_BYTES
+
+
 class SignatureExchange:
     """Collects signatures on one validator's statements for the chain `target`. It also signs the peers' drafts."""
 
-    def __init__(self, signer: Signer, scheme: Scheme, target: bytes) -> None:
+    def __init__(
+        self, signer: Signer, scheme: Scheme, target: bytes, sizes: Callable[[], Sizes] = lambda: SMALL
+    ) -> None:
+        """`sizes` returns the limits that are in force on the target."""
+        self._sizes = sizes
         self._signer = signer
         self._scheme = scheme
         self._target = target
@@ -101,7 +113,7 @@ class SignatureExchange:
         requests = self._requests.setdefault(peer, {})
         requests.pop(message.statement.topic, None)
         requests[message.statement.topic] = message.statement
-        while len(requests) > _REQUESTS or sum(len(one.message) for one in requests.values()) > _REQUESTS_BYTES:
+        while _are_too_many(requests.values()):
             del requests[next(iter(requests))]
 
     def _add_signature(self, peer: bytes, index: int, reply: SignatureReply) -> None:
@@ -141,9 +153,10 @@ class SignatureExchange:
         if validators is None or own is None or topic in self._collections:
             return
         message = author.message(topic)
-        if message is not None and len(message) > MESSAGE_MAX:
-            size = f"the message has {len(message)} bytes, but only {MESSAGE_MAX} are allowed"
-            self.fault = f"{topic}: {size}; split this region into several"
+        sizes = self._sizes()
+        if message is not None and len(message) > sizes.statement_bytes:
+            size = f"the message has {len(message)} bytes, but only {sizes.statement_bytes} are allowed"
+            self.fault = f"{topic}: {size}; {remedy_for(sizes, 'split this region into several')}"
         elif message is not None:
             self.fault = ""
             statement = Statement(validators.chain_id, validators.epoch, topic, message)
@@ -151,11 +164,11 @@ class SignatureExchange:
             self._collections[topic] = _Collection(statement, {own: signature})
 
     def requests(self, now_s: float) -> Iterator[tuple[bytes, SignatureRequest]]:
-        """Yield a request for each missing signature. Requests are repeated every second, because they can be lost."""
+        """Yield a request for each missing signature. Requests can be lost, so they are repeated; long ones seldom."""
         if self._validators is None:
             return
         for found in self._collections.values():
-            if now_s - found.asked_s < ASK_AGAIN_S:
+            if now_s - found.asked_s < ASK_AGAIN_S * (1 + len(found.statement.message) // MIB):
                 continue
             found.asked_s = now_s
             for index, key in enumerate(self._validators.public_keys):

@@ -11,9 +11,10 @@ from coordinator.consensus.header import Header
 from coordinator.ledger.errors import InvalidBlock
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.receipt import END_OF_BLOCK
+from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 
-_PAYLOADS_BYTES = 32 * 2**20
+_PAYLOADS_BYTES = LARGE.block_bytes
 
 
 class Payloads:

@@ -88,6 +88,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _INPUTS_PER_TURN = 64
 _TRANSACTIONS_PER_TURN = 16
+_PAYLOADS_SERVED_AT_ONCE = 4
 _LONGEST_INTERVAL_S = 86_400
 _FORGET_BLOCKS, _SIGNATURE_BLOCKS = 256, 16
 
@@ -144,6 +145,7 @@ class ChainHost:
             self._log,
         )
         self._deliveries = Deliveries(self._commits, self.batches, self._spawn)
+        self._serving = asyncio.Semaphore(_PAYLOADS_SERVED_AT_ONCE)
         self._now_ns = 0
         self._reported_waiting = False
         self._lingering = Lingering(is_hub=genesis.has_module(HUB), pace=pace)
@@ -267,6 +269,8 @@ class ChainHost:
     async def receive(self, peer: bytes, data: bytes) -> None:
         """Queue a consensus message from a validator; wait while its queue is full. Raises DecodeError."""
         message = decode(data)
+        if isinstance(message, Payload) and len(message.payload) > self.execution.delivered.view.sizes.block_bytes:
+            return  # Nodes of earlier releases could not fetch it. After an upgrade, consensus asks for it again.
         if isinstance(message, Proposal):
             self._clocks_ahead_s[peer] = time.monotonic(), time.time() - message.header.time_ms / 1000
             self.batches.note_proposer(message.header.digest, peer)
@@ -480,9 +484,10 @@ class ChainHost:
             self._post(to, encode(answer))
 
     async def _serve_payload(self, effect: ServePayload) -> None:
-        payload = await asyncio.wrap_future(self.writer.payload(effect.digest)) if self.serves(effect.to) else None
-        if payload is not None:
-            self._post(effect.to, encode(Payload(payload)))
+        async with self._serving:
+            payload = await asyncio.wrap_future(self.writer.payload(effect.digest)) if self.serves(effect.to) else None
+            if payload is not None:
+                self._post(effect.to, encode(Payload(payload)))
 
     def _epoch_begun(self, effect: EpochBegun) -> None:
         following = self.execution.delivered.epoch_configs()[1]

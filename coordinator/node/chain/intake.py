@@ -10,9 +10,10 @@ from collections import defaultdict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from coordinator.consensus.messages import Message
+from coordinator.consensus.messages import Message, Payload
 
 _PEER_MESSAGES_MAX = 1024
+_PEER_BYTES = 16 * 2**20
 
 
 @dataclass(slots=True)
@@ -20,10 +21,16 @@ class _Inbox:
     messages: deque[Message] = field(default_factory=deque)
     transactions: deque[bytes] = field(default_factory=deque)
     room: asyncio.Event = field(default_factory=asyncio.Event)
+    size_bytes: int = 0
+    """The size of the payloads and transactions. Other messages are short."""
 
     @property
     def is_full(self) -> bool:
-        return len(self.messages) + len(self.transactions) >= _PEER_MESSAGES_MAX
+        return len(self.messages) + len(self.transactions) >= _PEER_MESSAGES_MAX or self.size_bytes >= _PEER_BYTES
+
+
+def _payload_bytes(message: Message) -> int:
+    return len(message.payload) if isinstance(message, Payload) else 0
 
 
 class Intake:
@@ -38,12 +45,16 @@ class Intake:
 
     async def put(self, peer: bytes, message: Message) -> None:
         """Queue a message, once there is room."""
-        (await self._room(peer)).messages.append(message)
+        inbox = await self._room(peer)
+        inbox.messages.append(message)
+        inbox.size_bytes += _payload_bytes(message)
         self._wake.set()
 
     async def put_transaction(self, peer: bytes, transaction: bytes) -> None:
         """Queue a transaction, once there is room."""
-        (await self._room(peer)).transactions.append(transaction)
+        inbox = await self._room(peer)
+        inbox.transactions.append(transaction)
+        inbox.size_bytes += len(transaction)
         self._wake.set()
 
     async def _room(self, peer: bytes) -> _Inbox:
@@ -58,6 +69,7 @@ class Intake:
         """Yield the next message of each peer that has one."""
         for peer, inbox in list(self._inboxes.items()):
             if inbox.messages:
+                inbox.size_bytes -= _payload_bytes(inbox.messages[0])
                 yield peer, inbox.messages.popleft()
 
     def transactions(self, limit: int) -> Iterator[bytes]:
@@ -65,6 +77,7 @@ class Intake:
         for inbox in list(self._inboxes.values()):
             while inbox.transactions and limit:
                 limit -= 1
+                inbox.size_bytes -= len(inbox.transactions[0])
                 yield inbox.transactions.popleft()
 
     def resume_streams(self) -> bool:

@@ -8,20 +8,26 @@ from __future__ import annotations
 import asyncio
 import datetime
 import time
+from collections import Counter
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
+from contextlib import ExitStack
 from typing import Any
 
 import grpc
 from google.protobuf.message import DecodeError
 
+from coordinator.node.network.frames import TRANSACTIONS_BYTES, Assembly
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import Credentials, Identity, Role, check_current, read_identity
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
+from protos.gridaccord.v1 import service_pb2 as pb
 
 PEER, LEDGER = "/gridaccord.v1.Peer/", "/gridaccord.v1.Ledger/"
 SUBMIT, SUBMIT_READINGS, CONNECT = LEDGER + "Submit", LEDGER + "SubmitReadings", PEER + "Connect"
+IN_PARTS = "InParts"
+"""A method with this ending takes a long request in chunks. The gate puts them together."""
 _ALL = tuple(Role)
 _ALLOWED: tuple[tuple[str, tuple[Role, ...]], ...] = (
     (CONNECT, (Role.VALIDATOR,)),
@@ -40,6 +46,9 @@ _CALLS_PER_S, _CALLS_BURST = 5_000.0, 10_000.0
 _CONCURRENT_CALLS = 2_048
 _UNARY_DEADLINE_S = 10.0
 _DEADLINES_S = {SUBMIT + form: 60.0 for form in ("", "Many", "Own", "ForNode")} | {SUBMIT_READINGS: 300.0}
+_IN_PARTS_DEADLINE_S = 300.0
+_HELD_BYTES = 256 * 2**20
+"""The most memory for the long requests and replies of one caller."""
 _IDENTITIES_MAX = 1_024
 _LINES_PER_S, _LINES_BURST = 10.0, 200.0
 
@@ -170,6 +179,7 @@ class Gate(grpc.aio.ServerInterceptor):
         self._callers: dict[bytes, _Caller] = {}
         self._lines = Bucket(_LINES_PER_S, _LINES_BURST)
         self._unlogged = 0
+        self._held_bytes: Counter[bytes] = Counter()
 
     def authenticate(self, auth: Mapping[str, Any]) -> Identity:
         """Return the caller's identity from the certificate of the connection. Raises PeerRefused."""
@@ -194,20 +204,28 @@ class Gate(grpc.aio.ServerInterceptor):
         method = str(handler_call_details.method)
         wrap: Any = (_STREAM_WRAPPERS if handler.response_streaming else _UNARY_WRAPPERS)[handler.request_streaming]
         behavior = getattr(handler, _BEHAVIORS[handler.request_streaming, handler.response_streaming])
-        wrapped = self._streaming(method, behavior) if handler.response_streaming else self._unary(method, behavior)
         parse = tolerant(handler.request_deserializer)
+        if method.endswith(IN_PARTS):
+            behavior = self._in_parts(method, behavior, parse)
+            wrap = grpc.stream_unary_rpc_method_handler
+            parse = tolerant(pb.Chunk.FromString)
+        wrapped = self._streaming(method, behavior) if handler.response_streaming else self._unary(method, behavior)
         checked: grpc.RpcMethodHandler[Any, Any] = wrap(wrapped, parse, handler.response_serializer)
         return checked
 
     def _unary(self, method: str, behavior: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-        deadline_s = _DEADLINES_S.get(method, _UNARY_DEADLINE_S)
+        deadline_s = _IN_PARTS_DEADLINE_S if method.endswith(IN_PARTS) else _DEADLINES_S.get(method, _UNARY_DEADLINE_S)
 
         async def call(request: Any, context: Any) -> Any:
             caller = await self._enter(method, context)
             try:
                 request = await self._parsed(method, request, context)
                 async with asyncio.timeout(deadline_s):
-                    return await behavior(request, context)
+                    reply = await behavior(request, context)
+                if (size_bytes := reply.ByteSize()) > TRANSACTIONS_BYTES:
+                    held = await self._hold(size_bytes, method, context)
+                    context.add_done_callback(lambda _: held.close())
+                return reply
             except TimeoutError:
                 await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, f"the call timed out after {deadline_s:.0f} s")
             finally:
@@ -223,13 +241,49 @@ class Gate(grpc.aio.ServerInterceptor):
                 result = behavior(request, context)
                 if isinstance(result, AsyncIterable):
                     async for message in result:
-                        await context.write(message)
+                        with await self._hold(message.ByteSize(), method, context):
+                            await context.write(message)
                 else:
                     await result
             finally:
                 caller.calls -= 1
 
         return call
+
+    def _in_parts(
+        self, method: str, behavior: Callable[..., Awaitable[Any]], parse: Callable[[bytes], Any]
+    ) -> Callable[..., Awaitable[Any]]:
+        async def call(chunks: AsyncIterable[pb.Chunk], context: Any) -> Any:
+            assembly = Assembly()
+            reason = "the call ended before the last part of its request"
+            with ExitStack() as held:
+                async for chunk in chunks:
+                    try:
+                        whole = assembly.add(chunk)
+                    except PeerRefused as refusal:
+                        reason = str(refusal)
+                        break
+                    if not chunk.offset:
+                        held.close()
+                        held.enter_context(await self._hold(chunk.size, method, context))
+                    if whole is not None:
+                        return await behavior(await self._parsed(method, parse(whole[1]), context), context)
+            await self.refuse(context, grpc.StatusCode.INVALID_ARGUMENT, method, str(context.peer()), reason)
+            raise PeerRefused(reason)
+
+        return call
+
+    async def _hold(self, size_bytes: int, method: str, context: Any) -> ExitStack:
+        """Count a long message against its caller until the result is closed. Abort the call if there is no room."""
+        held = ExitStack()
+        if size_bytes > TRANSACTIONS_BYTES:
+            certificate = bytes(context.auth_context()["x509_pem_cert"][0])
+            if self._held_bytes[certificate] + size_bytes > _HELD_BYTES:
+                reason = f"the caller's long requests and replies would exceed {_HELD_BYTES:,} bytes; try again later"
+                await self.refuse(context, grpc.StatusCode.RESOURCE_EXHAUSTED, method, str(context.peer()), reason)
+            self._held_bytes[certificate] += size_bytes
+            held.callback(self._held_bytes.subtract, {certificate: size_bytes})
+        return held
 
     async def _enter(self, method: str, context: Any) -> _Caller:
         """Return the caller if it may call the method, else abort the call."""

@@ -15,13 +15,12 @@ from coordinator.ledger.errors import Refusal
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.node.network import access
-from coordinator.node.network.frames import CHUNK_BYTES
+from coordinator.node.network.frames import CHUNK_BYTES, REPLY_BYTES, TRANSACTIONS_BYTES, chunks_of
 from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.identity import ANY_NODE, Credentials
 from protos.gridaccord.v1 import service_pb2 as pb
 
-_MESSAGE_BYTES = 8 * 2**20
 _RECONNECT_MS = 1_000
 _DEADLINE_S, _READINGS_DEADLINE_S = 15.0, 300.0
 _TRANSIENT = (
@@ -43,8 +42,8 @@ class Client:
         )
         options = (
             ("grpc.ssl_target_name_override", name),
-            ("grpc.max_receive_message_length", _MESSAGE_BYTES),
-            ("grpc.max_send_message_length", _MESSAGE_BYTES),
+            ("grpc.max_receive_message_length", REPLY_BYTES),
+            ("grpc.max_send_message_length", REPLY_BYTES),
             ("grpc.max_reconnect_backoff_ms", _RECONNECT_MS),
             *KEEPALIVE,
             proxy_option(),
@@ -63,6 +62,8 @@ class Client:
 
     async def call(self, method: str, request: Message, deadline_s: float = _DEADLINE_S) -> Any:
         """Call a method of the service Ledger. Raises CallFailed."""
+        if method + access.IN_PARTS in _METHODS and request.ByteSize() > TRANSACTIONS_BYTES:
+            return await self._call_in_parts(method + access.IN_PARTS, request, deadline_s)
         call = self._calls.get(method)
         if call is None:
             reply = getattr(pb, _METHODS[method].output_type.name)
@@ -71,6 +72,12 @@ class Client:
             self._calls[method] = call
         with self._reporting_failures():
             return await call(request, timeout=deadline_s)
+
+    async def _call_in_parts(self, method: str, request: Message, deadline_s: float) -> Any:
+        reply = getattr(pb, _METHODS[method].output_type.name)
+        send = self._channel.stream_unary(access.LEDGER + method, pb.Chunk.SerializeToString, reply.FromString)
+        with self._reporting_failures():
+            return await send(chunks_of(request.SerializeToString()), timeout=deadline_s)
 
     async def outcome(self, chain_id: bytes, digest: bytes) -> pb.SubmitReply | None:
         """Return the outcome of a transaction, or None if it is not final. Raises CallFailed if the node cannot say."""

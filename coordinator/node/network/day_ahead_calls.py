@@ -16,10 +16,12 @@ from coordinator.day_ahead.books import DayAhead, DayPlan, Instruction, Instruct
 from coordinator.day_ahead.results import RESULT, Result
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import PROTOCOL
+from coordinator.ledger.formats.sizes import SMALL, Sizes
+from coordinator.ledger.machine.versions import remedy_for
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed, ServiceError
 
-_CONTENT_MAX = board.MESSAGE_MAX + 10_000
+_INSTRUCTIONS_AT_ONCE = 10_000
 _LOOK_S = 0.1
 _LOOK_MOST_S = 2.0
 _LEAVE_S = 10.0
@@ -34,11 +36,17 @@ class DayAheadRefused(ServiceError):
     """A chain refused a transaction of the day-ahead stage."""
 
 
-async def _submit(calls: NodeCalls, kind: str, content: bytes, harmless: str = "") -> None:
-    if len(content) > _CONTENT_MAX:
-        problem = f"{kind} has {len(content):,} bytes, and a chain carries {_CONTENT_MAX:,}"
+def check_carried(chain: str, kind: str, content: bytes, sizes: Sizes) -> None:
+    """Raise DayAheadRefused if a transaction is too long for a chain with these limits."""
+    if len(content) > sizes.day_ahead_bytes:
+        problem = f"{kind} has {len(content):,} bytes, and a chain carries {sizes.day_ahead_bytes:,}"
         remedy = "plan fewer intervals or resources at once, or give quadratic costs few `segments` in a scenario"
-        raise DayAheadRefused(f"chain {calls.genesis.name}: {problem}; {remedy}")
+        raise DayAheadRefused(f"chain {chain}: {problem}; {remedy_for(sizes, remedy)}")
+
+
+async def _submit(calls: NodeCalls, kind: str, content: bytes, harmless: str = "") -> None:
+    if len(content) > SMALL.day_ahead_bytes:
+        check_carried(calls.genesis.name, kind, content, (await calls.view(PROTOCOL)).sizes)
     reply = await calls.send(kind, content)
     if reply.code not in ("", harmless):
         raise DayAheadRefused(f"chain {calls.genesis.name}: {kind}: {reply.code}: {reply.detail}")
@@ -70,12 +78,8 @@ async def set_plan(region: NodeCalls, planned: DayPlan) -> None:
 
 async def instruct(region: NodeCalls, instructions: Sequence[Instruction], harmless: str = "") -> None:
     """Tell the region's chain which units the operator starts, stops or holds. Raises DayAheadRefused, CallFailed."""
-    content = Instructions(tuple(instructions)).encode()
-    if len(content) > _CONTENT_MAX:
-        half = len(instructions) // 2
-        await instruct(region, instructions[:half], harmless)
-        await instruct(region, instructions[half:], harmless)
-    else:
+    for first in range(0, len(instructions), _INSTRUCTIONS_AT_ONCE):
+        content = Instructions(tuple(instructions[first : first + _INSTRUCTIONS_AT_ONCE])).encode()
         await _submit(region, books.INSTRUCT, content, harmless)
 
 
@@ -122,9 +126,6 @@ class HubRounds:
                     await _submit(self._hub, board.LEAVE, Leave(self._day, self._region).encode())
 
     async def _exchange(self, number: int, message: bytes) -> dict[str, bytes]:
-        if len(message) > board.MESSAGE_MAX:
-            problem = f"a message has {len(message):,} bytes, and the hub carries {board.MESSAGE_MAX:,}"
-            raise DayAheadRefused(f"region {self._region}: {problem}; plan fewer intervals at once")
         if self._region not in await self._messages(number):
             await _submit(self._hub, board.POST, Post(self._day, self._region, number, message).encode(), _NOT_AWAITED)
         pause_s = _LOOK_S

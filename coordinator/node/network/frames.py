@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from coordinator.consensus.messages import MAX_MESSAGE_BYTES
 from coordinator.node.setup.errors import PeerRefused
@@ -22,11 +22,24 @@ FRAME_BYTES = 128 * 2**10
 TRANSACTIONS_BYTES = 1 * 2**20 + 4096
 STREAM_MESSAGE_BYTES = max(FRAME_BYTES, TRANSACTIONS_BYTES) + CHUNK_BYTES + 4096
 """Size limit of a frame, with room for one extra chunk of meter readings. gRPC refuses any longer frame."""
+REPLY_BYTES = MAX_MESSAGE_BYTES + 4 * 2**20
+"""Size limit of a reply to a client: the longest block or entry, with its proof."""
 _SMALL_MAX = 4_096
-_LONG_BYTES_MAX = 4 * MAX_MESSAGE_BYTES
+_LONG_BYTES_MAX = 16 * 2**20
+"""An outbox takes no further long message while this much waits."""
 _TRANSACTION_BYTES_MAX = 16 * 2**20
 _BATCH_FRAMES_MAX = 48
 _MESSAGES_PER_FRAME = 256
+
+
+def chunks_of(message: bytes, chain_id: bytes = b"", is_transaction: bool = False) -> Iterator[pb.Chunk]:
+    """Yield the parts of a long message."""
+    digest = hashlib.sha256(message).digest()
+    for offset in range(0, len(message), CHUNK_BYTES):
+        data = message[offset : offset + CHUNK_BYTES]
+        yield pb.Chunk(
+            chain_id=chain_id, digest=digest, size=len(message), offset=offset, data=data, is_transaction=is_transaction
+        )
 
 
 class Outbox:
@@ -34,11 +47,10 @@ class Outbox:
 
     def __init__(self) -> None:
         self._small: deque[tuple[bytes, bytes]] = deque()
-        self._long: deque[tuple[bytes, bytes, bytes]] = deque()
+        self._long: deque[Iterator[pb.Chunk]] = deque()
         self._transactions: deque[tuple[bytes, bytes]] = deque()
         self._batch_frames: deque[pb.Frame] = deque()
         self._long_bytes = self._transaction_bytes = 0
-        self._sent = 0
         self.dropped = 0
 
     def __len__(self) -> int:
@@ -51,19 +63,25 @@ class Outbox:
                 self._small.popleft()
                 self.dropped += 1
             self._small.append((chain_id, message))
-        elif self._long_bytes + len(message) <= _LONG_BYTES_MAX:
-            self._long.append((chain_id, message, hashlib.sha256(message).digest()))
+        else:
+            self._put_long(chain_id, message, is_transaction=False)
+
+    def _put_long(self, chain_id: bytes, message: bytes, is_transaction: bool) -> None:
+        if self._long_bytes < _LONG_BYTES_MAX:
+            self._long.append(chunks_of(message, chain_id, is_transaction))
             self._long_bytes += len(message)
         else:
             self.dropped += 1
 
     def put_transaction(self, chain_id: bytes, transaction: bytes) -> None:
         """Queue a transaction."""
-        if self._transaction_bytes + len(transaction) > _TRANSACTION_BYTES_MAX:
+        if len(transaction) > TRANSACTIONS_BYTES:
+            self._put_long(chain_id, transaction, is_transaction=True)
+        elif self._transaction_bytes + len(transaction) > _TRANSACTION_BYTES_MAX:
             self.dropped += 1
-            return
-        self._transactions.append((chain_id, transaction))
-        self._transaction_bytes += len(transaction)
+        else:
+            self._transactions.append((chain_id, transaction))
+            self._transaction_bytes += len(transaction)
 
     def put_batch_frame(self, frame: pb.Frame) -> bool:
         """Queue a request for readings or a part of a reply. Return whether there was room."""
@@ -101,14 +119,10 @@ class Outbox:
         return frame
 
     def _next_chunk(self) -> pb.Chunk:
-        chain_id, message, digest = self._long[0]
-        data = message[self._sent : self._sent + CHUNK_BYTES]
-        chunk = pb.Chunk(chain_id=chain_id, digest=digest, size=len(message), offset=self._sent, data=data)
-        self._sent += len(data)
-        if self._sent == len(message):
+        chunk = next(self._long[0])
+        if chunk.offset + CHUNK_BYTES >= chunk.size:
             self._long.popleft()
-            self._long_bytes -= len(message)
-            self._sent = 0
+            self._long_bytes -= chunk.size
         return chunk
 
     def _take_transactions(self, frame: pb.Frame, size: int, most_bytes: int) -> None:
@@ -130,9 +144,8 @@ class Assembly:
     """Reassembles long messages from their parts."""
 
     def __init__(self) -> None:
-        self._parts: list[bytes] = []
+        self._received = bytearray()
         self._current: tuple[bytes, bytes, int] | None = None
-        self._received = 0
 
     def add(self, chunk: pb.Chunk) -> tuple[bytes, bytes] | None:
         """Add a part. If it completes a message, return the chain ID and the message. Raises PeerRefused."""
@@ -140,17 +153,18 @@ class Assembly:
         if chunk.offset == 0:
             if chunk.size > MAX_MESSAGE_BYTES:
                 raise PeerRefused(f"a message of {chunk.size} bytes is too long; send at most {MAX_MESSAGE_BYTES}")
-            self._current, self._parts, self._received = key, [], 0
-        if key != self._current or chunk.offset != self._received or not 0 < len(chunk.data) <= CHUNK_BYTES:
+            self._current = key
+            self._received.clear()
+        if key != self._current or chunk.offset != len(self._received) or not 0 < len(chunk.data) <= CHUNK_BYTES:
             raise PeerRefused("the parts of a long message are not in order")
-        self._parts.append(chunk.data)
-        self._received += len(chunk.data)
-        if self._received > chunk.size:
+        self._received += chunk.data
+        if len(self._received) > chunk.size:
             raise PeerRefused("a long message has more bytes than it declares")
-        if self._received < chunk.size:
+        if len(self._received) < chunk.size:
             return None
-        message = b"".join(self._parts)
-        self._current, self._parts = None, []
+        message = bytes(self._received)
+        self._current = None
+        self._received.clear()
         if hashlib.sha256(message).digest() != chunk.digest:
             raise PeerRefused("a long message does not match its hash")
         return chunk.chain_id, message
@@ -161,7 +175,17 @@ def messages_of(frame: pb.Frame, assembly: Assembly) -> Iterator[tuple[bytes, by
     for entry in frame.messages:
         if entry.consensus:
             yield entry.chain_id, entry.consensus
-    if frame.HasField("chunk"):
+    if frame.HasField("chunk") and not frame.chunk.is_transaction:
         whole = assembly.add(frame.chunk)
         if whole is not None:
             yield whole
+
+
+def transactions_in(frame: pb.Frame, assembly: Assembly) -> Iterator[tuple[bytes, Sequence[bytes]]]:
+    """Yield the transactions that end in this frame, with the ID of their chain. Raises PeerRefused."""
+    for entry in frame.messages:
+        if entry.transactions:
+            yield entry.chain_id, entry.transactions
+    if frame.chunk.is_transaction and (whole := assembly.add(frame.chunk)):
+        chain_id, transaction = whole
+        yield chain_id, [transaction]

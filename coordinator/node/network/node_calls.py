@@ -40,6 +40,8 @@ The gateway has to wait while the validators check a batch. On two cores, a batc
 """
 _VALID_BLOCKS = 10_000
 _PAUSE_S = 0.2
+_BYTE_S = 1e-5
+"""The time that a chain gets to carry out each byte of a transaction."""
 _COLUMN_S = 0.02
 """The extra time that a node gets for each column of a batch."""
 _PENDING_BLOCKS = 3
@@ -150,11 +152,11 @@ class NodeCalls:
             if signed is None or signed.transaction.sequence < known.next_sequence:
                 signed = self._signed(known, 0, kind, content)
             request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
-            reply: pb.SubmitReply = await client.call("Submit", request, _PATIENCE_S)
+            reply: pb.SubmitReply = await client.call("Submit", request, _PATIENCE_S + _BYTE_S * len(content))
             return reply
 
         async with self._sending:
-            return await self.again(attempt)
+            return await self.again(attempt, _BYTE_S * len(content))
 
     async def send_together(self, requests: Sequence[tuple[str, bytes]]) -> Sequence[pb.SubmitReply]:
         """Submit a few transactions in one call, and return their outcomes once all are final. Raises CallFailed.

@@ -22,7 +22,7 @@ import grpc
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.node.network.access import CONNECT, Bucket, Gate, Malformed, Trust, tolerant
-from coordinator.node.network.frames import STREAM_MESSAGE_BYTES, Assembly, Outbox, messages_of
+from coordinator.node.network.frames import STREAM_MESSAGE_BYTES, Assembly, Outbox, messages_of, transactions_in
 from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import PeerRefused
@@ -383,10 +383,10 @@ class Transport:
                 chain = self.chains.get(chain_id)
                 if chain is not None:
                     await chain.receive(link.key, message)
-            for entry in frame.messages:
-                chain = self.chains.get(entry.chain_id)
-                if entry.transactions and chain is not None:
-                    await chain.receive_transactions(link.key, entry.transactions)
+            for chain_id, transactions in transactions_in(frame, assembly):
+                chain = self.chains.get(chain_id)
+                if chain is not None:
+                    await chain.receive_transactions(link.key, transactions)
             chain = self.chains.get(frame.batch_request.chain_id or frame.batch_part.chain_id)
             if chain is not None and (frame.HasField("batch_part") or chain.serves(link.key)):
                 chain.receive_batch_frame(link.key, frame)

@@ -68,7 +68,8 @@ from coordinator.interval.statements.changes import (
     WAIT_MAX_S,
 )
 from coordinator.interval.statements.connection_limits import HOLD_MAX_S, LIMIT_MAX_W, LimitRules
-from coordinator.interval.statements.schedules import RESOURCE_MAX_W
+from coordinator.interval.statements.decisions import TIES_MAX
+from coordinator.interval.statements.schedules import RESOURCE_MAX_W, ROWS_MAX
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.market.coupling.public import PublicNetwork, topology_id
 from coordinator.market.coupling.region import RegionAgent
@@ -415,16 +416,28 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
             raise ConfigurationError(
                 f"intervals.{key}: there is no region {unknown[0]}{suggestion(unknown[0], regions)}"
             )
+    resources = _resources(case, case.grid.region_of_site(region_of_bus), settings, first)
+    _check_sizes(resources, len(cut.interconnection.tie_names))
     keys = tuple(secrets.token_bytes(SECRET_BYTES) for _ in cut.regions)
     pairs = zip(cut.regions, keys, strict=True)
     equivalents = [RegionAgent(own, MarketRules(), key, settings.asset).boundary_equivalent() for own, key in pairs]
-    resources = _resources(case, case.grid.region_of_site(region_of_bus), settings, first)
     _check_meters(settings.contracts, {one["name"]: name for name, own in resources.items() for one in own})
     for one in settings.contracts:
         own = next(own for own in resources.values() if any(entry["name"] == one.resources[0] for entry in own))
         one.check_places({entry["bus"] for entry in own}, resources)
     PublicNetwork(cut.interconnection, equivalents)  # Refuses what the nodes could not use.
     return CutGrid(settings, cut, resources, keys, tuple(equivalents), first)
+
+
+def _check_sizes(resources: Mapping[str, Sequence[object]], ties: int) -> None:
+    """Raise ConfigurationError if a schedule or an agreement would not have room for all its rows."""
+    for name, listed in resources.items():
+        if len(listed) > ROWS_MAX:
+            problem = f"region {name} has {len(listed):,} resources, and a schedule holds {ROWS_MAX:,}"
+            raise ConfigurationError(f"intervals: {problem}; divide the grid into more regions")
+    if ties > TIES_MAX:
+        problem = f"the regions have {ties:,} tie-lines, and an agreement holds {TIES_MAX:,}"
+        raise ConfigurationError(f"intervals: {problem}; divide the grid into fewer regions")
 
 
 def _check_meters(agreed: Sequence[ContractTerms], region_of: Mapping[str, str]) -> None:

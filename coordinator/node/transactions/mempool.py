@@ -17,11 +17,12 @@ from itertools import islice
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidTransaction, SequenceTaken
 from coordinator.ledger.formats.records import PARTICIPANT, Participant
+from coordinator.ledger.formats.sizes import LARGE
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.registry import participant_of
-from coordinator.ledger.machine.state import LedgerState, allowance
+from coordinator.ledger.machine.state import LedgerState, allowance, check_size
 
-BYTES_MAX = 64 * 2**20
+BYTES_MAX = 2 * LARGE.transaction_bytes
 OVERHEAD_BYTES = 3 * 2**10
 """The queue counts this many extra bytes for each transaction, so that tiny transactions cannot pile up."""
 SIGNER_MAX = 4_096
@@ -87,7 +88,8 @@ class Mempool:
         participant, waiting = participant_of(state.view, signer), self._by_signer[signer]
         if participant is None:
             return
-        sequence, left = participant.next_sequence, allowance(participant, state.header.height + 1)
+        sequence = participant.next_sequence
+        left = allowance(participant, state.header.height + 1, state.view.sizes)
         while sequence in waiting:
             digest, signed = waiting[sequence]
             left -= len(signed.encoded)
@@ -115,6 +117,7 @@ class Mempool:
 
     def _check(self, state: LedgerState, signed: SignedTransaction, participant: Participant) -> None:
         transaction = signed.transaction
+        check_size(signed, state.view.sizes)
         if transaction.kind not in self._kinds:
             raise InvalidTransaction(f"this chain does not support transactions of kind {transaction.kind[:60]!r}")
         waiting = self._by_signer.get(transaction.signer, {})

@@ -83,18 +83,20 @@ class ChainMessage(_message.Message):
     def __init__(self, chain_id: _Optional[bytes] = ..., consensus: _Optional[bytes] = ..., transactions: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Chunk(_message.Message):
-    __slots__ = ("chain_id", "digest", "size", "offset", "data")
+    __slots__ = ("chain_id", "digest", "size", "offset", "data", "is_transaction")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
+    IS_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     chain_id: bytes
     digest: bytes
     size: int
     offset: int
     data: bytes
-    def __init__(self, chain_id: _Optional[bytes] = ..., digest: _Optional[bytes] = ..., size: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ...) -> None: ...
+    is_transaction: bool
+    def __init__(self, chain_id: _Optional[bytes] = ..., digest: _Optional[bytes] = ..., size: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ..., is_transaction: _Optional[bool] = ...) -> None: ...
 
 class BatchRequest(_message.Message):
     __slots__ = ("chain_id", "root", "height", "place", "offset")

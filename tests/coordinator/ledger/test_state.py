@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 
 from coordinator.consensus.header import payload_digest
 from coordinator.ledger.errors import BooksBroken, InvalidBlock, InvalidTransaction, Rejected
+from coordinator.ledger.formats import sizes
 from coordinator.ledger.formats.block import Block, encode_payload
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import Account, Asset, Escrow
@@ -398,7 +399,7 @@ def test_a_participant_gets_only_its_share_of_the_chain(monkeypatch: pytest.Monk
     """Regression: one participant filled the chain with 100 MiB of junk in 17 seconds, at no cost."""
     chain = Chain()
     size = len(chain.pay("alice", "bob", 1, ahead=1).encoded)
-    monkeypatch.setattr(state, "BYTES_AT_ONCE", 3 * size)
+    monkeypatch.setattr(sizes, "LARGE", replace(sizes.LARGE, allowance_bytes=3 * size))
     monkeypatch.setattr(state, "BYTES_PER_BLOCK", size)
 
     def built() -> int:

@@ -18,6 +18,7 @@ import pytest
 from benchmarks.cluster import ORGANIZATIONS, Cluster
 from benchmarks.processes import gridaccord
 from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.formats.sizes import MIB
 from coordinator.ledger.formats.transaction import decode_transaction, sign_transaction
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.versions import NEWEST_VERSION
@@ -25,6 +26,7 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.api.proving import verify_account, verify_receipt
 from coordinator.node.network.client import Client
+from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
@@ -89,6 +91,27 @@ def test_a_transaction_is_final_on_every_node_and_proven(running: Cluster) -> No
             assert (header.height, receipt.code) == (reply.height, "")
 
     asyncio.run(scenario())
+
+
+@pytest.mark.slow
+def test_a_long_transaction_becomes_final_and_its_block_can_be_read_often(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        await cluster.ready()
+        calls = NodeCalls(cluster.home("alpha"), Home(cluster.home("alpha")).settings.chains[0].name, 180.0)
+        try:
+            reply = await calls.send("transfer", bytes(10 * MIB))
+            assert reply.code == "malformed"
+            assert len(await anext(calls.blocks(reply.height))) > 10 * MIB
+        finally:
+            await calls.close()
+        await cluster.wait_until(lambda status: status.height >= reply.height, ORGANIZATIONS, 120.0)
+        async with cluster.client("beta") as client:
+            for _ in range(30):  # Together, these replies exceed the room of a caller.
+                request = pb.BlockRequest(chain_id=cluster.chain_id, height=reply.height)
+                assert len((await client.call("GetBlock", request)).block) > 10 * MIB
+
+    with Cluster(tmp_path, pace={**PACE, "delay_ms": 2000}) as cluster:
+        asyncio.run(scenario(cluster))
 
 
 def test_one_call_submits_many_transactions_and_names_a_wrong_one(running: Cluster) -> None:

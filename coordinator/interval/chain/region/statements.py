@@ -15,7 +15,7 @@ from coordinator.interval.chain.region.gates import (
 )
 from coordinator.interval.chain.region.scheduling import set_schedule
 from coordinator.interval.chain.region.suspension import book_exchange, take_results
-from coordinator.interval.statements.signed import Statement, check_quorum
+from coordinator.interval.statements.signed import check_quorum, read_statement
 from coordinator.interval.statements.topics import (
     SETTLEMENT_STEPS,
     Amount,
@@ -29,7 +29,9 @@ from coordinator.ledger.machine.view import Context
 
 
 def on_statement(context: Context, content: bytes) -> None:
-    books, statement, block = RegionIntervals(context), Statement.decode(content), context.block
+    books = RegionIntervals(context)
+    block = context.block
+    statement = read_statement(content, block.version)
     topic = statement.topic
     validators = validator_set(context.view, CURRENT, block.chain_id, block.epoch)
     check_quorum(statement, validators, block.chain_id, block.scheme)

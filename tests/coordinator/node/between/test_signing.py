@@ -16,8 +16,9 @@ from hypothesis import strategies as st
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import SimulatedScheme, SimulatedSigner
 from coordinator.consensus.validators import ValidatorSet, max_faulty
-from coordinator.interval.statements.signed import MESSAGE_MAX, Statement, check_quorum
+from coordinator.interval.statements.signed import Statement, check_quorum
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.formats.sizes import MIB, SMALL
 from coordinator.node.between.mailbox import Mailbox
 from coordinator.node.between.signature_exchange import (
     SignatureExchange,
@@ -190,7 +191,7 @@ def test_a_statement_is_signed_again_if_the_epoch_changes() -> None:
 def test_many_requests_from_one_validator_use_limited_memory() -> None:
     room = Room(4, seed=4)
     room.follow(TOPIC)
-    peer, message = room.signers[1].public_key, bytes(MESSAGE_MAX)
+    peer, message = room.signers[1].public_key, bytes(SMALL.statement_bytes)
     for number in range(50):
         topic = Topic(TOPIC.interval, Step.SUBMIT, number)
         room.statement_signers[0].receive(peer, SignatureRequest(TARGET, Statement(SOURCE, 0, topic, message)))
@@ -200,10 +201,20 @@ def test_many_requests_from_one_validator_use_limited_memory() -> None:
     assert stranger not in room.statement_signers[0]._exchange._requests
 
 
+def test_a_long_request_is_kept_but_not_a_second_one() -> None:
+    room = Room(4, seed=4)
+    room.follow(TOPIC)
+    peer = room.signers[1].public_key
+    for number in range(3):
+        topic = Topic(TOPIC.interval, Step.SUBMIT, number)
+        room.statement_signers[0].receive(peer, SignatureRequest(TARGET, Statement(SOURCE, 0, topic, bytes(20 * MIB))))
+        assert [*room.statement_signers[0]._exchange._requests[peer]] == [topic]
+
+
 def test_a_message_that_is_too_long_is_reported_and_not_sent() -> None:
     """Regression: the receiver treated the sender as an attacker, and closed the stream that also carries its votes."""
     room = Room(1, seed=5)
-    room.opinions = [Opinion(b"right" + bytes(MESSAGE_MAX))]
+    room.opinions = [Opinion(b"right" + bytes(SMALL.statement_bytes))]
     room.follow(TOPIC)
     work = room.statement_signers[0].work(room.moment())
     assert (work.messages, work.statements) == ([], [])
@@ -217,7 +228,7 @@ def test_a_mailbox_has_room_for_every_peer() -> None:
             await mailbox.receive(b"loud", noise)
         for _ in range(40):
             await mailbox.receive(
-                b"heavy", SignatureRequest(TARGET, Statement(SOURCE, 0, TOPIC, bytes(MESSAGE_MAX))).encode()
+                b"heavy", SignatureRequest(TARGET, Statement(SOURCE, 0, TOPIC, bytes(SMALL.statement_bytes))).encode()
             )
         await mailbox.receive(b"quiet", noise)
         return mailbox.take()

@@ -15,6 +15,7 @@ from coordinator.node.network.frames import (
     Assembly,
     Outbox,
     messages_of,
+    transactions_in,
 )
 from coordinator.node.setup.errors import PeerRefused
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -83,6 +84,20 @@ def test_wrong_parts_are_refused(chunks: list[pb.Chunk], reason: str) -> None:
     with pytest.raises(PeerRefused, match=reason):
         for chunk in chunks:
             assembly.add(chunk)
+
+
+def test_a_transaction_beyond_a_frame_travels_in_parts() -> None:
+    outbox = Outbox()
+    assembly = Assembly()
+    transaction = bytes(range(251)) * 80_000
+    outbox.put_transaction(CHAIN, transaction)
+    outbox.put_transaction(CHAIN, transaction)
+    assert outbox.dropped == 1, "the first one fills the outbox"
+    received: list[object] = []
+    for frame in drain(outbox):
+        assert frame.ByteSize() < 2 * CHUNK_BYTES
+        received += [*messages_of(frame, assembly), *transactions_in(frame, assembly)]
+    assert received == [(CHAIN, [transaction])]
 
 
 def test_a_long_transaction_after_a_short_one_leaves_room_for_a_part_of_a_batch() -> None:

@@ -21,7 +21,7 @@ from benchmarks.processes import gridaccord
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.network.access import CONNECT
+from coordinator.node.network.access import CONNECT, IN_PARTS, SUBMIT
 from coordinator.node.network.client import Client
 from coordinator.node.setup.certificates import extend, renew
 from coordinator.node.setup.errors import CallFailed
@@ -271,11 +271,31 @@ def test_an_oversize_message_is_refused_before_it_is_read(node: Cluster) -> None
         async with Client(
             f"127.0.0.1:{node.ports['alpha']}", Home(node.home("alpha")).credentials("gateway")
         ) as client:
-            await client.call("Submit", pb.SubmitRequest(chain_id=node.chain_id, transaction=bytes(3 * 2**20)))
+            await client.call(
+                "SubmitMany", pb.SubmitManyRequest(chain_id=node.chain_id, transactions=[bytes(3 * 2**20)])
+            )
 
     with pytest.raises(CallFailed, match="resource_exhausted"):
         asyncio.run(submit())
     assert asyncio.run(status(node, Home(node.home("alpha")).credentials("auditor"))).node == "alpha"
+
+
+def test_unfinished_long_requests_of_one_caller_get_limited_room(node: Cluster) -> None:
+    async def scenario() -> None:
+        async with node.client("alpha") as client, asyncio.timeout(60):
+            begin: Any = client._channel.stream_unary(SUBMIT + IN_PARTS, pb.Chunk.SerializeToString)
+            for _ in range(2):
+                calls = [begin() for _ in range(5)]
+                for call in calls:
+                    await call.write(pb.Chunk(size=64 * 2**20, data=b"x"))
+                ends = [asyncio.ensure_future(call.code()) for call in calls]
+                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+                for call in calls:
+                    await call.done_writing()
+                codes = sorted(code.name for code in await asyncio.gather(*ends))
+                assert codes == ["INVALID_ARGUMENT"] * 4 + ["RESOURCE_EXHAUSTED"]
+
+    asyncio.run(scenario())
 
 
 def test_a_silent_connection_is_closed(node: Cluster) -> None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from coordinator.ledger.errors import InvalidTransaction
+from coordinator.ledger.formats import sizes
 from coordinator.ledger.machine import state
 from coordinator.node.transactions import mempool
 from coordinator.node.transactions.mempool import Mempool
@@ -84,7 +87,7 @@ def test_a_participant_beyond_its_allowance_does_not_delay_others(monkeypatch: p
     chain = Chain()
     queue = queue_of(chain)
     size = len(chain.pay("alice", "bob", 1, ahead=1).encoded)
-    monkeypatch.setattr(state, "BYTES_AT_ONCE", 3 * size)
+    monkeypatch.setattr(sizes, "LARGE", replace(sizes.LARGE, allowance_bytes=3 * size))
     monkeypatch.setattr(state, "BYTES_PER_BLOCK", size // 2)
     payments = [chain.pay("alice", "bob", 1, ahead=place) for place in range(20)]
     for signed in payments:
