@@ -57,9 +57,9 @@ _ANY_TIME_S = 10**11
 _FEW_RESOURCES = 400
 _RESOURCES_PER_WAITED_S = 2
 _EXTRA_WAIT_MAX_S = 3600
-_DELAY_MS_PER_RESOURCE = 10
-_DELAYS_MAX_MS = {"pace": 60_000, "hub_pace": 5_000}
-"""The windows of settlements assume that the hub makes at most five blocks within its delay."""
+_DELAY_MS_PER_RESOURCE = 1
+_DELAY_MAX_MS = 3_000
+"""Each lost message of consensus costs a few delays, as when the nodes start."""
 
 
 def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
@@ -157,7 +157,7 @@ def _choices(scenario: Scenario) -> dict[str, str]:
 def with_patience(scenario: Scenario, resources: int) -> Scenario:
     """Return the scenario with default timeouts that suit its number of resources. Stated timeouts stay as they are.
 
-    Consensus discards a block that takes longer than its view, and the hub excludes a region that computes too long.
+    Busy validators answer late, and the hub excludes a region that computes too long.
     """
     extra = max(0, resources - _FEW_RESOURCES)
     market = scenario.market
@@ -167,11 +167,13 @@ def with_patience(scenario: Scenario, resources: int) -> Scenario:
         if key not in market.model_fields_set
     }
     changes: dict[str, object] = {"market": market.model_copy(update=waits_s)}
-    for key, most_ms in _DELAYS_MAX_MS.items():
+    for key in ("pace", "hub_pace"):
         if key not in scenario.model_fields_set:
             pace = getattr(scenario, key)
-            delay_ms = min(pace.delay_ms + _DELAY_MS_PER_RESOURCE * extra, most_ms)
-            changes[key] = pace.model_copy(update={"delay_ms": delay_ms})
+            delay_ms = min(pace.delay_ms + _DELAY_MS_PER_RESOURCE * extra, _DELAY_MAX_MS)
+            # The hub's waits count at most a second for each block.
+            heartbeat_ms = max(pace.heartbeat_ms, 2 * delay_ms) if key == "pace" else pace.heartbeat_ms
+            changes[key] = pace.model_copy(update={"delay_ms": delay_ms, "heartbeat_ms": heartbeat_ms})
     return scenario.model_copy(update=changes)
 
 

@@ -33,6 +33,9 @@ class RegionTies:
         """Return the owner of the meters at each tie-line, by the tie-line's name."""
         return {key[len(_TIE) :].decode(): value.decode() for key, value in self.records.items(_TIE)}
 
+    def __contains__(self, name: str) -> bool:
+        return self.records.get(_TIE + name.encode()) is not None
+
     def breaker_owner(self, name: str) -> str | None:
         """Return the participant that may disconnect this region's end of a tie-line or link, or None."""
         ends = (end for prefix in (_TIE, _LINK) for end in self.records.items(prefix))

@@ -175,6 +175,9 @@ class IntervalEngine:
         """Maps (id of the signing chain, id of the receiving chain) to the receiving chain."""
         self._signers = {key: self._statement_signer(signer, *key, side) for key, side in targets.items()}
         self._seen_root = b""
+        self._round_began_s = 0.0
+        self._computed_s = 0.0
+        """The time of long computations. It does not count as waiting for the others, which compute the same."""
         self._under_way: set[tuple[int, Topic, bytes]] = set()
         self.fault = ""
         """The reason why this node cannot sign statements now, or an empty string."""
@@ -225,6 +228,7 @@ class IntervalEngine:
 
     def _round(self, received: _Messages) -> tuple[_Messages, list[_Submission]]:
         """Process new blocks and messages. Return the messages to send and the statements to submit."""
+        self._round_began_s = time.monotonic()
         is_new, duty = False, self._duty
         for statements in self._hub.take():
             is_new = True
@@ -247,6 +251,7 @@ class IntervalEngine:
             if key in self._signers:
                 self._signers[key].receive(peer, message)
         outputs = {key: signer.work(self._now(*key)) for key, signer in self._signers.items() if signer.has_work}
+        self._computed_s += max(0.0, time.monotonic() - self._round_began_s - _IDLE_S)
         return self._combined(outputs)
 
     def _pass_ties(self, statement: Statement) -> None:
@@ -262,7 +267,7 @@ class IntervalEngine:
     def _now(self, source: bytes, target: bytes) -> Moment:
         hub = self._above if self._above is not None and target == self._above.chain_id else self._hub
         region = self._targets[source, source].host.durable_state.header.height
-        return Moment(time.monotonic(), hub.state.header.height, region, self._absent())
+        return Moment(self._round_began_s - self._computed_s, hub.state.header.height, region, self._absent())
 
     def _follow(self, source: bytes, target: bytes, agenda: Agenda) -> None:
         self._signers[source, target].follow(agenda, self._now(source, target))

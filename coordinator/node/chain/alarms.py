@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from coordinator.consensus.effects import Timer
 
@@ -12,9 +12,11 @@ from coordinator.consensus.effects import Timer
 class Alarms:
     """Sets `wake` when the earliest timer is due."""
 
-    def __init__(self, wake: asyncio.Event) -> None:
+    def __init__(self, wake: asyncio.Event, grace_ns: Callable[[Timer], int] = lambda _: 0) -> None:
+        """`grace_ns` says how much later than its time a timer is due. It is asked again before the timer fires."""
+        self._grace_ns = grace_ns
         self._wake = wake
-        self._timers: list[tuple[int, int, Timer]] = []
+        self._timers: list[tuple[int, int, Timer, int]] = []
         self._number = 0
         self._alarm: asyncio.TimerHandle | None = None
         self._alarm_at_ns = 0
@@ -22,14 +24,19 @@ class Alarms:
     def set(self, at_ns: int, timer: Timer) -> None:
         """Schedule a timer."""
         self._number += 1
-        heapq.heappush(self._timers, (at_ns, self._number, timer))
+        heapq.heappush(self._timers, (at_ns, self._number, timer, at_ns))
         if self._timers[0][1] == self._number:
             self._wake.set()
 
     def due(self, now_ns: int) -> Iterator[Timer]:
         """Yield the timers that are due, in order, and schedule the wake-up for the next one."""
         while self._timers and self._timers[0][0] <= now_ns:
-            yield heapq.heappop(self._timers)[2]
+            _, number, timer, at_ns = heapq.heappop(self._timers)
+            due_ns = at_ns + self._grace_ns(timer)
+            if due_ns <= now_ns:
+                yield timer
+            else:
+                heapq.heappush(self._timers, (due_ns, number, timer, at_ns))
         if self._timers and self._timers[0][0] != self._alarm_at_ns:
             self._schedule(self._timers[0][0], now_ns)
 

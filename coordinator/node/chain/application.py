@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from coordinator.consensus.effects import Build, Certify
+from coordinator.consensus.effects import Build, Certify, TimerKind
 from coordinator.consensus.header import Header
 from coordinator.consensus.inputs import Built, Certified, Input
 from coordinator.ledger.formats.block import Block
@@ -20,6 +20,7 @@ from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.node.chain.execution import Execution, transactions_of
+from coordinator.node.chain.slow_blocks import SlowBlocks
 from coordinator.node.readings.batches import Batches, committed_roots
 from coordinator.node.setup.log import Log
 from coordinator.node.transactions.mempool import Mempool
@@ -55,6 +56,7 @@ class Application:
         self._log = log
         self._proposed: dict[bytes, float] = {}
         self._thread = ThreadPoolExecutor(1, "execute")
+        self._slow_blocks = SlowBlocks()
 
     def close(self) -> None:
         """Finish the work in progress, and stop the thread."""
@@ -64,6 +66,13 @@ class Application:
         """Return when this node began to build a block, in seconds of `time.perf_counter`, and forget that time."""
         return self._proposed.pop(digest, None)
 
+    def grace_ns(self, kind: TimerKind) -> int:
+        """Return how much later a timer of the current view should fire."""
+        state = self._execution.delivered
+        return self._slow_blocks.grace_ns(
+            kind, lambda: _are_large(self._mempool.candidates(state, self._block_transactions))
+        )
+
     # Proposing.
 
     def build(self, effect: Build) -> None:
@@ -71,7 +80,7 @@ class Application:
         started = time.perf_counter()
         parent = self._execution.parent_of(effect)
         candidates = self._mempool.candidates(parent, self._block_transactions)
-        if not _batches_of(candidates) and sum(len(one.encoded) for one in candidates) <= _INLINE_PAYLOAD_BYTES:
+        if not _batches_of(candidates) and not _are_large(candidates):
             self._built(effect, started, *self._execution.machine.build(parent, candidates, effect.time_ms))
         else:
             self._spawn(self._build_apart(effect, started, parent, candidates))
@@ -94,7 +103,8 @@ class Application:
         self, parent: LedgerState, candidates: Sequence[SignedTransaction], time_ms: int
     ) -> tuple[Block, Applied]:
         build = self._execution.machine.build
-        return await asyncio.get_running_loop().run_in_executor(self._thread, build, parent, candidates, time_ms)
+        with self._slow_blocks.measuring():
+            return await asyncio.get_running_loop().run_in_executor(self._thread, build, parent, candidates, time_ms)
 
     def _built(self, effect: Build, started: float, block: Block, applied: Applied) -> None:
         self._executed(applied)
@@ -122,7 +132,9 @@ class Application:
 
     async def _certify_apart(self, parent: LedgerState, block: Block) -> None:
         loop = asyncio.get_running_loop()
-        self._applied(parent, block, await loop.run_in_executor(self._thread, self._execution.apply, parent, block))
+        with self._slow_blocks.measuring():
+            applied = await loop.run_in_executor(self._thread, self._execution.apply, parent, block)
+        self._applied(parent, block, applied)
 
     def _applied(self, parent: LedgerState, block: Block, applied: Applied | None) -> None:
         if applied is not None and committed_roots(applied.receipts):
@@ -146,6 +158,10 @@ class Application:
         self._batches.note_executed(applied)
         self._mempool.in_block(transactions_of(applied), applied.state.header.height)
         self._changed()
+
+
+def _are_large(candidates: Sequence[SignedTransaction]) -> bool:
+    return sum(len(signed.encoded) for signed in candidates) > _INLINE_PAYLOAD_BYTES
 
 
 def _batches_of(candidates: Sequence[SignedTransaction]) -> int:

@@ -38,6 +38,7 @@ from coordinator.consensus.effects import (
     ServeRange,
     SetTimer,
     StorePayload,
+    Timer,
 )
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.inputs import (
@@ -131,7 +132,7 @@ class ChainHost:
         self._payloads_stored: dict[bytes, None] = {}
         self._wake = asyncio.Event()
         self._intake = Intake(self._wake)
-        self._alarms = Alarms(self._wake)
+        self._alarms = Alarms(self._wake, self._grace_ns)
         self.outcomes = Outcomes()
         self.accusations = Accusations(metrics, self._log, pace.delay_ms / 1000)
         self._commits = Commits(self.writer, metrics, post, self._finalized, self._spawn)
@@ -362,6 +363,9 @@ class ChainHost:
         if waiting != self._reported_waiting:
             self._reported_waiting = waiting
             self.add_input(WorkWaiting(waiting))
+
+    def _grace_ns(self, timer: Timer) -> int:
+        return self._application.grace_ns(timer.kind) if timer.view == self.core.state.view else 0
 
     def _fire_timers(self) -> None:
         self._now_ns = max(self._now_ns, time.time_ns())

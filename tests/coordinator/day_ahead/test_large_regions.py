@@ -112,5 +112,5 @@ def test_only_the_default_timeouts_grow_with_a_case(tmp_path):
     scenario = read_scenario(scenario_file(tmp_path))
     assert with_patience(scenario, 400).identity == scenario.identity
     patient = with_patience(scenario, 500)
-    assert (patient.hub_pace.delay_ms, patient.market.absent_s) == (1200, 55)
+    assert (patient.hub_pace.delay_ms, patient.market.absent_s) == (300, 55)
     assert (patient.pace.delay_ms, patient.market.step_s) == (200, 300), "the file states these"

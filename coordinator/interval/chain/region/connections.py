@@ -86,7 +86,7 @@ def _check_standing(books: RegionIntervals, owner: str) -> None:
 def put_resource(books: RegionIntervals, name: str, resource: Resource) -> None:
     if participant_of(books.context.view, resource.owner) is None:
         raise Rejected("unknown_participant", f"resource {name}: its owner {resource.owner[:60]!r} is not registered")
-    if name in books.ties.owners():
+    if name in books.ties:
         raise Rejected("name_taken", f"{name} is a tie-line; a resource needs another name, because both have meters")
     before = books.resource(name)
     check_connection(name, resource, before)

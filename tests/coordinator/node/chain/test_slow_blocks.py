@@ -1,0 +1,34 @@
+"""A view waits for a large block, but only as long as such blocks have taken."""
+
+import asyncio
+
+from coordinator.consensus.effects import Timer, TimerKind
+from coordinator.node.chain.alarms import Alarms
+from coordinator.node.chain.slow_blocks import SlowBlocks
+
+
+def test_the_grace_follows_recent_blocks_and_only_while_a_large_one_is_due():
+    now_ns = 0
+    blocks = SlowBlocks(lambda: now_ns)
+    assert blocks.grace_ns(TimerKind.LEADER, lambda: True) == 0
+    with blocks.measuring():
+        now_ns = 50
+        assert blocks.grace_ns(TimerKind.LEADER, lambda: False) == 100
+    assert blocks.grace_ns(TimerKind.ADVANCE, lambda: True) == 200
+    assert blocks.grace_ns(TimerKind.ADVANCE, lambda: False) == 0
+    assert blocks.grace_ns(TimerKind.REPAIR, lambda: True) == 0
+    for _ in range(16):
+        with blocks.measuring():
+            now_ns += 1
+    assert blocks.grace_ns(TimerKind.LEADER, lambda: True) == 2
+
+
+def test_a_timer_fires_once_after_its_grace():
+    timer = Timer(kind=TimerKind.LEADER, epoch=0, view=1)
+
+    async def fired():
+        alarms = Alarms(asyncio.Event(), lambda _: 100)
+        alarms.set(10, timer)
+        return [[*alarms.due(now_ns)] for now_ns in (10, 109, 110, 500)]
+
+    assert asyncio.run(fired()) == [[], [], [timer], []]
