@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from coordinator.commitment.bands import Band, offers, within
+from coordinator.commitment.bands import Band, bands, within
 from coordinator.commitment.model import Output
 from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan
 from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_offers_final
@@ -68,7 +68,8 @@ def fit_offers(context: Context) -> None:
 
 def _planned_offers(planned: DayPlan, number: int) -> Iterator[tuple[str, Output]]:
     for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
-        yield unit.name, offers(unit, own)[number]
+        output = unit.output(number) if own.on[number] else None
+        yield unit.name, within(output, bands(unit, own)[number]) if output else Output(0)
     for store, power_w in zip(planned.assets.stores, planned.plan.stores, strict=True):
         yield store.name, Output(power_w[number])
 
