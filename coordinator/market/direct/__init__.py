@@ -5,6 +5,7 @@ program      a linear program that stays in the solver from one interval to the 
 clearing     the fast clearing of many intervals, for studies
 step_grid    the steps of many quadratic costs, as arrays
 refinement   places the steps of quadratic costs where the optimum lies
+objectives   the optimal cost of a market, also without each of some outages
 overloads    the overloads of a given dispatch, also after each outage
 alone        the certified clearing of a single region without the others
 """

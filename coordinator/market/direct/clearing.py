@@ -68,12 +68,17 @@ class Direct:
 class DirectClearing:
     """Clears the intervals of one network. A limit gets a constraint only after a flow has reached it."""
 
-    def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
-        self._network, self._transfer, self._is_checked = network, PowerTransferFactors(network), _distinct(network)
+    def __init__(self, network: DcNetwork, rules: MarketRules, losses: Losses | None = None) -> None:
+        """`losses` are needed if `dispatch` will get rows whose zones are not the AC components."""
+        self._network = network
+        self._transfer = PowerTransferFactors(network)
+        self._first_circuit = _first_circuit(network)
         self._at_bus, self._balance = site_matrix(network, np.arange(len(network.site_ids))), balance_of_sites(network)
         self._factors = np.asarray(np.unique(network.components)[:, None] == network.components, dtype=np.float64)
         self._balances, zero = len(self._factors), np.zeros(len(self._factors))
-        self._zones = 0 if network.resistance is None else self._balances
+        self.ignored_outage: str | None = None
+        """The name of an outage whose limits may be broken at no cost."""
+        self._zones = len(losses or Losses.first(network) or ())
         self._loss_shares = np.zeros((network.bus_count, self._zones))
         """The losses of each zone count as a further link, which takes its power from the buses in these shares."""
         self._losses: Losses | None = None
@@ -88,7 +93,7 @@ class DirectClearing:
         self._rules, self._following = rules, [kind for kind, one in enumerate(self._limits) if one.follows_dispatch]
         self._is_able = all(one.withdrawal is None for one in self._limits)
         if self._zones:
-            self._append(_LOSSES, np.arange(self._zones), np.zeros_like(self._factors), zero, zero)
+            self._append(_LOSSES, np.arange(self._zones), self._loss_shares.T, *np.zeros((2, self._zones)))
         for kind, limits in enumerate(self._limits if self._is_able else ()):
             self._use(kind, limits, 0)
 
@@ -128,8 +133,8 @@ class DirectClearing:
         fixed_w: FloatArray,
         is_shared: BoolArray,
         losses: Losses | None = None,
-    ) -> tuple[FloatArray, Losses | None] | None:
-        """Return the optimal power of each step, and the rows for losses. Only steps that are marked share fairly.
+    ) -> tuple[Optimum, Losses | None] | None:
+        """Return an optimum with any prices, and the rows for losses. Only steps that are marked share fairly.
 
         Without given `losses`, their rows are those of `solve_central`. Return None for feeders, or without an optimum.
         """
@@ -146,7 +151,7 @@ class DirectClearing:
                 break
             optimum, _, flow_w = solved
             if rows is None or losses or (better := rows.following(_whole(flow_w), self._rules)) is None:
-                return optimum.accepted_w, rows
+                return optimum, rows
             rows = better
         return None
 
@@ -163,7 +168,7 @@ class DirectClearing:
         operation = None
         for number in itertools.count():
             try:
-                optimum = self._program.solve(site, width_w, price_per_mwh, fixed_w)
+                optimum = self._program.solve(site, width_w, price_per_mwh, fixed_w, self._ignored())
             except SolverError:
                 return None
             lmp = optimum.duals @ self._factors
@@ -184,6 +189,16 @@ class DirectClearing:
             if problem is not None and number > MAXIMUM_ROUNDS:
                 raise SolverError(UNSETTLED)
         return optimum, lmp, flow_w
+
+    def _ignored(self) -> list[int]:
+        """Return the places of the program's limits that belong to the ignored outage."""
+        return [
+            place
+            for kind, limits in enumerate(self._limits)
+            if self.ignored_outage is not None and isinstance(limits, OutageLimits)
+            for place in np.flatnonzero(self._kind == kind).tolist()
+            if limits.outage_name(self._row[place], self._network) == self.ignored_outage
+        ]
 
     def _link_bounds_w(self, loss_range_w: FloatArray) -> tuple[FloatArray, FloatArray]:
         return np.append(self._network.link_min_w, -loss_range_w), np.append(self._network.link_max_w, loss_range_w)
@@ -239,8 +254,12 @@ class DirectClearing:
         excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
         is_full = excess_w > -CLEAR_OF_BOUND_W
         self._has_bound |= is_full
-        is_full[self._row[self._kind == _LINES]] = False
-        if (new := np.flatnonzero(is_full & self._is_checked)).size:
+        is_loaded = np.zeros_like(is_full)
+        is_loaded[self._row[self._kind == _LINES]] = True
+        # A repeated circuit adds nothing but a choice of duals, unless it must pay for an overload like the first.
+        is_first = self._first_circuit == np.arange(len(flow_w))
+        is_needed = is_first | (is_loaded[self._first_circuit] & (excess_w > CLEAR_OF_BOUND_W))
+        if (new := np.flatnonzero(is_full & is_needed & ~is_loaded)).size:
             weights = sp.csr_matrix(sp.identity(network.branch_count, format="csr"))
             new = new[worst_rows(excess_w[new], new, len(self._row))]
             self._add(_LINES, new, weights, network.flow_min_w, network.flow_max_w)
@@ -332,8 +351,9 @@ def _whole(values: FloatArray) -> IntArray:
     return np.rint(values).astype(np.int64)
 
 
-def _distinct(network: DcNetwork) -> BoolArray:
-    """Return False for each repetition of a parallel circuit. Its limit would add nothing but a choice of duals."""
+def _first_circuit(network: DcNetwork) -> IntArray:
+    """Return the first of the equal parallel circuits to which each branch belongs."""
     ends = (network.from_bus, network.to_bus, network.susceptance_w_per_rad, network.shift_flow_w)
-    _, first = np.unique(np.stack([*ends, network.flow_min_w, network.flow_max_w]), axis=1, return_index=True)
-    return np.isin(np.arange(network.branch_count), first)
+    circuits = np.stack([*ends, network.flow_min_w, network.flow_max_w])
+    _, first, kind = np.unique(circuits, axis=1, return_index=True, return_inverse=True)
+    return first[kind.ravel()]

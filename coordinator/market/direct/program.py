@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from typing import NamedTuple
 
@@ -79,8 +80,18 @@ class StepProgram:
             self._is_used = np.ones(len(site), dtype=np.bool_)
             self._model = None
 
-    def solve(self, site: IntArray, width_w: FloatArray, price_per_mwh: FloatArray, fixed_w: FloatArray) -> Optimum:
-        """Return the optimum, given the steps and the fixed injection at each site. Raises SolverError."""
+    def solve(
+        self,
+        site: IntArray,
+        width_w: FloatArray,
+        price_per_mwh: FloatArray,
+        fixed_w: FloatArray,
+        ignored: Sequence[int] = (),
+    ) -> Optimum:
+        """Return the optimum, given the steps and the fixed injection at each site. Raises SolverError.
+
+        The limits at the `ignored` places do not count.
+        """
         if not np.array_equal(site, self._site):
             self._site, self._is_used, self._model = site, width_w > 0, None
         if ((width_w > 0) & ~self._is_used).any():
@@ -89,6 +100,9 @@ class StepProgram:
         model = self._loaded(cost, upper)
         base_w = self.rows.at_site @ fixed_w
         low, high = (self.rows.low_w - base_w) / POWER_UNIT_W, (self.rows.high_w - base_w) / POWER_UNIT_W
+        for limit in ignored:
+            low[self._balances + limit] = -np.inf
+            high[self._balances + limit] = np.inf
         model.set_row_bounds(low, high)
         solution = model.solve()
         steps, ends = len(cost), len(cost) + len(self._link_bounds[0])

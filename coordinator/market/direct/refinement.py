@@ -33,6 +33,9 @@ from topology.dc import DcNetwork
 from topology.units import W_PER_MW, watts
 
 MOST_PASSES, _PASSES_WITH_NEW_LOSSES = 60, 24
+_MANY_UNITS = 64
+_PASSES_FOR_MANY = 6
+"""With many units, new rows always move some unit off its narrowest steps. The rows then stay after so many passes."""
 _EQUAL_STEPS = 4
 _SETTLED_WIDTHS = 5
 """A unit has settled if the steps at its dispatch are at most this many times as wide as its narrowest."""
@@ -107,11 +110,14 @@ class Refiner:
         centre_w = np.array([(focus_w or {}).get(unit, np.nan) for unit in market.units], dtype=np.float64)
         earlier: list[bytes] = []
         kept = _Rows()
+        has_many = len(market.units) > _MANY_UNITS and not self.network.feeders
         for _ in range(MOST_PASSES):
             power_w, rows = market.solve(self._direct, centre_w, kept)
             if market.grid.is_among_narrowest(power_w, _SETTLED_WIDTHS):
                 return Refined(market.offers_at(centre_w), market.by_unit(power_w))
-            if power_w.tobytes() in earlier or len(earlier) >= _PASSES_WITH_NEW_LOSSES:
+            if power_w.tobytes() in earlier or len(earlier) >= (
+                _PASSES_FOR_MANY if has_many else _PASSES_WITH_NEW_LOSSES
+            ):
                 kept = rows
             earlier.append(power_w.tobytes())
             centre_w = power_w
@@ -168,8 +174,8 @@ class _Market:
         )
         if solved is None:
             return self._solve_centrally(centre_w, kept)
-        accepted_w, losses = solved
-        whole_w = np.rint(accepted_w[is_curved]).clip(0, width_w)
+        optimum, losses = solved
+        whole_w = np.rint(optimum.accepted_w[is_curved]).clip(0, width_w)
         return self.grid.lowest_w + np.bincount(self.grid.owner, whole_w), _Rows(losses)
 
     def _solve_centrally(self, centre_w: FloatArray, kept: _Rows) -> tuple[FloatArray, _Rows]:

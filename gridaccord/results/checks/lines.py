@@ -6,14 +6,13 @@ The checks work on the whole grid and its power flow. They do not rely on what t
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 
 import numpy as np
 
 from coordinator.interval.statements.schedules import Scheduled
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
+from coordinator.market.direct.objectives import objectives_without
 from coordinator.market.errors import CertificateError, SolverError
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed
 from coordinator.market.losses import Losses
@@ -121,16 +120,11 @@ class LineChecks:
         assert security is not None, "only a secure network has outages"
         priced = limits[np.abs(limits.shadow_price) >= _PRICED]
         priced = priced[np.argsort(-np.abs(priced.shadow_price), kind="stable")]
-        names, outages = ([one.outage_name(row, network) for row in range(len(one))] for one in (limits, priced))
+        outages = [priced.outage_name(row, network) for row in range(len(priced))]
+        costed = list(dict.fromkeys(outages))[:_COSTED_OUTAGES]
         costs: dict[str, float] = {}
-        for outage in list(dict.fromkeys(outages))[:_COSTED_OUTAGES]:
-            relaxed = replace(
-                network,
-                security=security.without_outages(np.array(network.branch_ids) == outage),
-                joint_outages=tuple(one for one in network.joint_outages if one.name != outage),
-            )
-            without = solve_central(replace(problem, network=relaxed), outages=limits[np.array(names) != outage])
-            saved_per_h = max(0.0, optimum_micro_per_h - without.objective_micro_per_h) / MICRO
+        for outage, micro_per_h in zip(costed, objectives_without(problem, costed, limits), strict=True):
+            saved_per_h = max(0.0, optimum_micro_per_h - micro_per_h) / MICRO
             costs[outage] = saved_per_h * interval.duration_s / SECONDS_PER_HOUR
         after_w, rated = priced.matrix(len(flow_w)) @ flow_w, security[priced.line]
         limit_w = np.where(priced.shadow_price > 0, -rated.flow_min_w, rated.flow_max_w)

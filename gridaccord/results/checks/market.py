@@ -21,8 +21,8 @@ import numpy as np
 from actors.fleet.production import per_mwh
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
+from coordinator.market.direct.objectives import central_objective
 from coordinator.market.fixed_point import dot
 from coordinator.market.limits import Operation
 from coordinator.market.losses import Losses
@@ -180,7 +180,7 @@ class MarketChecks:
     def _part(self, part: Part, outcome: IntervalOutcome) -> None:
         voltages = stated_voltages(part.network, (one.schedules[outcome.interval].schedule for one in part.regions))
         problem = _problem(part, outcome, voltages)
-        optimum = solve_central(problem).objective_micro_per_h / MICRO
+        optimum = central_objective(problem) / MICRO
         least = max(abs(optimum), _LEAST_COST_EUR_PER_H)
         cost = self._cost_eur_per_h(part, outcome)
         agreed, allowed = part.agreed_micro_per_h, _RELATIVE

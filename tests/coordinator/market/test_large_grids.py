@@ -11,11 +11,13 @@ from coordinator.market import limits, linear_program
 from coordinator.market.central import solve_central
 from coordinator.market.costs import offers_from_costs
 from coordinator.market.coupling.rows.site_factors import SiteFactors
-from coordinator.market.direct import clearing
+from coordinator.market.direct import clearing, objectives
+from coordinator.market.direct.objectives import objectives_without
 from coordinator.market.direct.refinement import Refiner, focused, has_settled, refined
 from coordinator.market.direct.step_grid import StepGrid
 from coordinator.market.errors import FixedPointRangeError
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, row_dots
+from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageFactors, OutageLimits
 from coordinator.market.quadratic import QuadraticCost
@@ -23,6 +25,7 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.study.study import Settings, Study
 from tests.gridaccord.study.test_exact_optimum import random_case
 from topology.dc import PowerTransferFactors, Security, build_dc_network
+from topology.grid import Branch, Bus, Grid, Ratings
 from topology.screening import sieve
 
 RULES = MarketRules()
@@ -34,6 +37,7 @@ def count_as_large(monkeypatch):
     monkeypatch.setattr(limits, "ROWS_AT_ONCE", 4)
     monkeypatch.setattr(linear_program, "_FEW_COLUMNS", 0)
     monkeypatch.setattr(clearing, "_FEW_OUTAGE_LIMITS", 0)
+    monkeypatch.setattr(objectives, "_FEW_BUSES", 0)
 
 
 def secure_network(case):
@@ -143,7 +147,7 @@ def test_a_kept_program_finds_the_central_dispatch_with_outages_and_losses(seed,
         problem = replace(market_case("random", case, offers).problem, network=network)
         steps = problem.steps
         market = steps.bus, 1.0 * steps.width_w, steps.price_micro_per_mwh / MICRO, -1.0 * steps.withdrawal_w
-        accepted_w, _ = direct.dispatch(*market, steps.width_w > 0)
+        accepted_w = direct.dispatch(*market, steps.width_w > 0)[0].accepted_w
         assert accepted_w.sum() > steps.withdrawal_w.sum() + 1e6
         assert accepted_w == pytest.approx(solve_central(problem).accepted_w, abs=10)
 
@@ -156,3 +160,51 @@ def test_refined_offers_do_not_depend_on_earlier_intervals():
     for w_per_mw in (1.3e6, 0.6e6, 1e6):
         demand_w = {bus.id: round(bus.demand_mw * w_per_mw) for bus in case.grid.buses}
         assert refiner.refined(offers, demand_w) == refined(network, offers, demand_w, RULES)
+
+
+def test_ignoring_an_outage_costs_as_much_as_a_market_without_it(monkeypatch):
+    count_as_large(monkeypatch)
+    case = random_case(2, size=20)
+    network = secure_network(case)
+    offers = offers_from_costs(case.grid.resources, case.costs)
+    problem = replace(market_case("random", case, offers).problem, network=network)
+    secure = solve_central(problem)
+    lines = np.unique(secure.outages.outage[secure.outages.shadow_price != 0])[:4]
+    expected = []
+    for line in lines:
+        security = network.security.without_outages(np.arange(network.branch_count) == line)
+        relaxed = replace(problem, network=replace(network, security=security))
+        expected.append(solve_central(relaxed).objective_micro_per_h)
+    assert min(expected) < 0.999 * secure.objective_micro_per_h
+    names = [network.branch_ids[line] for line in lines]
+    assert [*objectives_without(problem, names, secure.outages)] == pytest.approx(expected, rel=1e-9)
+
+
+def test_networks_share_their_factors_only_if_they_are_equal():
+    network = secure_network(random_case(0, size=400))
+    factors = OutageFactors.of(network)
+    assert OutageFactors.of(replace(network, name="next hour")) is factors
+    derated = replace(network.security, flow_max_w=network.flow_max_w // 2)
+    assert OutageFactors.of(replace(network, security=derated)) is not factors
+
+
+def test_given_losses_may_have_a_zone_for_each_region(monkeypatch):
+    count_as_large(monkeypatch)
+    case = random_case(4, size=21)
+    network = secure_network(case)
+    network = replace(network, resistance=np.full(network.branch_count, 1 << 32))
+    flow_w = flows_w(network, np.linspace(-4e7, 4e7, 21)).astype(np.int64)
+    losses = Losses.none_yet(LineEnds.of(network), np.arange(21) % 3).following(flow_w, RULES)
+    offers = offers_from_costs(case.grid.resources, case.costs)
+    problem = replace(market_case("random", case, offers).problem, network=network, losses=losses)
+    monkeypatch.delattr(objectives, "solve_central")
+    assert objectives.central_objective(problem) == pytest.approx(solve_central(problem).objective_micro_per_h, 1e-9)
+
+
+def test_each_of_two_equal_circuits_pays_for_its_overload():
+    circuits = tuple(Branch(name, "a", "b", 0.0, 0.1, 1.0, 0.0, Ratings(10.0)) for name in "12")
+    network = build_dc_network(Grid("pair", 100.0, (Bus("a", 0.0), Bus("b", 0.0)), circuits, ()))
+    step = np.array([0]), np.array([50e6]), np.array([20.0])
+    cleared = clearing.DirectClearing(network, RULES).clear(*step, np.array([0.0, -30e6]))
+    assert [limit.overload_w for limit in cleared.limits] == [5_000_000, 5_000_000]
+    assert cleared.lmp == pytest.approx([20, 100_020])
