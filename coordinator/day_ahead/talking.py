@@ -18,7 +18,7 @@ from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.pricing.blocks import TOLERANCE_W
 from coordinator.commitment.pricing.refinement import Refinement
 from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
-from coordinator.commitment.stage import Planned, region_stage
+from coordinator.commitment.stage import Planned, Say, quiet, region_stage
 from coordinator.commitment.turn import MessageError
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.day_grids import ComingGrids, DayGrids
@@ -65,6 +65,7 @@ def talk(
     *,
     grids: DayGrids | None = None,
     expect: Callable[[], Sequence[Trade]] | None = None,
+    say: Say = quiet,
 ) -> Generator[bytes, Heard, Outcome]:
     """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
 
@@ -77,7 +78,7 @@ def talk(
     left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
     while True:
         present = [name for name in names if name not in left_out]
-        attempt = _attempt(known, day, ties_out, present, looking, prices_losses, grids, expect)
+        attempt = _attempt(known, day, ties_out, present, looking, prices_losses, grids, expect, say)
         try:
             said = next(attempt)
             while True:
@@ -104,6 +105,7 @@ def _attempt(
     prices_losses: bool,
     grids: DayGrids | None,
     expect: Callable[[], Sequence[Trade]] | None,
+    say: Say,
 ) -> Generator[bytes, Heard, Outcome]:
     if looking is not None:
         heard = yield _Foresight(len(ties_out) - day.assets.count).encode()
@@ -117,7 +119,9 @@ def _attempt(
     # All regions must count the same networks, so feeders that only this one knows to differ are kept apart.
     unshared = [version.known for version in grids.versions] if grids else knowledge
     feeders = [private.grid.network.feeders for private in unshared]
-    stage = partial(_stage, feeders=feeders, present=present, is_plain=looking is None, prices_losses=prices_losses)
+    stage = partial(
+        _stage, feeders=feeders, present=present, is_plain=looking is None, prices_losses=prices_losses, say=say
+    )
     candidates: list[RegionDay] = []
     if expect is not None and any(lines):
         heard = yield Expectation.of(day, expect()).encode()
@@ -152,9 +156,10 @@ def _stage(
     *,
     is_plain: bool,
     prices_losses: bool,
+    say: Say,
 ) -> Generator[bytes, Heard, Planned]:
     hours = [_Coupling(known, number, feeders[number], present) for number, known in enumerate(networks)]
-    stage = region_stage(day, present, networks[0].rules, is_plain=is_plain, prices_losses=prices_losses)
+    stage = region_stage(day, present, networks[0].rules, say, is_plain=is_plain, prices_losses=prices_losses)
     reply: Any = None
     while True:
         try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
@@ -113,8 +114,8 @@ class Study:
         With `ac`, an AC power flow checks each dispatch. If an interval fails, the error has the `result` so far.
         """
         given = named_strategies(strategies or {})
-        setting = Setting(self.scenario, self.case, given, groups, rule=self._rule(pricing))
-        simulation = Simulation(setting, given, coupled=coupled)
+        setting = Setting(self.scenario, self.case, given, groups, rule=self._rule(pricing), say=_say_in_terminal)
+        simulation = Simulation(setting, given, coupled=coupled, say=setting.say)
         try:
             result = finished(simulation, ac=ac)
         except GridAccordError as error:
@@ -266,3 +267,8 @@ def _reachable(address: str) -> str:
             )
             return OWN_CLUSTER
     return address
+
+
+def _say_in_terminal(line: str) -> None:
+    if sys.stderr.isatty():
+        sys.stderr.write(f"{line}\n")

@@ -213,6 +213,7 @@ class DayInPlanning:
                 Rule.DAY_AHEAD_LOSSES.applies(hub),
                 grids=self._grids if Rule.PLANS_ON_CHANGED_GRIDS.applies(hub) else None,
                 expect=expect if has_stand_ins else None,
+                say=self._say,
             )
 
         return begin

@@ -15,7 +15,7 @@ import numpy as np
 from actors.fleet.plan import MILLION, PER_MILLE, Course, FleetPlan, Late, Lie, Lying, PlannedStore, Target
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import USUAL_EFFORT, Effort
+from coordinator.commitment.model import LARGE_FROM, USUAL_EFFORT, Effort
 from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book
@@ -40,7 +40,13 @@ from gridaccord.scenario.cases import (
 )
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
-from gridaccord.scenario.day_ahead.inputs import committed_units, days, region_days, store_name, stores_known_by_id
+from gridaccord.scenario.day_ahead.inputs import (
+    committed_units,
+    days,
+    region_days,
+    store_name,
+    stores_known_by_id,
+)
 from gridaccord.scenario.day_ahead.look_ahead import hours_after, look_ahead_hours, looking_ahead
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
@@ -153,6 +159,14 @@ class ScenarioMarket:
     def days(self) -> list[range]:
         """The numbers of the intervals in each market day."""
         return days(self.intervals, from_midnight=not self.is_before_0_5)
+
+    @property
+    def has_long_plans(self) -> bool:
+        """Whether a day to plan is large, or the user has chosen the effort."""
+        if not self.is_committed:
+            return False
+        choices = len(committed_units(self.case)) * max(map(len, (self.ahead or self).days))
+        return choices > LARGE_FROM or self.effort != USUAL_EFFORT
 
     @property
     def parts(self) -> int:

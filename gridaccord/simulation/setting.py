@@ -8,6 +8,7 @@ from dataclasses import replace
 import numpy as np
 
 from actors.fleet.plan import LOAD, STORES
+from coordinator.commitment.stage import Say, quiet
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
@@ -60,15 +61,18 @@ class Setting:
         is_steered: bool = False,
         intervals: Sequence[MarketInterval] = (),
         reshapes: Iterable[Reshape] = (),
+        say: Say = quiet,
     ) -> None:
         """`strategic` names the units and stores that get a strategy besides those of the scenario.
 
         `groups`, `rule` and `intervals` replace those of the scenario. `reshapes` change its grid. The market
-        `is_steered` if agents repeat it with mark-ups. Raises ConfigurationError, GridError, OfferError, FleetError.
+        `is_steered` if agents repeat it with mark-ups. `say` gets the progress of plans that may take long.
+        Raises ConfigurationError, GridError, OfferError, FleetError.
         """
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
+        self.say = say if market.has_long_plans else quiet
         by_id = stores_known_by_id(market.case)
         market = market.reshaped(tuple(reshapes)).with_price_takers([by_id.get(name, name) for name in strategic])
         used = {Option.DAY_AHEAD: scenario.day_ahead, Option.OTHER_PRICING: self.rule is not nodal}
@@ -92,7 +96,7 @@ class Setting:
         if self._strategic or stores or is_steered or scenario.commitment:
             market = market.focused()
         # With two stages, a plan depends on how the day before went, so each simulation makes its own.
-        self.plans = DayPlans(market.planned_days() if scenario.commitment and not scenario.day_ahead else ())
+        self.plans = DayPlans(market.planned_days(self.say) if scenario.commitment and not scenario.day_ahead else ())
         if scenario.day_ahead:
             market = market.with_offers(
                 dict.fromkeys((one.start_s for one in market.intervals), _idle_offers(market.case))
@@ -102,7 +106,7 @@ class Setting:
             first = replace(market, reshapes=(*market.reshapes, self.rule.grid))
             if isinstance(self.rule, FlowBased) and (stores or scenario.commitment or has_quadratic_costs(market.case)):
                 first = replace(first, intervals=_with_demand(first.intervals))
-            first = first.with_plans(first.planned_days()) if scenario.commitment else first
+            first = first.with_plans(first.planned_days(self.say)) if scenario.commitment else first
         self.tables = OfferTables(first, self._strategic, is_repeated=is_steered)
         self._name_resources(first)
 

@@ -275,7 +275,13 @@ def clear(
     interval = interval_at(intervals, time, str(case))
     if settings.commitment:
         _progress(_COMMITTING, quiet)
-    study = Study(content, settings, intervals if settings.commitment else [interval], ac=ac)
+    study = Study(
+        content,
+        settings,
+        intervals if settings.commitment else [interval],
+        ac=ac,
+        say=lambda line: _progress(line, quiet),
+    )
     _progress(f"coupling {len(study.region_names)} regions", quiet)
     result = study.couple(interval)
     report = display.ClearReport(
@@ -395,7 +401,7 @@ def _run_scenario(
 
     if settings.commitment:
         show_line(_COMMITTING)
-    study = Study(case, settings, intervals, ac=ac)
+    study = Study(case, settings, intervals, ac=ac, say=lambda line: _progress(line, quiet))
     intervals = study.intervals
     show_line(
         f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"

@@ -8,6 +8,7 @@ from math import isnan
 from pathlib import Path
 
 from coordinator.commitment.model import DEFAULT_NODES, CommitmentError
+from coordinator.commitment.stage import Say, quiet
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
 from coordinator.market.direct.refinement import focused, refined, true_optimum
@@ -94,8 +95,15 @@ class Study:
     """A case divided into regions, and the simulation that couples `intervals`, or else all intervals of the case."""
 
     def __init__(
-        self, case: Case, settings: Settings, intervals: Sequence[MarketInterval] = (), *, ac: bool = False
+        self,
+        case: Case,
+        settings: Settings,
+        intervals: Sequence[MarketInterval] = (),
+        *,
+        ac: bool = False,
+        say: Say = quiet,
     ) -> None:
+        self._say = say
         self._checks_ac = ac
         self._scenario, self._names = settings.scenario(case.grid.name), shown_names(case)
         self._given = case
@@ -151,8 +159,8 @@ class Study:
         return {name: totals[name] for name in TOTALS} if self._simulation.stages else None
 
     def _begin(self, intervals: Sequence[MarketInterval]) -> None:
-        setting = Setting(self._scenario, self._given, intervals=(dated := [*map(_dated, intervals)]))
-        self._simulation = Simulation(setting, coupled=True)
+        setting = Setting(self._scenario, self._given, intervals=(dated := [*map(_dated, intervals)]), say=self._say)
+        self._simulation = Simulation(setting, coupled=True, say=setting.say)
         self.ac_check = SimulatedAcCheck(setting) if self._checks_ac else None
         self.intervals = setting.market.intervals
         self._number_at = {one.start_s: number for number, one in enumerate(self.intervals)}

@@ -37,7 +37,10 @@ def lumpy(tmp_path_factory):
 
 
 @pytest.mark.parametrize("is_large", [False, True])
-@pytest.mark.parametrize("keys", [{"plan_gap": 0}, {"plan_gap": 0.05}, {"plan_nodes": 0}, {"plan_nodes": 1}])
+@pytest.mark.parametrize(
+    "keys",
+    [pytest.param({"plan_gap": 0}, marks=pytest.mark.slow), {"plan_gap": 0.05}, {"plan_nodes": 0}, {"plan_nodes": 1}],
+)
 def test_the_optimum_lies_between_the_bound_and_the_cost(lumpy, keys, is_large, request):
     path, optimum = lumpy
     if is_large:
@@ -53,6 +56,7 @@ def test_the_optimum_lies_between_the_bound_and_the_cost(lumpy, keys, is_large, 
         assert not day.missed_gap
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stage", ["commitment", "day_ahead"])
 def test_a_plan_that_misses_its_gap_says_so(lumpy, stage):
     warning = "misses that of 0.1%; raise `plan_nodes`"

@@ -288,7 +288,7 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
         seen.append(dict(options))
         return reader(path, **options)
 
-    def setting(scenario, _, intervals):
+    def setting(scenario, _, intervals, say):
         seen[-1] |= scenario.model_dump() | {f"market.{key}": value for key, value in scenario.market} | seen[-1]
         seen[-1] |= {"start": intervals[0].time, "intervals": len(intervals)}
         raise _ReachedError
