@@ -1,10 +1,13 @@
 """Compare the day-ahead stage with a central program, on the twelve days of RTS-GMLC in PGLib-UC.
 
     python -m benchmarks.commitment [--days 2020-01-27 ...] [--nodes 0] [--secure]
+    python -m benchmarks.commitment --beside-pypsa case_ACTIVSg2000.m
 
 Each day has 24 hours, three regions, the reserve, and the limits of lines. The cost and the limits of units are
 computed from the market's dispatch by `central_commitment`. The cost is compared with a lower bound of the central
 optimum, so the true difference is smaller. `--secure` adds N-1 and losses to the stage only, to show its time.
+
+`--beside-pypsa` plans a day of a large MATPOWER case instead, as `large_commitment` describes.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from typing import NamedTuple
 import numpy as np
 
 from benchmarks import central_commitment as central
+from benchmarks.large_commitment import compare_with_pypsa
 from gridaccord.scenario.cases import run_intervals
 from gridaccord.study.study import Settings, Study
 from topology.grid import Case, Grid
@@ -89,7 +93,12 @@ def main() -> None:
         "--nodes", type=int, default=0, help="nodes of the central search; with 0, the bound is the relaxation"
     )
     parser.add_argument("--secure", action="store_true", help="add N-1 and losses, and compare with nothing")
+    parser.add_argument(
+        "--beside-pypsa", type=Path, metavar="FILE", help="plan a day of this case, and let PyPSA do so"
+    )
     arguments = parser.parse_args()
+    if arguments.beside_pypsa:
+        sys.exit(not compare_with_pypsa(arguments.beside_pypsa))
     settings = Settings(commitment=True, security="n-1" if arguments.secure else (), losses=arguments.secure)
     print("day              cost      bound  above  central  broken  top price  CPU s    kB")
     excesses, broken = [], []
