@@ -18,6 +18,7 @@ __main__     `python -m gridaccord.cli`
 from __future__ import annotations
 
 import ast
+import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
@@ -206,4 +207,6 @@ def options(
 
 def main() -> None:
     """Run the command line."""
+    # At the default of 700, a tenth of the time on a large grid goes to scanning objects that stay alive.
+    gc.set_threshold(max(gc.get_threshold()[0], 10_000))
     app(prog_name="gridaccord")

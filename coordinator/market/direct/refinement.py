@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import accumulate, pairwise
 from math import isnan
 from typing import NamedTuple
@@ -27,6 +27,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.limits import Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, TabulatedBook, build_book, tabulate
+from coordinator.market.quadratic import QuadraticCost
 from coordinator.market.sites import price_at_sites
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
@@ -66,13 +67,19 @@ def focused(
         return offer
     floor, cap = rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh
     cost = offer.true_cost.within(floor / MICRO, cap / MICRO)
+    lowest_w, steps = _steps(cost, focus_w, equal_steps, growth)
+    fixed_cost = round(cost.cost_per_h(cost.low_mw) * MICRO)
+    return replace(offer, fixed_w=lowest_w, steps=steps, fixed_cost_micro_per_h=fixed_cost, true_cost=cost)
+
+
+@lru_cache(maxsize=2048)
+def _steps(cost: QuadraticCost, focus_w: int | None, equal_steps: int, growth: int) -> tuple[int, tuple[Step, ...]]:
+    """Return the lowest power and the steps. They repeat from interval to interval while a unit stays at a bound."""
     ends_w = sorted({*map(watts, cost.cuts_mw(None if focus_w is None else focus_w / W_PER_MW, equal_steps, growth))})
-    steps = tuple(
+    return ends_w[0], tuple(
         Step(right - left, round(cost.price_per_mwh((left + right) / (2 * W_PER_MW)) * MICRO))
         for left, right in pairwise(ends_w)
     )
-    fixed_cost = round(cost.cost_per_h(cost.low_mw) * MICRO)
-    return replace(offer, fixed_w=ends_w[0], steps=steps, fixed_cost_micro_per_h=fixed_cost, true_cost=cost)
 
 
 def refined(
