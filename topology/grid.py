@@ -339,10 +339,17 @@ class Grid:
     @cached_property
     def islands(self) -> tuple[frozenset[str], ...]:
         """The AC components, largest first. If two have the same size, the one with the earlier bus comes first."""
-        from networkx import connected_components
+        from scipy.sparse import coo_matrix, csgraph
 
-        components = [frozenset(component) for component in connected_components(self.graph)]
         position = self.bus_position
+        starts = [position[branch.from_bus] for branch in self.branches if branch.in_service]
+        ends = [position[branch.to_bus] for branch in self.branches if branch.in_service]
+        edges = coo_matrix(([1.0] * len(starts), (starts, ends)), shape=(len(self.buses), len(self.buses)))
+        label = csgraph.connected_components(edges, directed=False)[1].tolist()
+        members: dict[int, list[str]] = {}
+        for bus, place in position.items():
+            members.setdefault(label[place], []).append(bus)
+        components = [frozenset(buses) for buses in members.values()]
         return tuple(sorted(components, key=lambda c: (-len(c), min(position[bus] for bus in c))))
 
 

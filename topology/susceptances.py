@@ -16,6 +16,9 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+import numpy as np
+import scipy.sparse as sp
+
 if TYPE_CHECKING:
     import networkx as nx
 
@@ -48,6 +51,8 @@ class Fitted(NamedTuple):
 
 def fit_susceptances(lines: Sequence[Line], bus_count: int) -> Fitted:
     """Return susceptances in the range of the integer model. Those of `lines` may be infinite, but not zero."""
+    if _is_ordinary(lines, bus_count):
+        return Fitted([line.susceptance_w_per_rad for line in lines], [1.0] * bus_count)
     import networkx as nx  # Imported lazily: this saves node processes half a second at start-up.
 
     strengths, scales = [abs(line.susceptance_w_per_rad) for line in lines], [1.0] * bus_count
@@ -66,6 +71,17 @@ def fit_susceptances(lines: Sequence[Line], bus_count: int) -> Fitted:
         for one, line in zip(strengths, lines, strict=True)
     ]
     return Fitted(signed, scales)
+
+
+def _is_ordinary(lines: Sequence[Line], bus_count: int) -> bool:
+    """Return whether no island needs a remedy. This takes far less time than building a graph."""
+    starts = np.array([line.from_bus for line in lines], dtype=np.int64)
+    ends = np.array([line.to_bus for line in lines], dtype=np.int64)
+    strengths = np.abs([line.susceptance_w_per_rad for line in lines])
+    edges = sp.coo_matrix((np.ones(len(lines)), (starts, ends)), shape=(bus_count, bus_count))
+    island = sp.csgraph.connected_components(edges, directed=False)[1][starts]
+    is_strong_enough = np.isin(island, island[strengths >= _ORDINARY_W_PER_RAD])
+    return bool((is_strong_enough & (strengths <= _STRONG_W_PER_RAD)).all())
 
 
 def _fit_island(lines: Sequence[Line], members: Sequence[int], strengths: list[float], widest_rad: float) -> float:

@@ -9,8 +9,6 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-import networkx as nx
-
 from topology.errors import GridError, suggestion
 from topology.errors import counted as counted
 from topology.grid import (
@@ -265,7 +263,11 @@ def _carrier_problems(grid: Grid) -> Iterator[_Problem]:
 
 def _loops_of_pipes(grid: Grid) -> Iterator[_Problem]:
     """Report pipes that close a loop. Flows in a loop would depend on reactances, which pipes do not have."""
-    joined = nx.utils.UnionFind(grid.bus_position)
+    if all(carrier == ELECTRICITY for carrier in grid.carrier_of.values()):
+        return
+    from networkx.utils import UnionFind  # Imported lazily: most grids never need networkx, which is slow to load.
+
+    joined = UnionFind(grid.bus_position)
     for branch in grid.branches:
         carrier = grid.carrier_of[branch.from_bus]
         if not branch.in_service or carrier == ELECTRICITY:

@@ -97,12 +97,14 @@ class LinearProgram:
         model = highspy.HighsLp()
         model.num_row_, model.num_col_ = matrix.shape
         model.col_cost_ = cost
-        model.col_lower_, model.col_upper_ = column_lower, column_upper
+        # The bindings convert lists several times as fast as arrays.
+        model.col_lower_ = column_lower.tolist()
+        model.col_upper_ = column_upper.tolist()
         model.row_lower_, model.row_upper_ = row_lower, row_upper
         model.a_matrix_.format_ = highspy.MatrixFormat.kColwise
-        model.a_matrix_.start_ = matrix.indptr.astype(np.int32)
-        model.a_matrix_.index_ = matrix.indices.astype(np.int32)
-        model.a_matrix_.value_ = matrix.data
+        model.a_matrix_.start_ = matrix.indptr.tolist()
+        model.a_matrix_.index_ = matrix.indices.tolist()
+        model.a_matrix_.value_ = matrix.data.tolist()
         if self._highs.passModel(model) == highspy.HighsStatus.kError:
             raise SolverError(
                 "HiGHS rejected the linear program: a bound or a coefficient is not a number; correct the data"
@@ -270,7 +272,7 @@ class LinearProgram:
     def _solution(self) -> Solution:
         solution = self._highs.getSolution()
         return Solution(
-            columns=np.array(solution.col_value),
+            columns=np.fromiter(solution.col_value, np.float64),
             rows=self._without_sums(np.array(solution.row_value)),
             duals=self._without_sums(np.array(solution.row_dual)),
             objective=self._highs.getInfo().objective_function_value,

@@ -45,7 +45,8 @@ class QuadraticCost:
         """Return the part of the curve whose marginal cost is between these prices, or all of it if there is none."""
         low = max(self.low_mw, min(self._power_mw(floor_per_mwh), 0.0))
         high = min(self.high_mw, self._power_mw(cap_per_mwh))
-        return replace(self, low_mw=low, high_mw=high) if low < high else self
+        is_narrower = low < high and (low, high) != (self.low_mw, self.high_mw)
+        return replace(self, low_mw=low, high_mw=high) if is_narrower else self
 
     def _power_mw(self, price_per_mwh: float) -> float:
         return (price_per_mwh - self.linear) / (2 * self.quadratic)
@@ -93,4 +94,5 @@ class QuadraticCost:
             near = [distance for distance in distances if distance < range_mw / equal_steps]
             cuts += [centre_mw, *(centre_mw + sign * distance for distance in near for sign in (-1, 1))]
         corners = (self.low_mw, self.high_mw, 0.0, *self.knees_mw)
-        return sorted({*map(self._clipped, (*corners, *(cut for cut in cuts if not self._knee_mw(cut))))})
+        inside = (cut for cut in cuts if self.low_mw < cut < self.high_mw and not self._knee_mw(cut))
+        return sorted({*map(self._clipped, corners), *inside})

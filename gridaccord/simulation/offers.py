@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import pairwise
+from itertools import chain, pairwise
 from operator import attrgetter
 from types import MappingProxyType
 from typing import NamedTuple
@@ -135,7 +135,7 @@ class OfferTables:
             for curve, count in zip(curves, slots, strict=True)
             for step in (*curve.steps, *(empty,) * (count - len(curve.steps)))
         ]
-        steps = np.array(padded, dtype=np.int64).reshape(-1, 2)
+        steps = np.fromiter(chain.from_iterable(padded), np.int64).reshape(-1, 2)
         own = np.array([(one.fixed_w, one.fixed_cost_micro_per_h) for one in curves], dtype=np.int64).reshape(-1, 2)
         owner = np.arange(len(fixed_w), len(fixed_w) + len(curves)).repeat(np.array(slots, dtype=np.int64))
         return Book(

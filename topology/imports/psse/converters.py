@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-import networkx as nx
 import numpy as np
 
 from topology.account import Use
@@ -104,6 +103,8 @@ def _add_many_terminals(network: Network, record: Record, name: str, buses: list
 
 def _lost_mw(record: Record, current_ka: Mapping[str, float]) -> float:
     """Return the losses of a DC network, given the current that enters it from each AC bus."""
+    import networkx as nx  # Imported lazily: other formats do not need it, and it is slow to load.
+
     node_of = {part.bus("IB"): part.bus("IDC") for part in record.parts if part.kind == "DC bus"}
     wires: nx.MultiGraph[str] = nx.MultiGraph()
     for part in record.parts:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import networkx as nx
-
 from topology.imports.psse.records import RawFile
 
 _TERMINAL_OF = {"load": "L", "generator": "M", "induction machine": "I", "branch": "B", "switching device": "B"}
@@ -14,6 +12,8 @@ _STATUS_OF_SWITCH = 5
 
 def split_buses(file: RawFile) -> Iterator[str]:
     """Yield the buses whose elements in service are not all joined by closed switches."""
+    import networkx as nx  # Imported lazily: other formats do not need it, and it is slow to load.
+
     blocks = [[line.texts for line in block] for block in file.blocks("substation")]
     in_service = set(_terminals(file)) if any(blocks) else set()
     # Each substation has three blocks: its nodes, its switches, and the terminals of elements.
