@@ -149,9 +149,14 @@ def row_dots(factors: IntArray, values: IntArray) -> IntArray:
     more.
     """
     product = multiply(factors, values[None, :])
-    if _magnitude(product.high) * max(1, len(values)) > _SUM_LIMIT:
+    if _magnitude(product.high) * max(1, len(values)) > _SUM_LIMIT and _largest_row_sum(product.high) > _SUM_LIMIT:
         raise FixedPointRangeError("a flow or a price exceeds 2**102; a factor or a quantity is out of range")
     return _normalized(product.high.sum(axis=1), product.low.sum(axis=1)).rounded()
+
+
+def _largest_row_sum(values: IntArray) -> int:
+    """Return a close upper bound on the sum of the magnitudes in any row."""
+    return int(((np.abs(values) >> 32) + 1).sum(axis=1).max()) << 32
 
 
 def rounded_price_allowance(price: IntArray) -> int:

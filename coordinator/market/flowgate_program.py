@@ -58,7 +58,7 @@ FEW_GATES = 48
 _FEW_COLUMNS = 50
 LAZY_TOLERANCE_W = 0.25
 MISS_W = 4.0
-"""If a solution violates a row by more than this, the program is solved again, more accurately."""
+"""The error that the price rule allows. If a row is missed by half of this, the program is solved again."""
 _MISPRICED_MICRO = 2**-4
 _MISPRICED_SHARE = 2**-34
 """The certificate refuses a price that is off by the first amount, plus this share of the largest price."""
@@ -125,6 +125,10 @@ class FactorsBySite(ABC):
         """Return the factors of some sites on some rows."""
 
     @abstractmethod
+    def accurate_flows(self, by_column: FloatArray) -> FloatArray:
+        """Return the product with exactly the entries of `part`. The faster `@` may be off by 2**-41 in each entry."""
+
+    @abstractmethod
     def __matmul__(self, by_column: FloatArray) -> FloatArray: ...
 
     @abstractmethod
@@ -162,7 +166,11 @@ class FlowgateProgram:
 
     def magnified(self, origin_w: FloatArray) -> FlowgateProgram:
         """Return the program whose columns are the changes from `origin_w`, times the magnification."""
-        times, flow_w = self.magnification, self.gate_base_w + self.factors @ origin_w
+        times = self.magnification
+        factors = self.factors
+        # Magnified, an error of 0.02 W would break the price rule.
+        caused_w = factors.accurate_flows(origin_w) if isinstance(factors, FactorsBySite) else factors @ origin_w
+        flow_w = self.gate_base_w + caused_w
 
         def seen(distance_w: FloatArray) -> FloatArray:
             return times * np.where(np.isinf(distance_w), distance_w, distance_w.clip(-FAR_W, FAR_W))
@@ -470,8 +478,8 @@ class _LazyProgram:
             quantity_w[self._columns] = solution.columns[self._places] * POWER_UNIT_W
             flow_w = self._program.factors @ quantity_w
             missed_w = self._missed_w(solution, quantity_w, flow_w, shift)
-            if missed_w > MISS_W:
-                _LOG.warning(
+            if missed_w > MISS_W / 2:
+                _LOG.debug(
                     "HiGHS (%s) missed a row by %.0f W (%d flowgates)", solve.__name__, missed_w, len(self._rows)
                 )
             elif not self._is_mispriced(self._with_all_gates(solution, quantity_w)):
@@ -479,7 +487,10 @@ class _LazyProgram:
         return solution, quantity_w, flow_w
 
     def _missed_w(self, solution: Solution, quantity_w: FloatArray, flow_w: FloatArray, shift: FloatArray) -> float:
-        """Return the solver's largest error in any constraint, in W. Using a slack column is not an error."""
+        """Return the solver's largest error in any constraint, in W. Using a slack column is not an error.
+
+        A row with a price must be at its limit.
+        """
         lower, upper = self._balance_bounds(shift)
         gate_lower, gate_upper = self._gate_bounds(self._rows, shift)
         activity = np.concatenate([self._program.balance.sums(quantity_w), flow_w[self._rows]]) - self._stretch(
@@ -487,7 +498,9 @@ class _LazyProgram:
         )
         below = np.concatenate([lower, gate_lower]) * POWER_UNIT_W - activity
         above = activity - np.concatenate([upper, gate_upper]) * POWER_UNIT_W
-        return float(np.maximum(below, above).max(initial=0.0))
+        excess_w = np.maximum(below, above)
+        is_priced = np.abs(solution.duals) * MICRO > DUAL_NOISE_MICRO
+        return float(np.where(is_priced, np.abs(excess_w), excess_w).max(initial=0.0))
 
     def _violated(self, flow_w: FloatArray, shift: FloatArray) -> IntArray:
         """Return the flowgates that are overloaded but have not been added to the solver yet."""

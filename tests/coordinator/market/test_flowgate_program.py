@@ -42,6 +42,7 @@ def test_an_optimum_that_misses_its_rows_is_solved_again(
     wrong_answers: int, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The first answers have columns that miss their rows, but the row activities that they report look right."""
+    caplog.set_level("DEBUG", "coordinator.market.flowgate_program")
     honest = LinearProgram.solve
     answers = []
 

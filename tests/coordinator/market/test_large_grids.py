@@ -16,13 +16,14 @@ from coordinator.market.direct.objectives import objectives_without
 from coordinator.market.direct.refinement import Refiner, focused, has_settled, refined
 from coordinator.market.direct.step_grid import StepGrid
 from coordinator.market.errors import FixedPointRangeError
-from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, row_dots
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, row_dots
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageFactors, OutageLimits
 from coordinator.market.quadratic import QuadraticCost
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.study.study import Settings, Study
+from tests.coordinator.market.test_flowgate_program import congested_program
 from tests.gridaccord.study.test_exact_optimum import random_case
 from topology.dc import PowerTransferFactors, Security, build_dc_network
 from topology.grid import Branch, Bus, Grid, Ratings
@@ -117,6 +118,27 @@ def test_factors_by_site_give_the_integers_of_the_whole_matrix():
     assert price @ factors == pytest.approx(price @ from_fixed(whole, FACTOR_BITS))
     with pytest.raises(FixedPointRangeError):
         SiteFactors(of_gates, np.zeros(16, dtype=np.int64), outages).exact_flows(np.full(16, 1 << 60))
+
+
+def test_a_magnified_program_has_the_flows_that_validators_compute():
+    program = congested_program()
+    draw = np.random.default_rng(0)
+    of_gates = draw.integers(1 << FACTOR_BITS, size=(2, 2))
+    line = np.zeros(20, dtype=np.int64)
+    outages = OutageLimits.of(line, line + 1, draw.integers(1 << FACTOR_BITS, size=20))
+    factors = SiteFactors(of_gates, np.arange(2), outages)
+    origin_w = np.full(2, 10**11)
+    limit_w = program.gate_base_w + factors.exact_flows(origin_w << 10) / 1024
+    magnified = replace(program, factors=factors, gate_max_w=limit_w).magnified(1.0 * origin_w)
+    assert np.abs(magnified.gate_max_w).max() < 0.25
+
+
+def test_one_overload_among_many_full_lines_is_in_range():
+    penalty = RULES.line_violation_micro_per_mwh << PRICE_BITS
+    factors = np.full((1, 200), 1 << FACTOR_BITS)
+    assert row_dots(factors, np.array([penalty] + [1] * 199)).tolist() == [penalty + 199]
+    with pytest.raises(FixedPointRangeError):
+        row_dots(factors, np.full(200, penalty))
 
 
 def test_steps_in_arrays_equal_those_of_offers():

@@ -6,6 +6,7 @@ matrix would take gigabytes, although a solver needs only a few hundred of its r
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -16,7 +17,7 @@ from coordinator.market.errors import FixedPointRangeError
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, row_dots
 from coordinator.market.flowgate_program import FactorsBySite
 from coordinator.market.outages import OutageLimits
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 
 _BLOCK_ENTRIES = 1 << 15
 _SUM_LIMIT = 2.0**61
@@ -73,11 +74,19 @@ class SiteFactors(FactorsBySite):
             raise FixedPointRangeError("the quantities at a bus add up to 2**61 or more; a quantity is out of range")
         by_site = np.zeros(self.of_gates.shape[1], dtype=np.int64)
         np.add.at(by_site, self.site, by_column)
-        used = np.flatnonzero(by_site)
-        of_gates = self.of_gates.take(used, axis=1)
-        rows = np.arange(len(of_gates if of_gates_only else self.line))
-        parts = np.array_split(rows, 1 + len(rows) * len(used) // _BLOCK_ENTRIES)
-        return np.concatenate([row_dots(self._rows(of_gates, part), by_site[used]) for part in parts])
+        blocks = self._blocks(by_site != 0, len(self.of_gates if of_gates_only else self.line))
+        return np.concatenate([row_dots(block, by_site[by_site != 0]) for block in blocks])
+
+    def accurate_flows(self, by_column: FloatArray) -> FloatArray:
+        by_site = np.bincount(self.site, by_column, self.of_gates.shape[1])
+        blocks = self._blocks(by_site != 0, len(self.line))
+        return np.concatenate([from_fixed(block, FACTOR_BITS) @ by_site[by_site != 0] for block in blocks])
+
+    def _blocks(self, is_used: BoolArray, rows: int) -> Iterator[IntArray]:
+        """Yield the factors of the used sites on the first rows, a few rows at a time."""
+        of_gates = self.of_gates.compress(is_used, axis=1)
+        for part in np.array_split(np.arange(rows), 1 + rows * of_gates.shape[1] // _BLOCK_ENTRIES):
+            yield self._rows(of_gates, part)
 
     def exact_prices(self, shadow_price: IntArray) -> IntArray:
         """Return `row_dots` of the transposed matrix and these prices. Raises FixedPointRangeError."""
