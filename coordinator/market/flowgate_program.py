@@ -56,6 +56,7 @@ DUAL_NOISE_SHARE = 1e-12
 """Shadow prices below this share of the largest one also count as zero."""
 FEW_GATES = 48
 _FEW_COLUMNS = 50
+_MANY_LINES = 150
 LAZY_TOLERANCE_W = 0.25
 MISS_W = 4.0
 """The error that the price rule allows. If a row is missed by half of this, the program is solved again."""
@@ -334,6 +335,8 @@ class _LazyProgram:
             self._model.expect_new_columns()
         if isinstance(program.factors, FactorsBySite):
             self._pools = self._model.pool_columns(program.factors.site)
+            if program.factors.line.max(initial=0) >= _MANY_LINES:
+                self._model.expect_tiny_factors()
         self._blocks = [(len(own), components)]
         """The first column and the number of rows of each block of slack columns."""
         self._append(self._rows, np.zeros(components + gates))

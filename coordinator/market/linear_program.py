@@ -178,8 +178,7 @@ class LinearProgram:
             return np.arange(len(site)), site
         # The steps at a site differ by tiny prices. Perturbed costs would mix them up, which takes long to undo.
         self._set("dual_simplex_cost_perturbation_multiplier", 0.0)
-        # Factors are near 1 or near 0. Scaling would inflate the tiny ones and the duals, until the simplex gives up.
-        self._set("simplex_scale_strategy", 0)
+        self.expect_tiny_factors()
         is_pooled = np.bincount(site) > _FEW_IN_GROUP
         single = np.flatnonzero(~is_pooled[site])
         pooled = np.flatnonzero(is_pooled)
@@ -207,6 +206,10 @@ class LinearProgram:
 
     def _without_sums(self, by_row: NDArray[_Entry]) -> NDArray[_Entry]:
         return np.delete(by_row, self._sum_rows) if self._sum_rows.size else by_row
+
+    def expect_tiny_factors(self) -> None:
+        """Do without scaling. It would inflate the factors of distant buses and the duals, until the simplex fails."""
+        self._set("simplex_scale_strategy", 0)
 
     def expect_new_columns(self) -> None:
         """Do without scaling, which HiGHS would compute anew after each `add_columns`. Keep exact edge weights."""
