@@ -170,7 +170,7 @@ class LinearProgram:
     def pool_columns(self, site: IntArray) -> tuple[IntArray, IntArray]:
         """Let one column stand for all columns of the same site, in the rows that are added from now on.
 
-        `site` has an entry for each column. Return the columns that need entries in those rows, and their sites. This
+        `site` covers the first columns. Return the columns that need entries in those rows, and their sites. This
         makes dense rows much shorter. Solutions and `set_row_bounds` leave out the rows that tie the pools to their
         columns, so call it only once.
         """
