@@ -4,7 +4,7 @@
 
 units   950 units at one bus, sold a day ahead
 europe  two hours of PGLib's 9241_pegase in 8 regions, with N-1
-day     a day of PGLib's 2000_goc with N-1, losses and commitment
+day     a day of PGLib's 2000_goc with N-1, losses and commitment; after an outage, lines may carry 150 %
 
 Each chain has four validators. The load follows a cosine, and the costs of starts are drawn.
 """
@@ -17,11 +17,14 @@ import math
 import random
 import shutil
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from benchmarks.cases import Column, Criterion, Row, case_path, conclude, print_table, progress, read_case
 from benchmarks.run_memory import measured_command
+from topology.csv_folder import write_csv_folder
+from topology.grid import Branch, Ratings
 
 _COLUMNS = (
     Column("run", "name"),
@@ -31,6 +34,8 @@ _COLUMNS = (
     Column("peak MB", "peak_mb", ",.0f"),
     Column("MB on disk", "disk_mb", ",.0f"),
 )
+_EMERGENCY_SHARE = 1.5
+"""With its published ratings, no dispatch of 2000_goc comes close to surviving all outages."""
 _PEAK_HOUR = 17
 _MW_PER_MINIMUM_HOUR = 100
 
@@ -60,12 +65,20 @@ def _europe(folder: Path, tiny: bool) -> Row:
     return {"case": str(case), "regions": "2" if tiny else "8", "security": "n-1"}
 
 
+def _with_emergency_rating(branch: Branch) -> Branch:
+    normal_mw = branch.ratings.normal_mw
+    emergency_mw = normal_mw and _EMERGENCY_SHARE * normal_mw
+    return replace(branch, ratings=Ratings(normal_mw, emergency_mw, emergency_mw))
+
+
 def _day(folder: Path, tiny: bool) -> Row:
-    name = "24_ieee_rts" if tiny else "2000_goc"
+    case = read_case("24_ieee_rts" if tiny else "2000_goc")
+    branches = tuple(map(_with_emergency_rating, case.grid.branches))
+    write_csv_folder(replace(case, grid=replace(case.grid, branches=branches)), folder)
     draw = random.Random(1)
     limits = []
     starts = []
-    for unit in read_case(name).grid.resources:
+    for unit in case.grid.resources:
         if unit.in_service and 0 < unit.min_mw < unit.max_mw:
             hours = min(8, math.ceil(unit.max_mw / _MW_PER_MINIMUM_HOUR))
             ramp_mw_per_h = round(0.6 * unit.max_mw, 2)
@@ -73,8 +86,7 @@ def _day(folder: Path, tiny: bool) -> Row:
             starts.append((unit.id, round(unit.max_mw * draw.uniform(20, 60))))
     _write(folder / "commitment" / "units.csv", "id,min_up_h,min_down_h,ramp_up_mw_per_h,ramp_down_mw_per_h", limits)
     _write(folder / "commitment" / "starts.csv", "unit,cost", starts)
-    case = shutil.copy(case_path(name), folder)
-    return {"case": str(case), "security": "n-1", "losses": True, "commitment": True}
+    return {"case": str(folder), "security": "n-1", "losses": True, "commitment": True}
 
 
 RUNS = {"units": (_units, 24, 2_000), "europe": (_europe, 2, 14_000), "day": (_day, 24, 3_000)}

@@ -27,6 +27,7 @@ from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX
 KIND = "memory"
 LIMIT_MB, _ABORT_MB = 8_000, 14_000
 _SAMPLE_S, _PROGRESS_SAMPLES = 2.0, 30
+_SAMPLES_PER_CLOCK = 2
 _ERROR_CHARACTERS = 600
 _PACE = {"delay_ms": 1_000, "heartbeat_ms": 10_000}
 """A large run is slow on few cores. It should not spend its time on empty blocks and on views that time out."""
@@ -88,7 +89,8 @@ def _samples(process: subprocess.Popen[bytes], used: Clocks) -> Iterator[tuple[f
         roles, found = processes(process.pid), Counter[Role]()
         for member, role in roles.items():
             found[role] += round(proportional_mb(member))
-        used.update(clocks(process.pid))
+        if count % _SAMPLES_PER_CLOCK == 0:
+            used.update(clocks(process.pid))
         yield time.monotonic() - started, found
         if (count := count + 1) % _PROGRESS_SAMPLES == 0:
             progress(f"{found.total():,} MB: {', '.join(f'{role} {found[role]:,}' for role in Role)}")
