@@ -11,7 +11,6 @@ Each chain has four validators. The load follows a cosine, and the costs of star
 
 from __future__ import annotations
 
-import argparse
 import csv
 import math
 import random
@@ -20,6 +19,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Annotated
+
+import typer
 
 from benchmarks.cases import Column, Criterion, Row, case_path, conclude, print_table, progress, read_case
 from benchmarks.run_memory import measured_command
@@ -116,21 +118,21 @@ def _verdict(row: Row) -> Criterion:
     return Criterion(f"{row['name']}: verified and coupled", not row["error"] and not row["alone"], str(detail))
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("runs", nargs="*", metavar="RUN", help="by default, all three")
-    parser.add_argument("--tiny", action="store_true", help="use small cases, to try the benchmark itself")
-    parser.add_argument("--hours", type=int)
-    parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keep cases and results in this new folder")
-    arguments = parser.parse_args()
-    if unknown := {*arguments.runs} - {*RUNS}:
-        parser.error(f"there is no run {min(unknown)}; choose from {', '.join(RUNS)}")
+def main(
+    runs: Annotated[list[str] | None, typer.Argument(help="units, europe or day. By default, all three.")] = None,
+    tiny: Annotated[bool, typer.Option("--tiny", help="Use small cases, to try the benchmark itself.")] = False,
+    hours: Annotated[int | None, typer.Option(min=1)] = None,
+    keep: Annotated[Path | None, typer.Option(help="Keep cases and results in this new folder.")] = None,
+) -> None:
+    """Measure large runs on Ray, from the start to the verified report."""
+    if unknown := {*(runs or ())} - {*RUNS}:
+        raise typer.BadParameter(f"there is no run {min(unknown)}; choose from {', '.join(RUNS)}")
     with TemporaryDirectory() as scratch:
-        folder = Path(arguments.keep or scratch).resolve()
-        rows = [measured(name, folder / name, arguments.hours, arguments.tiny) for name in arguments.runs or RUNS]
-    print_table("Large runs on Ray; the memory is that of all processes together (PSS)", _COLUMNS, rows)
+        folder = Path(keep or scratch).resolve()
+        rows = [measured(name, folder / name, hours, tiny) for name in runs or RUNS]
+    print_table("Large runs, with the memory of all processes together (PSS)", _COLUMNS, rows)
     conclude([_verdict(row) for row in rows])
 
 
 if __name__ == "__main__":
-    main()
+    typer.run(main)
