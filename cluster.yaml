@@ -29,8 +29,12 @@ file_mounts:
 rsync_exclude: [/.git, /.venv, /results, /build, __pycache__, ".*_cache"]
 
 # On every machine, at each `ray up`: Python and make are all it takes.
+# `ray down` runs a bare `ray stop`, so the environment must be on PATH.
 setup_commands:
   - make -C ~/gridaccord .venv/.ready
+  - >-
+    grep -qs gridaccord/.venv/bin ~/.bashrc ||
+    printf '\n%s\n' 'export PATH="$HOME/gridaccord/.venv/bin:$PATH"' >>~/.bashrc
 
 # For `ray job submit`, which ends at a server on the head: the same version of Ray, with what that server needs.
 head_setup_commands:
@@ -55,12 +59,13 @@ head_start_ray_commands:
     --dashboard-host=127.0.0.1 --dashboard-port=8265
     --autoscaling-config=~/ray_bootstrap_config.yaml
 
+# A worker ends a minute after its head. Only its log monitor would stay.
 worker_start_ray_commands:
   - ~/gridaccord/.venv/bin/ray stop
   - >-
     ulimit -n 65536;
     RAY_AUTH_MODE=token RAY_USAGE_STATS_ENABLED=0 RAY_worker_niceness=0
-    ~/gridaccord/.venv/bin/ray start --address=$RAY_HEAD_IP:6379
+    ~/gridaccord/.venv/bin/ray start --address=$RAY_HEAD_IP:6379 --include-log-monitor=false
     --node-manager-port=6380 --object-manager-port=6381 --runtime-env-agent-port=6382
     --min-worker-port=10002 --max-worker-port=10999
 

@@ -28,6 +28,7 @@ _BIN = "/home/gridaccord/.venv/bin"
 _LIBRARIES = [path for path in sys.path if path.endswith("site-packages")]
 _PROGRAMS = {"ray": "ray.scripts.scripts", "gridaccord": "gridaccord.cli"}
 _LOGS = ("*/tmp/ray/session_2*/logs/*.*", "*/home/*/events.jsonl", "*/home/*/logs/*", "*/home/.local/**/node.log")
+_WAIT_FOR_NO_RAY = "for _ in {1..60}; do pgrep -af '/[r]ay/|[r]ay::|[r]ay.scripts' || exit 0; sleep 3; done; exit 1"
 _COUNT_NODES = """
 import ray, time
 ray.init("auto")
@@ -49,7 +50,7 @@ class HostCluster:
     def start(self, *arguments: object) -> subprocess.Popen[bytes]:
         """Start a command of `hosts.sh`."""
         command = ["bash", str(ROOT / "benchmarks/hosts.sh"), *map(str, arguments)]
-        settings = {"HOSTS_DIR": str(self._folder), "HOSTS_PATH": f"{_BIN}:/usr/sbin:/usr/bin"}
+        settings = {"HOSTS_DIR": str(self._folder), "HOSTS_PATH": "/usr/sbin:/usr/bin"}
         with self._folder.with_suffix(".log").open("ab") as log:
             return subprocess.Popen(
                 command, env=os.environ | settings, stdin=subprocess.DEVNULL, stdout=log, stderr=log
@@ -102,6 +103,8 @@ class HostCluster:
         for host in (HEAD, *WORKERS):
             self._install(host)
         with (self.home(HEAD) / ".profile").open("a", encoding="utf-8") as profile:
+            # Over SSH, only the setup commands may put the environment on PATH.
+            profile.write(f'[ -n "$SSH_CONNECTION" ] || PATH={_BIN}:$PATH\n')
             # The second variable keeps Ray from looking up the route to a public name server.
             profile.write("export RAY_AUTH_MODE=token RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0\n")
             # Otherwise the head restarts a failed worker at times of its own choosing, even during the next run.
@@ -111,12 +114,19 @@ class HostCluster:
         text = (ROOT / "cluster.yaml").read_text(encoding="utf-8")
         for host in (HEAD, *WORKERS):
             text = text.replace(f"192.0.2.{9 + host}", f"10.213.0.{host}")
-        config = yaml.safe_load(text) | {"setup_commands": [], "head_setup_commands": []}
+        config = yaml.safe_load(text) | {"head_setup_commands": []}
+        config["setup_commands"] = [command for command in config["setup_commands"] if not command.startswith("make ")]
         config["auth"]["ssh_user"] = "root"
         (self.home(HEAD) / "cluster.yaml").write_text(yaml.safe_dump(config), encoding="utf-8")
         self.do("ssh")
         self.do("on", HEAD, f"ray get-auth-token --generate && cd {shlex.quote(str(ROOT))} && ray up -y ~/cluster.yaml")
         self.wait_for_workers()
+
+    def stop_ray(self) -> None:
+        """Run `ray down`, and wait until no host has a process of Ray. Raises RuntimeError if one remains."""
+        self.do("on", HEAD, f"cd {shlex.quote(str(ROOT))} && ray down -y ~/cluster.yaml")
+        for host in (HEAD, *WORKERS):
+            self.do("on", host, _WAIT_FOR_NO_RAY)
 
     def _install(self, host: int) -> None:
         """Create the environment that the setup commands of `cluster.yaml` would install."""

@@ -38,3 +38,9 @@ def test_a_run_loses_a_host_but_no_result_and_no_ledger(tmp_path):
         cluster.finish(cluster.gridaccord(f"run {SCENARIO} -o run --resume"))
         assert {chain.agreeing for chain in verify(run).chains} == {("alpha", "bravo", "charlie", "delta")}
         assert not [path for host in WORKERS for path in (cluster.home(host) / ".local/state/gridaccord").iterdir()]
+
+
+@needs("unshare", "ip", "pgrep", "rsync", "sshd")
+def test_ray_down_leaves_no_process_of_ray():
+    with host_cluster() as cluster:
+        cluster.stop_ray()
