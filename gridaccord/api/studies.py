@@ -72,7 +72,7 @@ class Study:
             for key in ("plan", "allow_unread")
         }
         if isinstance(source, Scenario):
-            case = source.model_copy(update={**reading, "series": ()}).read_case()
+            case = source.model_copy(update={**reading, "series": (), "changes": ()}).read_case()
             document, held = source.model_dump(mode="json"), source.held_case
         else:
             case = case_of(source, **reading)

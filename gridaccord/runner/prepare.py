@@ -106,6 +106,7 @@ def prepare(
             tree,
             load_buses=sorted({*market.case.load_buses} - {*case.load_buses}) if case and market.ahead else (),
             ratings_w=anchor_ratings_w(market),
+            case=case,
         )
     return Run(
         scenario,

@@ -43,7 +43,7 @@ from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
 from gridaccord.scenario.scenario import Scenario, meters_ties
 from gridaccord.scenario.stores import Store
-from topology.grid import load_name
+from topology.grid import Case, load_name
 from topology.units import W_PER_MW
 
 HUB = "hub"
@@ -203,12 +203,13 @@ def write_consortium(
     *,
     load_buses: Sequence[str] = (),
     ratings_w: Mapping[str, int] | None = None,
+    case: Case | None = None,
 ) -> None:
     """Write the folders of all organizations to `output`, which must not exist yet.
 
     `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if they form
     a tree. `load_buses` have loads that the case's files lack, and `ratings_w` replace the most power of units.
-    Raises ConfigurationError.
+    `case` is the scenario's case, if it has been read. Raises ConfigurationError.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     for region in regions:
@@ -271,4 +272,4 @@ def write_consortium(
         day_ahead=DayAheadSettings() if scenario.commitment else None,
         tree=bool(tree),
     )
-    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC))
+    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC), case=case or scenario.read_case())

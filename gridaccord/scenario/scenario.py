@@ -51,6 +51,8 @@ from gridaccord.scenario.stores import (
 )
 from gridaccord.series_files.cases import with_series_files
 from gridaccord.series_files.keys import SeriesFile
+from gridaccord.variants.cases import with_changes
+from gridaccord.variants.keys import Change
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.identities import counted_settings
 from topology.case_files import actual_files, case_files, commitment_files, read_case, regions_file
@@ -276,6 +278,7 @@ STORE_KEYS = (
 MARKET_KEYS = (
     *("case", "allow_unread", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals"),
     "series",
+    "changes",
     "convention",
     "saved",
     "connection_limits",
@@ -311,6 +314,8 @@ class Scenario(Strict):
     """Demand over time, for a case without `series.csv`."""
     series: tuple[SeriesFile, ...] = ()
     """Series from files as portals export them. They replace the same series of the case."""
+    changes: tuple[Change, ...] = ()
+    """Lines, links, units and stores to add to the case, to change or to remove."""
     ignore_series: tuple[str, ...] = ()
     """Series to leave out, such as `rating` or `weight`. The constant values of the case then apply."""
     cap_offers: bool = False
@@ -465,14 +470,18 @@ class Scenario(Strict):
         return self.voltage and self.load_profile is None and all(entry.element != "demand" for entry in self.series)
 
     def read_case(self) -> Case:
-        """Return the case with the scenario's `series`. Raises ConfigurationError, GridError."""
+        """Return the case with the scenario's `series` and `changes`. Raises ConfigurationError, GridError."""
         return self.completed(self.held_case or read_case(self.case, plan=self.plan, allow_unread=self.allow_unread))
 
     def completed(self, case: Case) -> Case:
-        """Return the content of `case` with the scenario's `series`. Raises ConfigurationError, GridError."""
+        """Return the content of `case` with the `series` and `changes`. Raises ConfigurationError, GridError."""
         if self.series and not self._held:
             case = with_files_used(case, self.case, self._series_names)
-        return with_series_files(case, self.series)
+        # A new element must exist before a file gives it a series. Other changes copy or scale such series.
+        named = {entry.id for entry in self.series}
+        early = {number: change for number, change in enumerate(self.changes) if change.add and change.id in named}
+        late = {number: change for number, change in enumerate(self.changes) if number not in early}
+        return with_changes(with_series_files(with_changes(case, early), self.series), late)
 
     @property
     def _series_names(self) -> set[str]:
@@ -502,6 +511,8 @@ class Scenario(Strict):
         settings["cluster"] = {key: value for key, value in cluster.items() if key not in left_out}
         hashes = self._held.hashes if self._held else _case_hashes(self.case, self.commitment, self.day_ahead)
         settings["case"] = {name: digest for name, digest in hashes.items() if name not in self._series_names}
+        if self.changes:
+            settings["changes"] = [change.model_dump(mode="json", exclude_none=True) for change in self.changes]
         if self.series:
             settings["series"] = [counted_settings(entry) | {"file": _file_hash(entry.file)} for entry in self.series]
         file = regions_file(self.regions)

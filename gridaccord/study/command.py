@@ -59,7 +59,10 @@ CasePath = Annotated[
     ),
 ]
 CaseOrScenario = Annotated[
-    Path, typer.Argument(metavar="CASE", help="A case in any format, or a scenario for its case with its `series`.")
+    Path,
+    typer.Argument(
+        metavar="CASE", help="A case in any format, or a scenario for its case with `series` and `changes`."
+    ),
 ]
 Regions = Annotated[
     str,

@@ -173,7 +173,7 @@ def _check_key(key: str, scenario: Scenario) -> None:
     try:
         _put(scenario.model_dump(mode="json"), key, None)
     except ConfigurationError:
-        grids = "To change a line or a unit, edit a copy of the grid, and list both grids under `case`"
+        grids = "To change a line or a unit, list the variants under `changes`"
         raise ConfigurationError(f"sweep: {key}: unknown key; {remedy}. {grids}") from None
     raise ConfigurationError(f"sweep: {key}: this key does not change the market; {remedy}")
 

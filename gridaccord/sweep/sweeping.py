@@ -195,7 +195,8 @@ class _Tasks:
     def _begin(self, number: int) -> Any:
         combination = self._combinations[number]
         scenario = combination.scenario
-        if (key := (scenario.case, scenario.plan, scenario.allow_unread, repr(scenario.series))) not in self._cases:
+        key = scenario.case, scenario.plan, scenario.allow_unread, repr((scenario.series, scenario.changes))
+        if key not in self._cases:
             self._cases[key] = ray.put(scenario.read_case())
         # Turn off Ray's retries. They are silent, and they never end if the worker keeps running out of memory.
         task = ray.remote(run_on_worker).options(num_cpus=1, max_retries=0, name=f"combination {number}")

@@ -92,6 +92,7 @@ from coordinator.node.setup.roles import (
 )
 from coordinator.node.setup.sections.day_ahead import DayAheadSettings
 from coordinator.node.setup.sections.tree import public_tree, tree_sections
+from topology.grid import Case
 
 
 class AssetSettings(Strict):
@@ -178,16 +179,18 @@ class Consortium(Strict):
         ]
 
 
-def create_consortium(consortium: Consortium, output: Path, now: datetime.datetime, base: Path = Path()) -> Consortium:
+def create_consortium(
+    consortium: Consortium, output: Path, now: datetime.datetime, base: Path = Path(), case: Case | None = None
+) -> Consortium:
     """Create the consortium in a folder that does not exist yet. Raises ConfigurationError.
 
     Paths in the consortium file are relative to `base`. In the returned consortium, `organizations` also includes the
-    organizations listed under `members`.
+    organizations listed under `members`. `case` replaces the content of the grid's files.
     """
     ready = [read_settings(base / member, Member) for member in consortium.members]
     consortium = consortium.model_copy(update={"organizations": (*consortium.organizations, *ready)})
     _check(consortium)
-    grid = _cut_grid(consortium, base)
+    grid = _cut_grid(consortium, base, case)
     tree = _tree(consortium, grid)
     if output.exists():
         raise ConfigurationError(f"{output}: exists already; keys are never overwritten, choose another folder")
@@ -237,7 +240,7 @@ def _check(consortium: Consortium) -> None:
     check_roles({chain.name: chain for chain in consortium.chains})
 
 
-def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
+def _cut_grid(consortium: Consortium, base: Path, case: Case | None) -> CutGrid | None:
     """Return the grid, divided into regions, or None if the consortium file has no `intervals` section."""
     if consortium.intervals is None:
         if consortium.day_ahead is not None:
@@ -246,7 +249,7 @@ def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
     regions = [chain.name for chain in consortium.chains if chain.role is ChainRole.REGION]
     if not regions:
         raise ConfigurationError("intervals: there are no regions; give one chain `role: hub`, others `role: region`")
-    return cut_grid(consortium.intervals, base, regions, consortium.organizations[0].name)
+    return cut_grid(consortium.intervals, base, regions, consortium.organizations[0].name, case)
 
 
 def _tree(consortium: Consortium, grid: CutGrid | None) -> PublicTree | None:

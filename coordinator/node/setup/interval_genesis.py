@@ -386,13 +386,15 @@ class CutGrid:
         (folder / SECRET).write_bytes(self.region_secrets[number])
 
 
-def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], first: str) -> CutGrid:
+def cut_grid(
+    settings: IntervalSettings, base: Path, regions: Sequence[str], first: str, case: Case | None = None
+) -> CutGrid:
     """Read the grid and divide it into regions. The organization `first` is the default owner of resources.
 
-    Raises ConfigurationError.
+    `case` replaces the content of the grid's files. Raises ConfigurationError.
     """
     try:
-        case = read_case(base / settings.grid, allow_unread=settings.allow_unread)
+        case = case or read_case(base / settings.grid, allow_unread=settings.allow_unread)
         case = with_parts_apart(case) if settings.split_loads else case
         case = case.operated_with(settings.security, settings.losses, settings.voltage)
         network = market_network(case.grid, settings.convention)

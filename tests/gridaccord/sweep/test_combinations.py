@@ -43,7 +43,7 @@ def test_paths_among_values_are_relative_to_the_sweep(tmp_path: Path) -> None:
     ("changes", "named"),
     [
         ({"parameters": {"devices.flexible": [1]}}, "devices.flexible: unknown key"),
-        ({"parameters": {"lines.pass.rating_a_mw": [1]}}, "unknown key; .* copy of the grid, .* under `case`"),
+        ({"parameters": {"lines.pass.rating_a_mw": [1]}}, "unknown key; .* under `changes`"),
         ({"parameters": {"batteries.lake.energy_mwh": [1]}}, "there is no lake"),
         ({"parameters": {"batteries.hill.energy": [1]}}, "there is no energy"),
         ({"parameters": {"study.tie_scale": [1]}}, "there is no tie_scale"),

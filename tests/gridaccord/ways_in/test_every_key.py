@@ -41,6 +41,7 @@ CHANGES = {
     "allow_unread": (True, {}),
     "load_profile": ({"start": hour(0), "factors": [0.5]}, {"case": "undated"}),
     "series": ([{"file": "load.csv", "element": "demand", "id": "b"}], {}),
+    "changes": ([{"change": "unit", "id": "wind", "max_mw": 20}], {}),
     "ignore_series": (["marginal_cost"], {}),
     "cap_offers": (True, {"case": "dear"}),
     "regions": ("2", {}),
@@ -191,7 +192,7 @@ def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path,
         seen.append((cut.interconnection.region_names, options))
         return market(cut, **options)
 
-    def agreed(given, *_):
+    def agreed(given, *_, case):
         seen.append(given.model_dump(exclude={"organizations"}))
 
     monkeypatch.setattr(simulation, "RegionalMarket", coupling)

@@ -1,0 +1,10 @@
+"""A variant of a case: the lines, links, units and stores that a scenario adds, changes or removes.
+
+keys      an entry of the scenario's `changes`
+columns   copies, scales and drops the series of one element
+elements  steps that all kinds of elements share
+lines     adds and changes lines and links
+units     adds and changes units, with their costs and rules
+stores    adds, changes and removes stores
+cases     applies all entries to a case, and checks the result
+"""

@@ -1,0 +1,88 @@
+"""An entry of a scenario's `changes`."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from pydantic import Field, model_validator
+
+from coordinator.node.setup.home import Strict
+
+Kind = Literal["line", "link", "unit", "store"]
+Amount = Annotated[float, Field(ge=0)]
+_NEEDED = {
+    "line": ("from_bus", "to_bus", "reactance_pu", "rating_mw"),
+    "link": ("from_bus", "to_bus", "max_mw"),
+    "unit": ("bus", "max_mw", "marginal_cost"),
+    "store": ("bus", "max_mwh", "charge_mw", "discharge_mw"),
+}
+_OPTIONAL = {
+    "line": ("resistance_pu",),
+    "link": ("min_mw",),
+    "unit": ("min_mw", "co2_t_per_mwh"),
+    "store": ("charge_efficiency", "discharge_efficiency", "initial_mwh"),
+}
+
+
+class Change(Strict):
+    """Adds, changes or removes one element of the case. A value replaces the element's series of that quantity."""
+
+    add: Kind | None = None
+    change: Kind | None = None
+    remove: Kind | None = None
+    id: str
+    like: str | None = None
+    """With `add`, an element of the case from which the new one takes all other values and its series."""
+    bus: str | None = None
+    from_bus: str | None = None
+    to_bus: str | None = None
+    resistance_pu: Amount | None = None
+    reactance_pu: float | None = None
+    rating_mw: Amount | None = None
+    """The normal rating of a line. Its other ratings change in proportion."""
+    min_mw: float | None = None
+    """The lowest power of a unit or link. Without this key, a new link carries `max_mw` in both directions."""
+    max_mw: Annotated[float, Field(gt=0)] | None = None
+    """The size of a unit or link. Its minimum, ramps, series, and costs per hour and start change in proportion."""
+    marginal_cost: float | None = None
+    """The cost of each MWh. It replaces the unit's whole cost curve."""
+    co2_t_per_mwh: Amount | None = None
+    max_mwh: Amount | None = None
+    """The capacity of a store. Its first and lowest levels change in proportion."""
+    charge_mw: Amount | None = None
+    discharge_mw: Amount | None = None
+    charge_efficiency: Amount | None = None
+    discharge_efficiency: Amount | None = None
+    initial_mwh: Amount | None = None
+
+    @model_validator(mode="after")
+    def _has_the_keys_of_its_kind(self) -> Change:
+        if [self.add, self.change, self.remove].count(None) != 2:
+            raise ValueError("give one of add, change and remove, such as `add: line`")
+        if self.like is not None and not self.add:
+            raise ValueError("`like` works only with `add`; leave it out")
+        if self.remove and self.values:
+            raise ValueError(f"`remove` needs only an id; leave out {', '.join(self.values)}")
+        allowed = (*_NEEDED[self.kind], *_OPTIONAL[self.kind])
+        if unused := [key for key in self.values if key not in allowed]:
+            raise ValueError(f"a {self.kind} has no {unused[0]}; use {', '.join(allowed)}")
+        if self.change and not self.values:
+            raise ValueError(f"this changes nothing; give one of {', '.join(allowed)}")
+        missing = [key for key in _NEEDED[self.kind] if key not in self.values]
+        if self.add and self.like is None and missing:
+            raise ValueError(f"the new {self.kind} lacks values; give {', '.join(missing)}, or `like`")
+        return self
+
+    @property
+    def kind(self) -> Kind:
+        return next(kind for kind in (self.add, self.change, self.remove) if kind)
+
+    @property
+    def original(self) -> str | None:
+        """The id of the element whose values the entry starts from, if there is one."""
+        return self.like if self.add else self.id
+
+    @property
+    def values(self) -> dict[str, Any]:
+        """The values that the element gets."""
+        return self.model_dump(exclude={"add", "change", "remove", "id", "like"}, exclude_none=True)
