@@ -240,6 +240,10 @@ NAMES = {
     "actors.fleet.orders": {"Dispatch": "coordinator.interval.statements.schedules"},
     "actors.fleet.plan": {"FleetError": "actors.fleet.errors"},
     "actors.fleet.readings": {"Habits": "actors.fleet.readings:MeterFaults"},
+    "coordinator.commitment.turn": {
+        "GAP": "coordinator.commitment.turn.search",
+        "NODES": "coordinator.commitment.turn.search",
+    },
     "coordinator.consensus.core": {
         "Core": "coordinator.consensus.core.core",
         "Status": "coordinator.consensus.core.core",
@@ -257,6 +261,8 @@ NAMES = {
         "CertificateRefused": "coordinator.consensus.errors:InvalidCertificate",
         "EvidenceRefused": "coordinator.consensus.errors:InvalidEvidence",
     },
+    "coordinator.day_ahead.board": {"MESSAGE_MAX": "coordinator.ledger.formats.sizes:SMALL.day_ahead_message_bytes"},
+    "coordinator.day_ahead.books": {"ASSETS_MAX": "coordinator.ledger.formats.sizes:SMALL.planned_assets"},
     "coordinator.escrow.ledger.books": {
         "encode_hub_record": "coordinator.escrow.protocol.records:HubRecord.encode",
         "encode_region_record": "coordinator.escrow.protocol.records:RegionRecord.encode",
@@ -348,6 +354,7 @@ NAMES = {
         ),
         "decode_column": "coordinator.ledger.formats.column:Column.decode",
     },
+    "coordinator.ledger.machine.registry": {"BYTES_AT_ONCE": "coordinator.ledger.formats.sizes:SMALL.allowance_bytes"},
     "coordinator.ledger.storage.database": {"translated": "coordinator.ledger.storage.database:translate_errors"},
     "coordinator.ledger.storage.files": {
         "Closing": "coordinator.ledger.storage.files:ClosableFile",

@@ -153,6 +153,13 @@ class Program:
             self.bound(columns, low, high)
             self.set_costs(columns, costs)
 
+    @contextmanager
+    def fixed(self, columns: IntArray, values: FloatArray) -> Iterator[None]:
+        """Fix some columns for a while."""
+        with self.trial(columns):
+            self.bound(columns, values, values)
+            yield
+
     def relaxed(self) -> Solved:
         """Return the optimum without integrality. Raises InfeasibleError, SolverError."""
         self._pass_on()
