@@ -344,7 +344,8 @@ class Grid:
         position = self.bus_position
         starts = [position[branch.from_bus] for branch in self.branches if branch.in_service]
         ends = [position[branch.to_bus] for branch in self.branches if branch.in_service]
-        edges = coo_matrix(([1.0] * len(starts), (starts, ends)), shape=(len(self.buses), len(self.buses)))
+        places = np.array(starts, dtype=np.int64), np.array(ends, dtype=np.int64)
+        edges = coo_matrix((np.ones(len(starts)), places), shape=(len(self.buses), len(self.buses)))
         label = csgraph.connected_components(edges, directed=False)[1].tolist()
         members: dict[int, list[str]] = {}
         for bus, place in position.items():

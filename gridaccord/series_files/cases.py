@@ -65,8 +65,8 @@ def with_series_files(case: Case, entries: Sequence[SeriesFile]) -> Case:
         curve, warnings = _read(entry)
         sources.append(_Source(entry.file.name, curve, shares, warnings))
     timed = _in_common_time(case, sources, taken)
-    from_s = np.array(timed.table.starts_s)
-    until_s = from_s + timed.table.durations_s
+    from_s = np.array(timed.table.starts_s, dtype=np.int64)
+    until_s = from_s + np.array(timed.table.durations_s, dtype=np.int64)
     columns = dict(timed.table.columns)
     notes = []
     for source in sources:

@@ -36,7 +36,9 @@ def original_of(elements: Iterable[_Element], change: Change) -> _Element | None
 
 def with_element(elements: Iterable[_Element], element: _Element) -> tuple[_Element, ...]:
     """Return the elements with this one in the place of its id, or else at the end."""
-    return tuple({other.id: other for other in (*elements, element)}.values())
+    by_id = {other.id: other for other in elements}
+    by_id[element.id] = element
+    return tuple(by_id.values())
 
 
 def size_factor(size: float | None, original_size: float) -> float:

@@ -37,7 +37,8 @@ def assert_same(stored, today):
     for table, columns in stored.items():
         for name, values in columns.items():
             is_real = any(isinstance(value, float) for value in values)
-            assert today[table][name] == (pytest.approx(values, rel=1e-9, abs=1e-6) if is_real else values), f"{table}.{name}"
+            expected = pytest.approx(values, rel=1e-9, abs=1e-6) if is_real else values
+            assert today[table][name] == expected, f"{table}.{name}"
 
 
 def test_commands_print_the_same_keys_and_the_report_has_the_same_tables(each_release):
