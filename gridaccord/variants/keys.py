@@ -28,16 +28,25 @@ class Change(Strict):
     """Adds, changes or removes one element of the case. A value replaces the element's series of that quantity."""
 
     add: Kind | None = None
+    """The kind of a new element."""
     change: Kind | None = None
+    """The kind of an element that gets other values."""
     remove: Kind | None = None
+    """The kind of an element that is left out."""
     id: str
+    """The element's id in the case, or a new one."""
     like: str | None = None
     """With `add`, an element of the case from which the new one takes all other values and its series."""
     bus: str | None = None
+    """The bus of a unit or store."""
     from_bus: str | None = None
+    """The bus at which a line or link begins."""
     to_bus: str | None = None
+    """The bus at which a line or link ends."""
     resistance_pu: Amount | None = None
+    """The resistance of a line, per unit of the case's `base_mva`."""
     reactance_pu: float | None = None
+    """The reactance of a line, per unit of the case's `base_mva`."""
     rating_mw: Amount | None = None
     """The normal rating of a line. Its other ratings change in proportion."""
     min_mw: float | None = None
@@ -47,13 +56,19 @@ class Change(Strict):
     marginal_cost: float | None = None
     """The cost of each MWh. It replaces the unit's whole cost curve."""
     co2_t_per_mwh: Amount | None = None
+    """The emission for each MWh of a unit."""
     max_mwh: Amount | None = None
     """The capacity of a store. Its first and lowest levels change in proportion."""
     charge_mw: Amount | None = None
+    """The most power that a store takes from its bus."""
     discharge_mw: Amount | None = None
+    """The most power that a store gives to its bus."""
     charge_efficiency: Amount | None = None
+    """The share of the energy from the bus that reaches the store."""
     discharge_efficiency: Amount | None = None
+    """The share of the energy from the store that reaches the bus."""
     initial_mwh: Amount | None = None
+    """The energy in a store as the first interval begins."""
 
     @model_validator(mode="after")
     def _has_the_keys_of_its_kind(self) -> Change:
