@@ -81,7 +81,8 @@ class PlanCost(NamedTuple):
 
     def __str__(self) -> str:
         gap = gap_between(self.cost, self.bound)
-        return f"{self.hours:g} hours cost {self.cost:,.2f}; no plan costs less than {self.bound:,.2f} (gap {gap:.2%})"
+        bound = f"with these offer steps, no plan costs less than {self.bound:,.2f}"
+        return f"{self.hours:g} hours cost {self.cost:,.2f}; {bound} (gap {gap:.2%})"
 
 
 def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) -> str:
