@@ -36,8 +36,9 @@ def tables(run):
 def assert_same(stored, today):
     for table, columns in stored.items():
         for name, values in columns.items():
-            is_real = any(isinstance(value, float) for value in values)
-            expected = pytest.approx(values, rel=1e-9, abs=1e-6) if is_real else values
+            expected = [
+                pytest.approx(value, rel=1e-9, abs=1e-6) if isinstance(value, float) else value for value in values
+            ]
             assert today[table][name] == expected, f"{table}.{name}"
 
 
