@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import math
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,6 +14,13 @@ from tests.gridaccord.web.street import corrected, invoiced_street
 from tests.gridaccord.web.support import Village, chain_in, replace_validators
 
 SECOND, THIRD = ("v3", "alice", "bob", "carol"), ("carol", "bob", "alice", "v2")
+
+
+@pytest.fixture(autouse=True)
+def pages_without_time_limit(monkeypatch):
+    """Let only its size end a page. Otherwise a pause of the machine would change the answer."""
+    monkeypatch.setattr("coordinator.node.parties.excerpts._PAGE_S", math.inf)
+    monkeypatch.setattr("gridaccord.web.holders._PAGE_S", math.inf)
 
 
 @pytest.fixture(scope="module")
