@@ -10,7 +10,7 @@ from pathlib import Path
 from topology.account import check_account
 from topology.composites import with_single_circuits
 from topology.csv_folder.commitment import FOLDER, with_commitment
-from topology.csv_folder.layout import ACTUAL, LAYOUTS, SERIES
+from topology.csv_folder.layout import ACTUAL, LAYOUTS, NEW_IN_0_4, SERIES
 from topology.csv_folder.reactive import with_reactive, with_usable_reactive
 from topology.csv_folder.reading import read_csv_folder
 from topology.csv_folder.rows import csv_files
@@ -112,7 +112,7 @@ def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool, 
         return completed(read_rts_gmlc(path), path, with_own_series=True)
     if _is_foreign(path) and cgmes_files(path):
         return completed(read_cgmes(path, as_before=as_before), path)
-    case = read_csv_folder(path, verbatim=as_early_release)
+    case = read_csv_folder(path, verbatim=as_early_release, ignored=NEW_IN_0_4 if as_before else ())
     return _as_before(case) if as_before else case
 
 

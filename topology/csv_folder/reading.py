@@ -71,14 +71,15 @@ _READ_APART = ("system.csv", "carriers.csv", SERIES)
 _Key = TypeVar("_Key")
 
 
-def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
+def read_csv_folder(path: Path, *, verbatim: bool = False, ignored: Container[str] = ()) -> Case:
     """Read the case in the folder at `path`. With `verbatim`, names keep their padding and spelling.
 
     Tie-lines come after the other branches. Costs are in the order of the units.
+    `ignored` names tables and columns that are not read.
     """
     if not path.is_dir():
         raise GridError(str(path), "", "is not a folder", "give the folder that holds system.csv and buses.csv")
-    folder = Folder(path, Notation(how_to_set="set {key} to {value} in system.csv", verbatim=verbatim))
+    folder = Folder(path, Notation(how_to_set="set {key} to {value} in system.csv", verbatim=verbatim), ignored)
     system = _system(folder)
     folder.notation = _notation(system, folder.notation)
     carrier_rows = folder.rows("carriers.csv")

@@ -6,7 +6,7 @@ A blank cell gets the default value of its column, as if the column were missing
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Container, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
@@ -134,8 +134,9 @@ class Row:
 class Folder:
     """The files of one case. It collects the warnings about the files that it has opened, and their account."""
 
-    def __init__(self, path: Path, notation: Notation) -> None:
+    def __init__(self, path: Path, notation: Notation, ignored: Container[str] = ()) -> None:
         self.path = path
+        self._ignored = ignored
         self.notation = notation
         self.files = csv_files(path)
         self.warnings: list[str] = []
@@ -162,10 +163,14 @@ class Folder:
 
     def rows(self, name: str, measures: Sequence[Measure] = ()) -> list[Row]:
         """Return the rows of a file, or an empty list if the file is optional and missing."""
-        if name not in self.files and name not in REQUIRED_FILES:
+        if name in self._ignored or (name not in self.files and name not in REQUIRED_FILES):
             return []
-        table = self.table(name, LAYOUTS[name].columns)
-        return rows_of(table, self.columns(table, LAYOUTS[name]), measures)
+        layout = LAYOUTS[name]
+        layout = layout._replace(columns=tuple(column for column in layout.columns if column not in self._ignored))
+        table = self.table(name, layout.columns)
+        rows = rows_of(table, self.columns(table, layout), measures)
+        self.warnings += _names_that_look_alike(rows, sorted(TEXT_COLUMNS.intersection(layout.columns) - {"name"}))
+        return rows
 
     def columns(self, table: Table, layout: Layout) -> dict[str, int]:
         """Return the positions of the known columns. Others are ignored, unless they look like a misspelling."""
@@ -189,6 +194,20 @@ class Folder:
         self.entries += (one for one in (Entry(name, "", Use.USED, len(table.lines)), *account.entries) if one.records)
         self.warnings += reported(account.entries)
         return found
+
+
+def _names_that_look_alike(rows: Sequence[Row], columns: Iterable[str]) -> Iterator[str]:
+    """Yield a warning for each name that differs from an earlier one only in spaces or invisible characters."""
+    for column in columns:
+        first_rows = {row.text(column, ""): row for row in reversed(rows)}
+        by_appearance: dict[str, Row] = {}
+        for name, row in sorted(first_rows.items(), key=lambda item: item[1].line):
+            appearance = "".join(filter(str.isprintable, " ".join(name.split())))
+            if (earlier := by_appearance.setdefault(appearance, row)) is not row:
+                yield (
+                    f"{Path(row.file).name}: line {row.line}: {column} {name!r} looks like {earlier.text(column, '')!r}"
+                    f" in line {earlier.line}, but counts as another; type it again if they are the same"
+                )
 
 
 def rows_of(table: Table, columns: Mapping[str, int], measures: Sequence[Measure] = ()) -> list[Row]:
