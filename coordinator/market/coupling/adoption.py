@@ -81,7 +81,7 @@ def _check_violations(
 
 
 def _flow_fine(displaced: DisplacedProblem, quantity: IntArray) -> IntArray:
-    return displaced.factors.exact_flows(quantity << FINE_BITS) + displaced.loading_fine
+    return displaced.site_factors.exact_flows(quantity << FINE_BITS) + displaced.loading_fine
 
 
 def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: MarketRules) -> None:
@@ -89,7 +89,7 @@ def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: Mark
     quantity, steps = np.concatenate([announced.accepted_w, announced.link_w]), len(announced.accepted_w)
     energy, mu = announced.energy_price, announced.shadow_price
     reduced = (displaced.price_micro_per_mwh << PRICE_BITS) - displaced.balance.worth(energy)
-    reduced = reduced - displaced.factors.exact_prices(mu)
+    reduced = reduced - displaced.site_factors.exact_prices(mu)
     away_w = quantity - np.where(reduced > 0, displaced.lower_w, displaced.upper_w)
     # Skip offer steps that are rightly accepted in full or rightly rejected, since they add nothing to the gap.
     # Otherwise an extreme price at a converter could make `multiply` overflow.

@@ -197,7 +197,7 @@ class Hub:
             rows=self._rows,
             magnification=self._rules.magnification,
         )
-        self._problem = market.problem()
+        self._problem = market.problem(by_site=True)
         return self._problem
 
     def _with_losses(self, kept: Published) -> Published:
@@ -259,7 +259,9 @@ class Hub:
         if self._public.interconnection.tie_security is None:
             return computed
         quantity_fine = np.append(announced.accepted_w, announced.link_w) << FINE_BITS
-        flow_fine = displaced.factors.exact_flows(quantity_fine, of_gates_only=True) + displaced.loading_fine[:gates]
+        flow_fine = (
+            displaced.site_factors.exact_flows(quantity_fine, of_gates_only=True) + displaced.loading_fine[:gates]
+        )
         flow_w = (flow_fine + (1 << (FINE_BITS - 1))) >> FINE_BITS
         return replace(computed, state=replace(computed.state, gate_flow_w=flow_w))
 
@@ -313,7 +315,7 @@ class Hub:
             return np.zeros(0)
         block, columns = self._public.interconnection.boundary_of(region), self._problem.steps_of(region)
         rows = np.array([gates[i].row[block] for i in foreign])
-        factors = self._problem.displaced.factors
+        factors = self._problem.displaced.site_factors
         accepted_w = np.zeros(len(factors.site))
         accepted_w[columns] = self._announced.accepted_w[columns]
         expected = from_fine(self._published[region].loading_fine[foreign]) + (factors @ accepted_w)[foreign]
@@ -449,8 +451,8 @@ class Hub:
 
     def check_price_rule(self) -> None:
         """Check the announced prices in integers, as anyone can. Raises CertificateError."""
-        check_price_rule(self.displaced_problem(), self._announced.message)
+        check_price_rule(self._problem.displaced, self._announced.message)
 
     def displaced_problem(self) -> DisplacedProblem:
         """Return the public problem of the round in integers, including the small shifts that `price_rule` explains."""
-        return self._problem.displaced
+        return self._problem.with_whole_matrix().displaced

@@ -30,6 +30,7 @@ from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.flowgate_program import FAR_W, ROOM_W, imbalance_price_factor
 from coordinator.market.offers import MAGNIFICATION
+from coordinator.market.outages import NO_OUTAGE_LIMITS
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
 
@@ -45,7 +46,7 @@ class DisplacedProblem:
     lower_w: IntArray
     upper_w: IntArray
     balance: ComponentBalance
-    factors: SiteFactors
+    factors: IntArray | SiteFactors
     base_w: IntArray
     loading_fine: IntArray
     gate_min_w: IntArray
@@ -58,6 +59,13 @@ class DisplacedProblem:
     unpublished_less_w: IntArray
     magnification: int = MAGNIFICATION
 
+    @property
+    def site_factors(self) -> SiteFactors:
+        """The factors by site. In a whole matrix, each column counts as a site."""
+        if isinstance(self.factors, SiteFactors):
+            return self.factors
+        return SiteFactors(self.factors, np.arange(self.factors.shape[1]), NO_OUTAGE_LIMITS)
+
     def magnified(self, centre_w: IntArray) -> DisplacedProblem:
         """Return the problem in which every bound and limit is `magnification` times as far from these quantities."""
         times, centre_fine = self.magnification, centre_w << 10
@@ -67,7 +75,7 @@ class DisplacedProblem:
         def seen(distance: IntArray, bits: int = 0) -> IntArray:
             return times * distance.clip(-2 * FAR_W << bits, 2 * FAR_W << bits)
 
-        supply_fine, caused_fine = self.balance.exact_sums(centre_fine), self.factors.exact_flows(centre_fine)
+        supply_fine, caused_fine = self.balance.exact_sums(centre_fine), self.site_factors.exact_flows(centre_fine)
         flow_w, rest_fine = np.divmod(caused_fine + self.loading_fine, 1 << 10)
         return replace(
             self,
@@ -208,7 +216,7 @@ def _raise_if_missed(problem: DisplacedProblem, missed_fine: IntArray, refused: 
 def _check_gates(problem: DisplacedProblem, witness: IntArray, shadow: IntArray, tolerance_fine: int) -> None:
     """Check that the witness respects displaced limits, and that only binding limits have a shadow price."""
     wider = np.abs(problem.displacement_w[len(problem.base_w) :])
-    flow = problem.factors.exact_flows(witness) + problem.loading_fine
+    flow = problem.site_factors.exact_flows(witness) + problem.loading_fine
     below = flow - ((problem.gate_min_w - wider) << 10)
     above = ((problem.gate_max_w + wider) << 10) - flow
     ceiling, tolerance = problem.line_violation_micro_per_mwh << PRICE_BITS, price_tolerance(shadow)
@@ -233,7 +241,7 @@ def _check_reduced_costs(
     and rejected if it is positive. Raises CertificateError otherwise.
     """
     value = problem.balance.worth(energy)
-    weighted = problem.factors.exact_prices(shadow)
+    weighted = problem.site_factors.exact_prices(shadow)
     reduced = (problem.price_micro_per_mwh << PRICE_BITS) - value - weighted
     tolerance = price_tolerance(energy, shadow)
     low = witness <= (problem.lower_w << 10) + tolerance_fine

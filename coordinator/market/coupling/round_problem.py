@@ -15,6 +15,7 @@ from coordinator.market.coupling.rows.site_factors import SiteFactors
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import from_fine, integers
 from coordinator.market.direct.fair_shares import NO_PART, Effects, Room, Steps, shared_fairly
+from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.flowgate_program import FlowgateProgram, Optimum, displacements_w
 from coordinator.market.offers import MAGNIFICATION
 from coordinator.market.sites import ConvertedSteps, joined_conversions
@@ -49,12 +50,18 @@ class RoundProblem:
         first = sum(self.displaced.region_sizes[:region])
         return slice(first, first + self.displaced.region_sizes[region])
 
+    def with_whole_matrix(self) -> RoundProblem:
+        """Return the same problem with its factors as arrays."""
+        factors = self.displaced.site_factors.whole()
+        program = replace(self.program, factors=from_fixed(factors, FACTOR_BITS))
+        return replace(self, program=program, displaced=replace(self.displaced, factors=factors))
+
     def shared(self, optimum: Optimum, zones: int) -> Optimum:
         """Return the optimum in which equal steps share by the fair rule. The first `zones` rows are for losses."""
         program, quantity_w = self.program, optimum.quantity_w
         balance = np.full(len(quantity_w), NO_PART)
         balance[: self.step_count] = np.where(self.component < program.component_count, self.component, NO_PART)
-        factors = self.displaced.factors
+        factors = self.displaced.site_factors
         on_losses = factors.part(np.arange(zones), factors.site)
         steps = Steps.of(program.price_micro_per_mwh, program.upper_w, quantity_w, balance, on_losses)
         flow_w = program.gate_base_w + factors @ quantity_w
@@ -77,8 +84,11 @@ class PublishedMarket:
     """The table that `gates` belong to. Without it, the flowgates are the only limits."""
     magnification: int = MAGNIFICATION
 
-    def problem(self) -> RoundProblem:
-        """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor."""
+    def problem(self, *, by_site: bool = False) -> RoundProblem:
+        """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor.
+
+        With `by_site`, its factors are `SiteFactors`, which need far less memory than arrays.
+        """
         component = np.concatenate([kept.components for kept in self.published])
         displaced = self._displaced(component)
         program = FlowgateProgram(
@@ -86,7 +96,7 @@ class PublishedMarket:
             lower_w=displaced.lower_w.astype(np.float64),
             upper_w=displaced.upper_w.astype(np.float64),
             balance=displaced.balance,
-            factors=displaced.factors,
+            factors=displaced.site_factors,
             base_w=displaced.base_w.astype(np.float64),
             gate_base_w=from_fine(displaced.loading_fine),
             gate_min_w=displaced.gate_min_w.astype(np.float64),
@@ -98,7 +108,8 @@ class PublishedMarket:
             magnification=self.magnification,
         )
         rest_fine = np.stack([kept.rest_fine for kept in self.published]).sum(axis=0)
-        return RoundProblem(program, displaced, component, from_fine(rest_fine))
+        problem = RoundProblem(program, displaced, component, from_fine(rest_fine))
+        return problem if by_site else problem.with_whole_matrix()
 
     def _displaced(self, component: IntArray) -> DisplacedProblem:
         gates, components = self.gates, self.public.component_count

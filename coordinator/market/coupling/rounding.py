@@ -94,7 +94,7 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
     free = np.flatnonzero(marginal | ((np.arange(balance.columns) >= problem.step_count) & (rounded_w != 0)))
     if abs(excess) <= _NEGLIGIBLE_MICRO_PER_H or not free.size:
         return rounded_w
-    factors = problem.displaced.factors
+    factors = problem.displaced.site_factors
     of_free = factors.part(np.arange(len(factors.line)), factors.site[free])
     rows = np.vstack([balance.matrix_with_slacks()[:, free].toarray(), of_free])
     missed_w = np.append(balance.sums(error_w), program.factors @ error_w)

@@ -295,3 +295,9 @@ def test_linked_components_with_room_of_their_own_cannot_omit_the_displacement(n
             acceptance.ClearField("witness_fine")
 
     announced.assert_rejects(choose_a_price)
+
+
+def test_the_public_problem_has_its_factors_as_an_array():
+    problem = Announced(congested_market()).problem
+    assert problem.factors[0].any()
+    assert problem.factors.T.shape == (len(problem.upper_w), len(problem.gate_max_w))
