@@ -33,6 +33,7 @@ _FILES = [*DOCS.rglob("*.md"), *ROOT.glob("examples/*/README.md"), ROOT / "READM
 PAGES = {file.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/"): file for file in sorted(_FILES)}
 
 QUICK_WALKS = [
+    ["README"],
     ["guides/own-devices"],
     ["guides/flexibility"],
     ["guides/secure-dispatch"],
