@@ -4,6 +4,7 @@ terminal   the output of all commands
 meter_files/  reads files of meter readings
 series_files/  reads values by time from files as portals export them
 variants/  adds, changes and removes elements of a case
+tasks/     independent tasks on this machine's cores or on a Ray cluster
 scenario/  turns a scenario file into a market and a consortium
 simulation/  the market in memory, with pricing rules and for learning agents
 study/     couples the regions of a case, without chains or devices

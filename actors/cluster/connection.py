@@ -150,12 +150,12 @@ def take_back_signals() -> None:
 
 
 @contextmanager
-def connected(address: str | None) -> Iterator[None]:
+def connected(address: str | None, own_cpus: int | None = None) -> Iterator[None]:
     """Connect to a cluster within a `with` block. If the process is already connected, keep that connection."""
     if ray.is_initialized():
         yield
         return
-    connect(address)
+    connect(address, own_cpus)
     take_back_signals()
     try:
         # Ray prints a message when a process is killed. Send the message to stderr: stdout is only for the result.

@@ -6,31 +6,24 @@ task is tried again a few times.
 
 from __future__ import annotations
 
-import platform
-import re
 import warnings
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 import pyarrow as pa
-import ray
 from pydantic import JsonValue
-from ray.exceptions import RayError, RayTaskError
 
-from actors.cluster.connection import alive_nodes, connected
-from actors.cluster.sources import library_versions
 from actors.fleet.errors import FleetError
 from coordinator.commitment.model import CommitmentError
 from coordinator.market.errors import CertificateError, OfferError, RoundLimitError, SolverError
-from coordinator.node.setup.errors import ConfigurationError, ServiceError
+from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.locking import locked_folder
 from gridaccord.sweep.columns import row_of, table_of
 from gridaccord.sweep.combinations import Combination, Sweep
 from gridaccord.sweep.market_day import run_day
 from gridaccord.sweep.sweep_folder import SweepFolder
+from gridaccord.tasks.pool import Crash, TaskPool, check_libraries
 from topology.errors import GridError
 from topology.grid import Case
 
@@ -46,10 +39,6 @@ _FAILURES = (
 )
 """These errors affect only the combination that raised them. The other combinations continue."""
 _WARNINGS_SHOWN = 10
-_TRIES = 3
-"""Number of attempts for a combination whose worker crashes."""
-_IDLE_S = 60.0
-"""After this time without a result, check that the cluster can run tasks at all."""
 Row = dict[str, JsonValue]
 
 
@@ -78,11 +67,7 @@ def run_combination(combination: Combination, case: Case) -> Row:
 
 def run_on_worker(combination: Combination, case: Case, libraries: Mapping[str, str]) -> Row:
     """Return the row of a combination. Raises ServiceError if this machine has different library versions."""
-    here = library_versions()
-    if here != libraries:
-        others = [name for name in here if here[name] != libraries[name]]
-        problem = ", ".join(f"{name} {here[name]} instead of {libraries[name]}" for name in others)
-        raise ServiceError(f"machine {platform.node()} has {problem}; install the same versions on every machine")
+    check_libraries(libraries)
     return run_combination(combination, case)
 
 
@@ -156,8 +141,8 @@ def _sweep(
     for change, count in kept.changes(waiting.values()).items():
         notice(f"{count} of the finished combinations must run again (changed: {change})")
     if waiting:
-        with connected(address):
-            for finished in _Tasks(waiting, notice).results():
+        with TaskPool(address, notice=notice) as pool:
+            for finished in _results(waiting, pool):
                 rows[finished.number] = finished.row
                 if not finished.error:
                     kept.keep(waiting[finished.number], finished.row)
@@ -168,57 +153,15 @@ def _sweep(
     return table
 
 
-class _Tasks:
-    """The Ray tasks of all combinations. A task starts again if its worker crashes."""
-
-    def __init__(self, combinations: Mapping[int, Combination], notice: Callable[[str], None]) -> None:
-        self._combinations = combinations
-        self._notice = notice
-        self._cases: dict[tuple[Path, bool, bool, str], Any] = {}
-        self._crashes: Counter[int] = Counter()
-        self._running = {self._begin(number): number for number in combinations}
-
-    def results(self) -> Iterator[Finished]:
-        """Yield each combination once it has a result or has crashed too often."""
-        while self._running:
-            done, _ = ray.wait(list(self._running), timeout=_IDLE_S)
-            if not done:
-                _check_cpus()
-            for reference in done:
-                number = self._running.pop(reference)
-                row = self._row(number, reference)
-                if row is None:
-                    self._running[self._begin(number)] = number
-                else:
-                    yield Finished(number, row, str(row.get("error") or ""))
-
-    def _begin(self, number: int) -> Any:
-        combination = self._combinations[number]
+def _results(combinations: Mapping[int, Combination], pool: TaskPool) -> Iterator[Finished]:
+    cases: dict[object, object] = {}
+    for number, combination in combinations.items():
         scenario = combination.scenario
         key = scenario.case, scenario.plan, scenario.allow_unread, repr((scenario.series, scenario.changes))
-        if key not in self._cases:
-            self._cases[key] = ray.put(scenario.read_case())
-        # Turn off Ray's retries. They are silent, and they never end if the worker keeps running out of memory.
-        task = ray.remote(run_on_worker).options(num_cpus=1, max_retries=0, name=f"combination {number}")
-        return task.remote(replace(combination, scenario=scenario.holding(None)), self._cases[key], library_versions())
-
-    def _row(self, number: int, reference: Any) -> Row | None:
-        """Return the row of a task, or None if its worker crashed and the task must start again."""
-        try:
-            found: Row = ray.get(reference)
-        except RayTaskError as error:
-            raise error.cause from None
-        except RayError as error:
-            self._crashes[number] += 1
-            times, reason = self._crashes[number], re.split(r"\n|\. ", str(error).strip())[0]
-            self._notice(f"combination {number}: its worker crashed on attempt {times} of {_TRIES}: {reason}")
-            if times < _TRIES:
-                return None
-            return {**self._combinations[number].parameters, "error": f"its worker crashed {times} times: {reason}"}
-        return found
-
-
-def _check_cpus() -> None:
-    """Raise ServiceError if no machine of the cluster has a CPU for a task."""
-    if not any(node["Resources"].get("CPU", 0) >= 1 for node in alive_nodes()):
-        raise ServiceError("no machine of the Ray cluster has a CPU for tasks; add one with `ray start --address=...`")
+        if key not in cases:
+            cases[key] = pool.shared(scenario.read_case())
+        sent = replace(combination, scenario=scenario.holding(None))
+        pool.submit(number, f"combination {number}", run_combination, sent, cases[key])
+    for number, result in pool.results():
+        row = {**combinations[number].parameters, "error": result.reason} if isinstance(result, Crash) else result
+        yield Finished(number, row, str(row.get("error") or ""))
