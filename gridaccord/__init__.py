@@ -9,6 +9,7 @@ scenario/  turns a scenario file into a market and a consortium
 simulation/  the market in memory, with pricing rules and for learning agents
 study/     couples the regions of a case, without chains or devices
 runner/    runs a scenario, interval after interval
+study_folder/  keeps the results of a simulation as Parquet, part by part
 results/   tables and checks from the ledgers of a run
 report/    the report of a run, as a web page
 compare/   the results of several runs, side by side
@@ -67,6 +68,7 @@ __all__ = [
     "prove_possession",
     "read_case",
     "read_scenario",
+    "read_study",
     "read_tables",
     "run",
     "send",
@@ -106,6 +108,7 @@ _HOMES = {
     "prove_possession": "coordinator.ledger.formats.envelope",
     "read_case": "gridaccord.api.files",
     "read_scenario": "gridaccord.api.files",
+    "read_study": "gridaccord.study_folder.folder",
     "read_tables": "gridaccord.api.files",
     "run": "gridaccord.api.running",
     "send": "gridaccord.api.sending",
@@ -147,6 +150,7 @@ if TYPE_CHECKING:
     from gridaccord.scenario.stores import Battery, Store
     from gridaccord.simulation.pricing import Auction, FlowBased, Settlement, Zonal
     from gridaccord.simulation.result import StudyResult
+    from gridaccord.study_folder.folder import read_study
     from gridaccord.sweep.combinations import make_sweep
     from topology.grid import Case
 else:

@@ -17,6 +17,7 @@ incidents/   warns of shed energy, broken limits and extreme prices, with their 
 connections  the export and import limits of connections
 ac_check     the AC check of the dispatches
 simulation   offers, clearing and payments, one interval after another
+regional     the energy, costs and surpluses of each region
 result       the data frames of a simulation
 environment  the simulation as a PettingZoo environment
 """

@@ -17,7 +17,7 @@ from coordinator.market.limits import LimitResult
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold
-from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.regional import RegionalAccounts
 from gridaccord.simulation.simulation import ClearedOutcome, Simulation
 from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.errors import GridAccordError
@@ -132,6 +132,14 @@ class StudyResult:
     """The Mvar that each unit or store in a feeder injects, if it has a range or a curve, or holds a voltage."""
     ac: AcResult | None = field(repr=False, default=None)
     """The AC check of the dispatch. This needs `simulate(ac=True)`."""
+    intervals: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The `duration_s` of each interval, and the `hours` that it stands for in totals."""
+    regions: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The energy, costs and surpluses of each region, such as `regions["consumer_surplus"]`."""
+    mix: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The injection of electricity in MW, by region and kind of resource."""
+    seams: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """A row for each state that differs `before` and `after` the start of a part. This needs the key `part_days`."""
 
     @cached_property
     def price_parts(self) -> pd.DataFrame:
@@ -169,11 +177,17 @@ class _Causes:
         return pd.DataFrame(np.hstack([one[:, is_shown] for one in parts.values()]), index, columns)
 
 
-class _History:
-    """The outcomes of the first `count` intervals, as far as the frames need them."""
+class Recorder:
+    """Keeps the outcomes of a simulation from its next interval on, as far as the frames need them."""
 
-    def __init__(self, setting: Setting, *, ac: bool) -> None:
-        self._intervals = setting.market.intervals
+    def __init__(self, simulation: Simulation, *, ac: bool = False) -> None:
+        setting = simulation.setting
+        self._simulation = simulation
+        self._totals_before = simulation.totals if simulation.number else {}
+        self._stored_values_before = simulation.stored_values if simulation.number else {}
+        self.first = simulation.number
+        self._intervals = setting.market.intervals[self.first :]
+        self.accounts = RegionalAccounts(setting)
         self.count = 0
         self.arrays: dict[str, FloatArray] = {}
         self.limits: list[tuple[int, LimitResult]] = []
@@ -202,7 +216,22 @@ class _History:
             if not self.count:
                 self.arrays[key] = np.empty((len(self._intervals), *np.shape(values)))
             self.arrays[key][self.count] = values
+        self.accounts.add(outcome, self._intervals[self.count].hours)
         self.count += 1
+
+    def result(self, stored_values: Mapping[str, float] | None = None) -> StudyResult:
+        """Return the frames and totals of the recorded intervals.
+
+        `stored_values` replaces the value that each store has gained in them.
+        """
+        totals = _since(self._totals_before, self._simulation.totals)
+        if stored_values is None:
+            stored_values = _since(self._stored_values_before, self._simulation.stored_values)
+        correction = sum(stored_values.values()) - totals["stored_value"]
+        totals["stored_value"] += correction
+        totals["store_profits"] += correction
+        totals["net_cost"] -= correction
+        return _result(self._simulation, self, totals, stored_values)
 
     def ac_result(self, index: pd.Index) -> AcResult | None:
         if self._ac_check is None:
@@ -216,25 +245,32 @@ class _History:
         return AcResult(**{part.name: parts[part.name] for part in fields(AcResult)})
 
 
+def _since(before: Mapping[str, float], now: Mapping[str, float]) -> dict[str, float]:
+    return {name: value - before.get(name, 0.0) for name, value in now.items()}
+
+
 def finished(simulation: Simulation, *, ac: bool = False) -> StudyResult:
     """Run all intervals of a new simulation. Raises the errors of `Simulation.step`, with the `result` so far."""
     count = len(simulation.setting.market.intervals)
-    history = _History(simulation.setting, ac=ac)
+    history = Recorder(simulation, ac=ac)
     is_quiet = count < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
     try:
         for _ in track(range(count), "simulating", console=Console(stderr=True), disable=is_quiet):
             history.add(simulation.step())
     except GridAccordError as error:
         if history.count:
-            error.result = _result(simulation, history)
+            error.result = history.result()
             error.add_note(f"The attribute `result` of this error has the first {history.count} of {count} intervals.")
         raise
-    return _result(simulation, history)
+    return history.result()
 
 
-def _result(simulation: Simulation, history: _History) -> StudyResult:
+def _result(
+    simulation: Simulation, history: Recorder, totals: dict[str, float], stored_values: Mapping[str, float]
+) -> StudyResult:
     setting = simulation.setting
-    intervals = setting.market.intervals[: history.count]
+    recorded = slice(history.first, history.first + history.count)
+    intervals = setting.market.intervals[recorded]
     found = {key: values[: history.count] for key, values in history.arrays.items()}
     limits = history.limits
     connections = history.connections
@@ -276,13 +312,13 @@ def _result(simulation: Simulation, history: _History) -> StudyResult:
             "reserve_prices": pd.DataFrame([one.reserve_prices for one in sold], index).rename_axis(columns="product"),
         }
         for name, series in zip(("forecasts", "actuals"), setting.market.forecast_and_actual(), strict=True):
-            passed = {key: values[: history.count] for key, values in series.items()}
+            passed = {key: values[recorded] for key, values in series.items()}
             of_stages[name] = pd.DataFrame(passed, index).rename_axis(columns="series")
     limited = list(dict.fromkeys(name for own in connections for name in own))
     limit_w = np.array([[own.get(name, (np.nan, np.nan)) for name in limited] for own in connections])
     export_mw, import_mw = np.moveaxis(limit_w.reshape(len(intervals), -1, 2), 2, 0) / W_PER_MW
     return StudyResult(
-        totals=pd.Series(simulation.totals, dtype=np.float64),
+        totals=pd.Series(totals, dtype=np.float64),
         prices=frame(found["prices"][:, is_shown], buses, "bus"),
         lmp=frame(found["lmp"][:, is_shown], buses, "bus"),
         dispatch=frame(found["power_mw"], resources),
@@ -306,6 +342,11 @@ def _result(simulation: Simulation, history: _History) -> StudyResult:
         taps=pd.DataFrame(history.taps, index).rename_axis(columns="branch"),
         reactive_power=pd.DataFrame(history.reactive_var, index).rename_axis(columns="unit") / W_PER_MW,
         ac=history.ac_result(index),
+        intervals=pd.DataFrame(
+            [(timed.duration_s, timed.hours) for timed in intervals], index, ["duration_s", "hours"]
+        ),
+        regions=history.accounts.regions(index, stored_values),
+        mix=history.accounts.mix(index),
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
 

@@ -1,0 +1,93 @@
+"""The results of consecutive intervals of a study. Workers return such parts, and a folder stores them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, fields
+from typing import Any, NamedTuple
+
+import pandas as pd
+
+from gridaccord.simulation.result import AcResult, StudyResult
+from topology.ac.check import summary
+
+_FRAMES = [field.name for field in fields(StudyResult) if field.type == "pd.DataFrame" and field.name != "seams"]
+_AC_FRAMES = ("intervals", "buses", "branches")
+_ZERO_IF_ABSENT = ("shadow_prices", "overloads", "mix")
+
+
+class Seam(NamedTuple):
+    """A state that does not join. One part ends with the value `before`, and the next begins with `after`."""
+
+    start_s: int
+    element: str
+    quantity: str
+    before: float
+    after: float
+
+
+@dataclass(frozen=True, eq=False)
+class Part:
+    """`tables` has the frames of a result that have columns. `notes` is JSON for the code that divides the study."""
+
+    tables: Mapping[str, pd.DataFrame]
+    totals: Mapping[str, float]
+    warnings: Sequence[str]
+    notes: Mapping[str, Any]
+    ac_assumptions: Mapping[str, bool] | None
+    """Each assumption of the AC check, and whether it is a guess. It is None without that check."""
+
+    @staticmethod
+    def of(result: StudyResult, warnings: Iterable[str] = (), notes: Mapping[str, Any] | None = None) -> Part:
+        frames = {name: getattr(result, name) for name in (*_FRAMES, "price_parts")}
+        assumptions = None
+        if ac := result.ac:
+            frames |= {f"ac_{name}": getattr(ac, name) for name in _AC_FRAMES}
+            assumptions = {text: text in ac.guesses for text in ac.assumptions}
+        tables = {name: frame for name, frame in frames.items() if len(frame.columns)}
+        totals = {str(name): float(total) for name, total in result.totals.items()}
+        return Part(tables, totals, tuple(warnings), notes or {}, assumptions)
+
+
+def joined(parts: Sequence[Part], seams: Iterable[Seam] = ()) -> StudyResult:
+    """Return the result of all parts, which are in order of time. It has no `strategies`."""
+    names = dict.fromkeys(name for part in parts for name in part.tables)
+    tables = {name: joined_table(name, [part.tables[name] for part in parts if name in part.tables]) for name in names}
+    index = tables["intervals"].index
+    frames: dict[str, Any] = {name: tables.get(name, pd.DataFrame(index=index)) for name in _FRAMES}
+    return StudyResult(
+        totals=pd.Series(summed(part.totals for part in parts), dtype=float),
+        strategies={},
+        seams=seam_table(seams),
+        ac=_ac_result(parts, tables),
+        _parts=tables["price_parts"].copy,
+        **frames,
+    )
+
+
+def joined_table(name: str, frames: Sequence[pd.DataFrame]) -> pd.DataFrame:
+    """Return the rows of all frames. Their columns can differ, because a limit has a column only where it binds."""
+    table = pd.concat(frames, sort=False)
+    return table.fillna(0.0) if name in _ZERO_IF_ABSENT else table
+
+
+def summed(totals: Iterable[Mapping[str, float]]) -> dict[str, float]:
+    return {str(name): float(total) for name, total in pd.DataFrame(list(totals)).sum().items()}
+
+
+def seam_table(seams: Iterable[Seam]) -> pd.DataFrame:
+    """Return a row for each seam, at the first interval of the later part."""
+    table = pd.DataFrame(list(seams), columns=list(Seam._fields))
+    starts = pd.to_datetime(table.pop("start_s").astype("int64"), unit="s", utc=True)
+    return table.set_index(pd.DatetimeIndex(starts, name="interval").as_unit("us"))
+
+
+def _ac_result(parts: Sequence[Part], tables: Mapping[str, pd.DataFrame]) -> AcResult | None:
+    if parts[0].ac_assumptions is None:
+        return None
+    checked = tables["ac_intervals"].reset_index().astype(object)
+    rows: list[Any] = checked.where(checked.notna(), None).to_dict("records")
+    hours: dict[Any, float] = tables["intervals"]["hours"].to_dict()
+    assumptions = {text: is_guess for part in parts for text, is_guess in (part.ac_assumptions or {}).items()}
+    values = summary(rows, hours, assumptions) | {name: tables[f"ac_{name}"] for name in _AC_FRAMES}
+    return AcResult(**{field.name: values[field.name] for field in fields(AcResult)})
