@@ -10,7 +10,7 @@ from pathlib import Path
 from topology.account import check_account
 from topology.composites import with_single_circuits
 from topology.csv_folder.commitment import FOLDER, with_commitment
-from topology.csv_folder.layout import ACTUAL, LAYOUTS, NEW_IN_0_4, SERIES
+from topology.csv_folder.layout import ACTUAL, LAYOUTS, NEW_IN_0_4, NEW_IN_0_5, SERIES
 from topology.csv_folder.reactive import with_reactive, with_usable_reactive
 from topology.csv_folder.reading import read_csv_folder
 from topology.csv_folder.rows import csv_files
@@ -53,7 +53,7 @@ def read_case(
     With `allow_unread`, a file is read even if something that changes active power cannot be.
     `as_before` gives a stored run the case that releases up to format 4 read. With `as_early_release`, MATPOWER's DC
     lines also have neither losses nor costs, and names in CSV files are not trimmed. `is_before_0_5` gives the case
-    of release 0.4, which lacks the stores, controllers and options of pandapower, and the taps of PyPSA.
+    of release 0.4, which lacks outage rates, pandapower's stores, controllers and options, and PyPSA's taps.
     Raise GridError with the name of the file.
     """
     as_before |= as_early_release
@@ -109,10 +109,11 @@ def _read_case(path: Path, plan: bool, as_before: bool, as_early_release: bool, 
         names = ", ".join(str(folder) for folder in folders)
         raise GridError(str(path), "", f"holds {len(folders)} cases", f"give one of {names}")
     if _is_foreign(path) and source_folder(path):
-        return completed(read_rts_gmlc(path), path, with_own_series=True)
+        return completed(read_rts_gmlc(path, with_outages=not is_before_0_5), path, with_own_series=True)
     if _is_foreign(path) and cgmes_files(path):
         return completed(read_cgmes(path, as_before=as_before), path)
-    case = read_csv_folder(path, verbatim=as_early_release, ignored=NEW_IN_0_4 if as_before else ())
+    ignored = (*(NEW_IN_0_4 if as_before else ()), *(NEW_IN_0_5 if is_before_0_5 else ()))
+    case = read_csv_folder(path, verbatim=as_early_release, ignored=ignored)
     return _as_before(case) if as_before else case
 
 

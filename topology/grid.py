@@ -148,6 +148,10 @@ class Branch:
     """Branches of one group fail together, such as the windings of a transformer. Without a group, one fails alone."""
     circuits: int = 1
     """Equal circuits that share these values. In a case from `read_case`, each is a branch (`topology.composites`)."""
+    outage_rate: float | None = None
+    """The share of time in forced outage."""
+    repair_h: float | None = None
+    """The mean length of a forced outage."""
 
     @property
     def label(self) -> str:
@@ -172,6 +176,10 @@ class ControllableLink:
     in_service: bool = True
     saved_mw: float | None = None
     """The flow at the sending end in the operating point that the file holds, if it has one."""
+    outage_rate: float | None = None
+    """The share of time in forced outage."""
+    repair_h: float | None = None
+    """The mean length of a forced outage."""
 
 
 HIGHEST_EFFICIENCY = 20
@@ -220,6 +228,10 @@ class Resource:
     """Whether the unit balances its island in that operating point."""
     co2_t_per_mwh: float | None = None
     """The emission for each MWh of its power, if the file gives it (see `topology.varying.Emissions`)."""
+    outage_rate: float | None = None
+    """The share of time in forced outage."""
+    repair_h: float | None = None
+    """The mean length of a forced outage."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,6 +39,7 @@ _TEXTS: Mapping[type, tuple[str, ...]] = {
     Interface: ("id",),
     NamedOutage: ("id",),
 }
+SHORTEST_REPAIR_H = 0.1
 _MAY_BE_EMPTY = frozenset({"name", "owner"})
 _NUMBERS: Mapping[type, tuple[str, ...]] = {
     Bus: ("demand_mw", "shunt_mw", "base_kv", "latitude_deg", "longitude_deg"),
@@ -82,6 +83,23 @@ def validate_source(
         source, row = places.get(error.where, (error.source, ""))
         where = ": ".join(part for part in (row, error.where) if part)
         raise GridError(source, where, error.problem, error.remedy) from None
+
+
+def outage_rate_problem(grid: Grid) -> GridError | None:
+    """Return the first error in the data of forced outages. A market does not need them, so `validate` only warns."""
+    elements: tuple[Resource | Branch | ControllableLink, ...] = (*grid.resources, *grid.branches, *grid.links)
+    for element in elements:
+        rate = element.outage_rate
+        if not element.in_service or rate == 0 or (rate is None and not element.repair_h):
+            continue
+        if rate is None or not 0 < rate < 1:
+            problem = "it has a repair_h, but no outage_rate" if rate is None else f"outage_rate is {rate:g}"
+            return GridError(grid.name, label(element), problem, "give a share of the time, such as 0.04 for 4 %, or 0")
+        if element.repair_h is None or not SHORTEST_REPAIR_H <= element.repair_h < math.inf:
+            problem = "repair_h is missing" if element.repair_h is None else f"repair_h is {element.repair_h:g}"
+            remedy = f"give the mean hours of an outage, at least {SHORTEST_REPAIR_H}"
+            return GridError(grid.name, label(element), problem, remedy)
+    return None
 
 
 def has_unusual_converter(grid: Grid) -> bool:
@@ -346,6 +364,8 @@ def _warnings(grid: Grid) -> Iterator[str]:
         yield counted(problem, closed)
     if free := [one.id for one in grid.interfaces if one.min_mw is None and one.max_mw is None]:
         yield counted("interfaces without a limit", free)
+    if error := outage_rate_problem(grid):
+        yield f"{error.where}: {error.problem}; for `adequacy`, {error.remedy}"
 
 
 def _unserved_islands(grid: Grid) -> Iterator[str]:

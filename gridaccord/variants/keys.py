@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, model_validator
 
 from coordinator.node.setup.home import Strict
+from topology.validation import SHORTEST_REPAIR_H
 
 Kind = Literal["line", "link", "unit", "store"]
 Amount = Annotated[float, Field(ge=0)]
@@ -16,10 +17,11 @@ _NEEDED = {
     "unit": ("bus", "max_mw", "marginal_cost"),
     "store": ("bus", "max_mwh", "charge_mw", "discharge_mw"),
 }
+_OUTAGES = ("outage_rate", "repair_h")
 _OPTIONAL = {
-    "line": ("resistance_pu",),
-    "link": ("min_mw",),
-    "unit": ("min_mw", "co2_t_per_mwh"),
+    "line": ("resistance_pu", *_OUTAGES),
+    "link": ("min_mw", *_OUTAGES),
+    "unit": ("min_mw", "co2_t_per_mwh", *_OUTAGES),
     "store": ("charge_efficiency", "discharge_efficiency", "initial_mwh"),
 }
 
@@ -69,6 +71,10 @@ class Change(Strict):
     """The share of the energy from the store that reaches the bus."""
     initial_mwh: Amount | None = None
     """The energy in a store as the first interval begins."""
+    outage_rate: Annotated[float, Field(ge=0, lt=1)] | None = None
+    """For `adequacy`: the share of time in which a unit, line or link is in forced outage. 0.04 is 4 %."""
+    repair_h: Annotated[float, Field(ge=SHORTEST_REPAIR_H)] | None = None
+    """For `adequacy`: the mean length of a forced outage."""
 
     @model_validator(mode="after")
     def _has_the_keys_of_its_kind(self) -> Change:

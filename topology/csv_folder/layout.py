@@ -27,7 +27,7 @@ _BRANCHES = _layout(
     "id from_bus to_bus resistance_pu reactance_pu tap shift_deg rating_a_mw rating_b_mw rating_c_mw"
     " reverse_rating_a_mw reverse_rating_b_mw reverse_rating_c_mw angle_min_deg angle_max_deg in_service transformer",
     "id from_bus to_bus resistance_pu reactance_pu",
-    "outage_group",
+    "outage_group outage_rate repair_h",
 )
 SHIFT_KEYS, BORDERS = "shift_keys.csv", "borders.csv"
 LAYOUTS: Mapping[str, Layout] = {
@@ -38,7 +38,9 @@ LAYOUTS: Mapping[str, Layout] = {
     "tie_lines.csv": _BRANCHES,
     "pipes.csv": _layout("id from_bus to_bus max_mw loss_mw_per_k inside_c outside_c", "id from_bus to_bus"),
     "links.csv": _layout(
-        "id from_bus to_bus min_mw max_mw owner in_service efficiency", "id from_bus to_bus min_mw max_mw", "saved_mw"
+        "id from_bus to_bus min_mw max_mw owner in_service efficiency",
+        "id from_bus to_bus min_mw max_mw",
+        "saved_mw outage_rate repair_h",
     ),
     "interfaces.csv": _layout("id branch weight min_mw max_mw", "id branch"),
     "contingencies.csv": _layout("id kind element", "id kind element"),
@@ -47,7 +49,7 @@ LAYOUTS: Mapping[str, Layout] = {
     "units.csv": _layout(
         "id bus carrier kind min_mw max_mw ramp_mw_per_h in_service",
         "id bus min_mw max_mw",
-        "saved_mw slack co2_t_per_mwh",
+        "saved_mw slack co2_t_per_mwh outage_rate repair_h",
     ),
     "converters.csv": _layout(
         "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service",
@@ -63,6 +65,7 @@ NEW_IN_0_4 = frozenset(
     {"interfaces.csv", "contingencies.csv", SHIFT_KEYS, BORDERS, "outage_group", "saved_mw", "slack", "co2_t_per_mwh"}
 )
 """Files and columns that earlier releases did not read. In the case of a stored run, they may hold anything."""
+NEW_IN_0_5 = frozenset({"outage_rate", "repair_h"})
 WH_PER_KWH = 1000
 OUTPUT_COLUMNS = (("to_bus", "efficiency"), ("to_bus_2", "efficiency_2"), ("to_bus_3", "efficiency_3"))
 SERIES, ACTUAL = "series.csv", "actual.csv"

@@ -39,7 +39,7 @@ from topology.validation import Element, has_unusual_converter, label, validate
 _BUS_CELLS = attrgetter(
     "id", "area", "demand_mw", "shunt_mw", "base_kv", "name", "latitude_deg", "longitude_deg", "carrier"
 )
-_LINK_CELLS = attrgetter(*LAYOUTS["links.csv"].columns[:-2])
+_LINK_CELLS = attrgetter(*LAYOUTS["links.csv"].columns[:7])
 
 _Cell = str | float | bool | None
 
@@ -72,7 +72,9 @@ def write_csv_folder(case: Case, path: Path) -> None:
         "tie_lines.csv": [_branch_cells(b) for b in grid.branches if b.id in ties],
         "pipes.csv": [],
         "carriers.csv": [(one.carrier, one.unit, one.wh_per_unit / WH_PER_KWH) for one in grid.measures],
-        "links.csv": [(*_LINK_CELLS(link), None, link.saved_mw) for link in grid.links],
+        "links.csv": [
+            (*_LINK_CELLS(link), None, link.saved_mw, link.outage_rate, link.repair_h) for link in grid.links
+        ],
         "units.csv": _cells("units.csv", [unit for unit in grid.resources if unit.id not in at_converter]),
         "converters.csv": _converter_rows(grid, at_converter),
         "costs.csv": [(cost.resource, *point) for cost in case.costs for point in cost.points],
@@ -161,7 +163,7 @@ def _branch_cells(branch: Branch) -> Sequence[_Cell]:
     if branch.reverse == (None, None, None):
         reverse = (UNLIMITED,) * 3
     columns = LAYOUTS["branches.csv"].columns
-    plain = attrgetter(*columns[:7]), attrgetter(*columns[-5:])
+    plain = attrgetter(*columns[:7]), attrgetter(*columns[columns.index("angle_min_deg") :])
     before, after = (cells(branch) for cells in plain)
     return (*before, *branch.ratings, *reverse, *after)
 

@@ -16,6 +16,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import count, takewhile
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -58,16 +59,16 @@ _REQUIRED_COLUMNS = {
 _RESERVES, _SETTINGS = "reserves.csv", "simulation_objects.csv"
 _KNOWN = {
     "bus.csv": Known("bus_* base*kv m*_load m*_shunt_? area lat lng", "v_mag v_angle sub_area zone"),
-    "branch.csv": Known("uid *_bus r x b cont_rating ?te_rating tr_ratio", "*_outrate duration length"),
+    "branch.csv": Known("uid *_bus r x b cont_rating ?te_rating tr_ratio perm_outrate duration", "tran_outrate length"),
     "gen.csv": Known(
         "gen_uid bus_id unit_type category m*_inj v_setpoint* [pq]m??_m* min_*_time_hr ramp_rate_mw_min start_time_* "
         "start_heat_* non_fuel_* fuel_price_mmbtu output_pct_* hr_* vom emissions_co2_* pump_load_mw "
-        "storage_roundtrip_efficiency",
-        "gen_id unit_group fuel for mtt?_hr scheduled_maint_weeks fuel_sulfur_* emissions_* damping_ratio inertia_* "
+        "storage_roundtrip_efficiency for mttr_hr",
+        "gen_id unit_group fuel mttf_hr scheduled_maint_weeks fuel_sulfur_* emissions_* damping_ratio inertia_* "
         "base_mva *_x_p_u",
     ),
     "dc_branch.csv": Known(
-        "uid *_bus mw_load",
+        "uid *_bus mw_load line_for_perm mttr_line_hours",
         "control_mode v_mag_kv r_compound margin metered_end line_* mttr_* from_* to_*",
         "",
         "r_line",
@@ -82,6 +83,7 @@ _KNOWN = {
 _DOWN = "down"
 _SIMULATIONS = ("day_ahead", "real_time")
 _T_PER_LB = 0.45359237e-3
+_HOURS_PER_YEAR = 8760
 _TIME_COLUMNS = ("Year", "Month", "Day", "Period")
 _QUANTITIES = {"pmax_mw": "available", "pmin_mw": "must_take", "natural_inflow": "available"}
 
@@ -105,8 +107,8 @@ def real_time_files(path: Path) -> list[Path]:
     return sorted({*_real_time(folder, _rows(folder, _POINTERS)).values()})
 
 
-def read_rts_gmlc(path: Path) -> Case:
-    """Read the grid, the costs, the series and the rules of commitment. Raises GridError."""
+def read_rts_gmlc(path: Path, *, with_outages: bool = True) -> Case:
+    """Read the grid, the costs, the series, the rules of commitment and the outage rates. Raises GridError."""
     folder, draft = Folder(source_folder(path) or path, Notation()), Draft(path)
     tables = {name: _rows(folder, name) for name in _KNOWN}
     _account_for(folder, tables, draft.account)
@@ -127,7 +129,7 @@ def read_rts_gmlc(path: Path) -> Case:
     series = _series(folder, pointers, draft, unit_of_reservoir)
     commitment = _commitment(folder, tables, draft, series)
     draft.warnings += folder.warnings
-    case = draft.case()
+    case = _with_outage_rates(draft.case(), tables) if with_outages else draft.case()
     for store in stores:
         if remedy := store_remedy(store, case.grid):
             raise GridError(str(path), f"store {store.id}", "is not valid", remedy)
@@ -186,6 +188,36 @@ def _branch(row: Row) -> Branch:
         ratings=Ratings(*(row.optional(f"{kind}_rating") for kind in ("cont", "lte", "ste"))),
         transformer=bool(row.optional("tr_ratio")),
     )
+
+
+def _with_outage_rates(case: Case, tables: Mapping[str, Sequence[Row]]) -> Case:
+    """Return the case with the forced outages of units, and the permanent faults of lines and links."""
+    units: dict[str, dict[str, Any]] = {
+        row.text("gen_uid"): {"outage_rate": row.number("for"), "repair_h": row.optional("mttr_hr")}
+        for row in tables["gen.csv"]
+        if row.optional("for")
+    }
+    lines = _faults(tables["branch.csv"], "perm_outrate", "duration")
+    links = _faults(tables["dc_branch.csv"], "line_for_perm", "mttr_line_hours")
+    grid = replace(
+        case.grid,
+        resources=tuple(replace(unit, **units.get(unit.id, {})) for unit in case.grid.resources),
+        branches=tuple(replace(line, **lines.get(line.id, {})) for line in case.grid.branches),
+        links=tuple(replace(link, **links.get(link.id, {})) for link in case.grid.links),
+    )
+    stores = [name for name in units if name not in grid.resource_names]
+    warnings = [counted("stores whose outage rate is not used", stores)] if stores else []
+    return replace(case, grid=grid, warnings=(*case.warnings, *warnings))
+
+
+def _faults(rows: Sequence[Row], frequency: str, duration: str) -> dict[str, dict[str, Any]]:
+    """Return the outage data by id, given the columns of the faults in a year of service, and of their hours."""
+    data = {}
+    for row in rows:
+        repair_h = row.number(duration, 0.0)
+        if out_h := row.number(frequency, 0.0) * repair_h:
+            data[row.text("uid")] = {"outage_rate": out_h / (_HOURS_PER_YEAR + abs(out_h)), "repair_h": repair_h}
+    return data
 
 
 def _add_units(
