@@ -10,6 +10,7 @@ simulation/  the market in memory, with pricing rules and for learning agents
 study/     couples the regions of a case, without chains or devices
 runner/    runs a scenario, interval after interval
 study_folder/  keeps the results of a simulation as Parquet, part by part
+adequacy/  how often demand goes unserved, from samples of outages and weather
 results/   tables and checks from the ledgers of a run
 report/    the report of a run, as a web page
 compare/   the results of several runs, side by side
@@ -36,6 +37,7 @@ from gridaccord_base.errors import GridAccordError
 from gridaccord_base.shadowing import check_packages
 
 __all__ = [
+    "Adequacy",
     "Auction",
     "Battery",
     "Case",
@@ -77,6 +79,7 @@ __all__ = [
 ]
 
 _HOMES = {
+    "Adequacy": "gridaccord.adequacy.result",
     "Auction": "gridaccord.simulation.pricing",
     "Battery": "gridaccord.scenario.stores",
     "Case": "topology.grid",
@@ -139,6 +142,7 @@ if TYPE_CHECKING:
     from coordinator.ledger.formats.meter_batch import MeterBatch
     from coordinator.node.network.client import Client
     from coordinator.node.setup.home import Home
+    from gridaccord.adequacy.result import Adequacy
     from gridaccord.api.examples import copy_example
     from gridaccord.api.files import read_case, read_scenario, read_tables
     from gridaccord.api.invoicing import invoice

@@ -90,7 +90,7 @@ def outage_rate_problem(grid: Grid) -> GridError | None:
     elements: tuple[Resource | Branch | ControllableLink, ...] = (*grid.resources, *grid.branches, *grid.links)
     for element in elements:
         rate = element.outage_rate
-        if not element.in_service or rate == 0 or (rate is None and not element.repair_h):
+        if rate == 0 or (rate is None and not element.repair_h):
             continue
         if rate is None or not 0 < rate < 1:
             problem = "it has a repair_h, but no outage_rate" if rate is None else f"outage_rate is {rate:g}"

@@ -21,6 +21,8 @@ from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.tree.layout import Tree
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.setting_errors import explain
+from gridaccord.adequacy.inputs import WeatherSource
+from gridaccord.adequacy.result import Adequacy
 from gridaccord.api.examples import EXAMPLES, example_folder
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
 from gridaccord.api.running import RunListener, RunResult, run
@@ -123,6 +125,40 @@ class Study:
             raise
         self._warn(simulation.warnings)
         self._latest = given
+        return result
+
+    def adequacy(
+        self,
+        samples: int = 100,
+        *,
+        weather: WeatherSource | None = None,
+        screen: bool = True,
+        output: AnyPath | None = None,
+        resume: bool = False,
+        address: str | None = None,
+        workers: int | None = None,
+    ) -> Adequacy:
+        """Draw outages and weather, and estimate the loss of load with and without neighbours. Raises GridAccordError.
+
+        `weather` is a YAML file of weather years, or maps the name of each to its `series`. Without `screen`, every
+        interval is cleared. `output` keeps the samples in a folder, where `resume` continues or extends them.
+        The samples run on the Ray cluster at `address`, or on this machine. With `workers=1`, they need no Ray.
+        """
+        from gridaccord.adequacy.sampling import assess
+
+        result = assess(
+            self.scenario,
+            self.case,
+            samples,
+            weather=weather,
+            screen=screen,
+            output=None if output is None else Path(output),
+            resume=resume,
+            address=address,
+            workers=workers,
+            say=_say_in_terminal,
+        )
+        self._warn(result.warnings)
         return result
 
     def environment(

@@ -7,6 +7,7 @@ audit_progress  shows the progress of an audit
 consortium/  commands that create and operate a consortium
 accounts/    commands for payments, bills and contracts
 proofs/      commands that check a ledger, or prove a fact in it
+adequacy     `gridaccord adequacy`
 consent      `gridaccord consent`
 example      `gridaccord example`
 simulate     `gridaccord simulate-faults`
@@ -45,6 +46,7 @@ COMMANDS = {
     "clear": (PLAN, "gridaccord.study.command"),
     "couple": (PLAN, "gridaccord.study.command"),
     "convert": (PLAN, "gridaccord.study.command"),
+    "adequacy": (PLAN, "gridaccord.cli.adequacy"),
     "run": (PLAN, "gridaccord.cli.run"),
     "report": (PLAN, "gridaccord.report.command"),
     "sweep": (RESEARCH, "gridaccord.sweep.command"),

@@ -238,6 +238,8 @@ def _warnings(case: Case, models: _Models) -> Iterator[str]:
     idle = [one.id for one in elements if not one.in_service]
     if idle:
         yield counted("elements left out because they are out of service", idle)
+    if failing := [element.id for element in elements if element.outage_rate]:
+        yield counted("elements whose outage rates are left out", failing)
     if reserves := [one.id for one in case.stores if _values(case.table, "min_mwh", one.id, one.min_mwh).any()]:
         yield counted("stores whose min_mwh is left out", reserves)
     if ruled := [one.id for one in case.commitment.units]:

@@ -1,0 +1,91 @@
+"""Keeps the samples in the subfolder `adequacy`, so that they can share a folder with a study.
+
+manifest.json     the names of regions and weather years, and all that the samples depend on
+done/<first>.npy  the records of a finished task, from which an interrupted study resumes
+samples.parquet   the figures of each sample, once all are finished
+"""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+from pydantic import JsonValue
+
+from coordinator.ledger.storage.files import replace_file
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.adequacy.result import FIGURES, Adequacy, Records, empty_records
+from gridaccord_base.stamps import Format
+
+SUBFOLDER = "adequacy"
+_FORMAT = Format("adequacy")
+_DESCRIPTION = ("name", "seed", "hours", "region_names", "weather_years", "input_warnings")
+
+
+class AdequacyFolder:
+    """Stores and finds the finished samples."""
+
+    def __init__(self, output: Path) -> None:
+        self.path = output / SUBFOLDER
+        self._manifest = self.path / "manifest.json"
+        self._table = self.path / "samples.parquet"
+        self._done = self.path / "done"
+
+    def begin(self, result: Adequacy, made_from: Mapping[str, JsonValue], *, resume: bool) -> None:
+        """Describe the coming result, or check that the folder has samples of it. Raises GridAccordError."""
+        if resume and self._manifest.exists():
+            before = _FORMAT.read_json(self._manifest).get("made_from", {})
+            if changed := [key for key in {**before, **made_from} if before.get(key) != made_from.get(key)]:
+                problem = f"these have changed since its samples were drawn: {', '.join(changed)}"
+                raise ConfigurationError(f"{self.path}: {problem}; give a new folder, or remove this one")
+        elif any(self.path.iterdir()):
+            remedy = "" if resume else ", or resume to continue its samples (--resume)"
+            raise ConfigurationError(f"{self.path}: not empty; give a new folder{remedy}")
+        content = {key: getattr(result, key) for key in _DESCRIPTION} | {"made_from": made_from}
+        replace_file(self._manifest, json.dumps(_FORMAT.stamped(content), indent=2).encode() + b"\n")
+        self._done.mkdir(exist_ok=True)
+
+    def kept(self, samples: range) -> Records | None:
+        """Return the records of a task, or None if they are missing or damaged."""
+        try:
+            records: Records = np.load(self._done / f"{samples.start}.npy", allow_pickle=False)
+        except (FileNotFoundError, EOFError, ValueError):
+            return None
+        return records[: len(samples)] if len(records) >= len(samples) else None
+
+    def keep(self, samples: range, records: Records) -> None:
+        content = io.BytesIO()
+        np.save(content, records)
+        replace_file(self._done / f"{samples.start}.npy", content.getvalue())
+
+    def finish(self, result: Adequacy) -> None:
+        replace_file(self._table, result.samples.to_parquet(index=True))
+
+    def read(self) -> Adequacy:
+        """Return the last finished result. Raises GridAccordError."""
+        remedy = "repeat `gridaccord adequacy` with --resume"
+        if not self._table.exists():
+            raise ConfigurationError(f"{self.path}: the samples are not finished; {remedy}")
+        manifest = _FORMAT.read_json(self._manifest)
+        try:
+            name, seed, hours, regions, years, warnings = (manifest[key] for key in _DESCRIPTION)
+            table = pd.read_parquet(self._table)
+            records = empty_records(len(table), len(regions))
+            records["weather_year"] = [years.index(year) for year in table["weather_year"]]
+            records["cleared_intervals"] = table["cleared_intervals"]
+            records["is_overloaded"] = table["is_overloaded"]
+            for figure in FIGURES:
+                records[figure] = table[[figure, *(f"{figure}:{region}" for region in regions)]]
+        except (KeyError, ValueError):
+            raise ConfigurationError(f"{self.path}: the result is damaged; {remedy}") from None
+        return Adequacy(name, seed, hours, tuple(regions), tuple(years), tuple(warnings), records)
+
+
+def read_adequacy(output: Path) -> Adequacy | None:
+    """Return the result in a folder, or None if it has no samples of adequacy. Raises GridAccordError."""
+    folder = AdequacyFolder(Path(output))
+    return folder.read() if folder.path.is_dir() else None

@@ -1,0 +1,99 @@
+"""`gridaccord adequacy`: estimates how often and how much demand goes unserved."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from gridaccord.tasks.options import INTERRUPTED, Address, Workers
+from gridaccord.terminal import echo
+
+if TYPE_CHECKING:
+    from gridaccord.adequacy.result import Adequacy, Estimate
+
+_TOGETHER = {"lole_h": "LOLE h", "eens_mwh": "EENS MWh"}
+_ALONE = {"alone_lole_h": "LOLE h alone", "alone_eens_mwh": "EENS MWh alone"}
+_MOST_DECIMALS = 6
+
+
+def adequacy(
+    case: Annotated[Path, typer.Argument(metavar="CASE", help="A case in any format, or a scenario's YAML file.")],
+    samples: Annotated[int, typer.Option(min=2, help="How many times the period is drawn.")] = 100,
+    seed: Annotated[int | None, typer.Option(min=0, help="Seed of the draws. Default: the scenario's, or 0.")] = None,
+    weather: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="A YAML file of weather years; see docs/guides/adequacy.md.")
+    ] = None,
+    no_screen: Annotated[
+        bool, typer.Option("--no-screen", help="Clear every interval. This is slower, and gives the same result.")
+    ] = False,
+    allow_unread: Annotated[
+        bool, typer.Option("--allow-unread", help="Go on even if a part of the case that changes power is not read.")
+    ] = False,
+    output: Annotated[
+        Path | None, typer.Option("-o", "--output", metavar="DIR", help="Keep the samples in DIR/adequacy.")
+    ] = None,
+    resume: Annotated[bool, typer.Option("--resume", help="Continue or extend the samples in --output.")] = False,
+    address: Address = None,
+    workers: Workers = None,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress, and no warnings about the input.")] = False,
+) -> None:
+    """Draw outages and weather, and estimate the loss of load (LOLE, EENS) with and without neighbours."""
+    if resume and output is None:
+        raise typer.BadParameter("--resume needs --output, the folder of the samples to continue")
+    from gridaccord.adequacy.sampling import assess
+    from gridaccord.api.studies import Study
+
+    def say(line: str) -> None:
+        if not quiet:
+            echo(line, err=True)
+
+    keys: dict[str, Any] = {"seed": seed, "allow_unread": allow_unread or None}
+    study = Study(case, **{key: value for key, value in keys.items() if value is not None})
+    try:
+        result = assess(
+            study.scenario,
+            study.case,
+            samples,
+            weather=weather,
+            screen=not no_screen,
+            output=output,
+            resume=resume,
+            address=address,
+            workers=workers,
+            say=say,
+        )
+    except KeyboardInterrupt:
+        remedy = "repeat the command with --resume" if output else "with --output, finished samples would be kept"
+        echo(f"interrupted; {remedy}", err=True)
+        raise typer.Exit(INTERRUPTED) from None
+    for warning in result.input_warnings:
+        say(f"warning: {warning}")
+    echo(json.dumps(result.summary(), indent=2, allow_nan=False) if as_json else "\n".join(_lines(result)))
+
+
+def _lines(result: Adequacy) -> Iterator[str]:
+    years = f", from {len(result.weather_years)} weather years" if len(result.weather_years) > 1 else ""
+    yield f"{result.name}: {result.sample_count:,} samples of {result.hours:,g} h{years}"
+    regions = result.region_names if len(result.region_names) > 1 else ()
+    headings = _TOGETHER | _ALONE if regions else _TOGETHER
+    rows = [["region", *headings.values()]]
+    for region in (*regions, None):
+        rows.append([region or "whole grid", *(_shown(result.estimate(figure, region)) for figure in headings)])
+    name_width, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
+    for name, *cells in rows:
+        yield "   ".join([name.ljust(name_width), *map(str.rjust, cells, widths)])
+    yield f"Figures are means for these {result.hours:,g} h, with their standard errors."
+    yield from (f"warning: {doubt}" for doubt in result.doubts())
+
+
+def _shown(estimate: Estimate) -> str:
+    """Return an estimate with as many decimals as two digits of its error need."""
+    scale = round(estimate.error, _MOST_DECIMALS) or estimate.mean / 100
+    decimals = max(1 - math.floor(math.log10(scale)), 0) if scale else 0
+    return f"{estimate.mean:,.{decimals}f} +- {estimate.error:,.{decimals}f}"
