@@ -38,14 +38,20 @@ def assess(
     address: str | None = None,
     workers: int | None = None,
     say: Say = quiet,
+    warn: Say = quiet,
 ) -> Adequacy:
-    """Return the adequacy of a scenario. `Study.adequacy` explains the options. Raises GridAccordError."""
+    """Return the adequacy of a scenario. `Study.adequacy` explains the options. Raises GridAccordError.
+
+    `say` gets the progress, and `warn` the warnings about the input before the long work begins.
+    """
     if not (isinstance(samples, Integral) and 2 <= samples <= _MOST_SAMPLES):
         raise ConfigurationError(f"samples: {samples!r} is not possible; give 2 to {_MOST_SAMPLES:,}")
     if resume and output is None:
         raise ConfigurationError("resume: there is no folder to continue; give it as the output")
     pool = TaskPool(address, 1 if workers is None and samples <= _SAMPLES_IN_TASK else workers, say)
     inputs = inputs_of(scenario, case, weather)
+    for warning in inputs.warnings:
+        warn(warning)
     years = inputs.years
     result = Adequacy(
         name=scenario.name,

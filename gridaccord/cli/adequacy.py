@@ -67,13 +67,12 @@ def adequacy(
             address=address,
             workers=workers,
             say=say,
+            warn=lambda warning: say(f"warning: {warning}"),
         )
     except KeyboardInterrupt:
         remedy = "repeat the command with --resume" if output else "with --output, finished samples would be kept"
         echo(f"interrupted; {remedy}", err=True)
         raise typer.Exit(INTERRUPTED) from None
-    for warning in result.input_warnings:
-        say(f"warning: {warning}")
     echo(json.dumps(result.summary(), indent=2, allow_nan=False) if as_json else "\n".join(_lines(result)))
 
 

@@ -163,6 +163,8 @@ def _labelled(value: Any) -> JsonValue:
 def _check_key(key: str, scenario: Scenario) -> None:
     if key == "seed":
         raise ConfigurationError("sweep: seed: give seeds under the key `seeds`, not under `parameters`")
+    if key.removeprefix(f"{_STUDY}.") in ("samples", "adequacy", "weather"):
+        raise ConfigurationError(f"sweep: {key}: a sweep draws no outages; use `gridaccord adequacy` for each variant")
     if key == "plan" and scenario.held_case:
         raise ConfigurationError("sweep: plan: the case in memory has been read already; make a study for each value")
     if key.startswith(f"{_STUDY}."):
