@@ -1,11 +1,13 @@
-"""The figures by which runs are compared. They come from the tables of each run, the versions from its manifest."""
+"""The figures by which runs and studies are compared. They come from their tables, the versions from manifests."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import cached_property
+from math import isclose
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -14,11 +16,17 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
+from gridaccord.adequacy.folder import read_adequacy
+from gridaccord.adequacy.result import Adequacy
+from gridaccord.compare.adequacy import adequacy_changes, adequacy_values, indices
+from gridaccord.compare.gains import Gains, RegionTotals, gains
 from gridaccord.report.lines import BINDING_TABLES, congested_intervals
 from gridaccord.results.errors import RunError
 from gridaccord.results.production import production_totals
 from gridaccord.results.tables import FOLDER
 from gridaccord.runner.run_folder import RunFolder, releases_of
+from gridaccord.study_folder.folder import StudyFolder
+from gridaccord.study_folder.overview import Overview, studies_of_sweep
 
 _SECONDS_PER_HOUR = 3600
 _UNNUMBERED = "0.1.0"
@@ -37,6 +45,9 @@ _FIGURES = (
     Figure("production_cost_eur", "production cost", "EUR"),
     Figure("flexed_cost_eur", "value of flexed demand", "EUR"),
     Figure("stored_value_eur", "value added to stores", "EUR"),
+    Figure("withdrawal_value_eur", "value of units' withdrawals", "EUR"),
+    Figure("shed_cost_eur", "cost of shed demand", "EUR"),
+    Figure("total_cost_eur", "total cost", "EUR"),
     Figure("unit_profits_eur", "profit of units", "EUR"),
     Figure("tie_rent_eur", "rent of tie-lines", "EUR"),
     Figure("demand_mwh", "served demand", "MWh", 1),
@@ -45,6 +56,7 @@ _FIGURES = (
     Figure("congested_hours", "time with congestion", "h", 2),
     Figure("uncoupled_hours", "time without all regions", "h", 2),
     Figure("lmp_weighted", "price", "EUR/MWh", 2),
+    Figure("co2_t", "CO2", "t", 1),
 )
 
 
@@ -59,6 +71,13 @@ class RunFigures:
     releases: tuple[str, ...] = ()
     """The releases that have worked on the run. None is known if it has no manifest."""
     solver: str = ""
+    is_study: bool = False
+    """A study is a simulation without chains. Only a study has a title, parts and regions."""
+    title: str = ""
+    parts: int = 0
+    regions: RegionTotals = field(default_factory=dict)
+    adequacy: Adequacy | None = None
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -69,16 +88,39 @@ class Comparison:
 
     @property
     def figures(self) -> list[Figure]:
-        """The figures of all runs, then the price of each region."""
+        """The figures that any run has, then the price of each region, then adequacy."""
         keys = dict.fromkeys(key for run in self.runs for key in run.values if key.startswith("lmp_weighted_"))
+        sampled = {key: index for run in self.runs for key, index in indices(run.adequacy).items()}
         return [
-            *_FIGURES,
-            *([Figure("co2_t", "CO2", "t", 1)] if any("co2_t" in run.values for run in self.runs) else []),
+            *(figure for figure in _FIGURES if any(figure.key in run.values for run in self.runs)),
             *(Figure(key, f"price in {key.removeprefix('lmp_weighted_')}", "EUR/MWh", 2) for key in keys),
+            *(Figure(key, index.label, index.unit, 2) for key, index in sampled.items()),
         ]
+
+    @cached_property
+    def gains(self) -> dict[str, Gains]:
+        """The gains of each study that has the period and the regions of the first one."""
+        first, *others = self.runs
+        return {
+            run.name: gains(first.regions, run.regions)
+            for run in others
+            if run.regions and run.regions.keys() == first.regions.keys() and _has_same_period(first, run)
+        }
+
+    @cached_property
+    def adequacy_changes(self) -> dict[str, dict[str, float]]:
+        """The paired changes of adequacy against the first study, with their standard errors."""
+        first, *others = self.runs
+        return {run.name: changes for run in others if (changes := adequacy_changes(first.adequacy, run.adequacy))}
 
     def cells(self, figure: Figure) -> list[tuple[str, str]]:
         """Return the value of a figure in each run, and its difference from the first run, as texts."""
+        if any(figure.key in indices(run.adequacy) for run in self.runs):
+            changes = self.adequacy_changes
+            return [
+                (_estimate(run.values, figure) or "unknown", _estimate(changes.get(run.name, {}), figure, sign="+"))
+                for run in self.runs
+            ]
         values = [run.values.get(figure.key) for run in self.runs]
         found = []
         for value in values:
@@ -92,12 +134,53 @@ class Comparison:
         """The reasons why the figures may mislead."""
         first, found = self.runs[0], []
         for run in self.runs:
-            if not run.is_verified:
+            if not (run.is_verified or run.is_study):
                 found.append(f"{run.name} is not verified; `gridaccord report` lists the reasons")
-            if not run.intervals["hours"].equals(first.intervals["hours"]):
+            if not _has_same_period(first, run):
                 found.append(f"{run.name} has other intervals than {first.name}, so their totals are not comparable")
             found.extend(_other_code(first, run))
+            found.extend(_other_method(first, run))
+            found.extend(f"{run.name}: {text}" for text in run.warnings)
         return found
+
+    @property
+    def notes(self) -> list[str]:
+        """The origin of the figures of studies."""
+        notes = [
+            f'{run.name} is the study "{run.title}". No chain has verified it.' for run in self.runs if run.is_study
+        ]
+        if any(run.adequacy for run in self.runs):
+            notes.append("Only LOLE and EENS count random outages. ± is one standard error.")
+        return notes
+
+
+def _estimate(values: Mapping[str, float | None], figure: Figure, sign: str = "") -> str:
+    if figure.key not in values:
+        return ""
+    return f"{values[figure.key]:{sign}z,.{figure.digits}f} ± {values[f'{figure.key}_error']:,.{figure.digits}f}"
+
+
+def _has_same_period(first: RunFigures, run: RunFigures) -> bool:
+    """Two studies may divide the same period into intervals of different lengths."""
+    coarse_h, fine_h = sorted((first.intervals["hours"], run.intervals["hours"]), key=len)
+    if first.is_study and run.is_study and 0 < len(coarse_h) < len(fine_h):
+        return bool(coarse_h.index.isin(fine_h.index).all()) and isclose(coarse_h.sum(), fine_h.sum())
+    return coarse_h.to_dict() == fine_h.to_dict()
+
+
+def _other_method(first: RunFigures, run: RunFigures) -> Iterator[str]:
+    """Yield the ways in which a study was made differently from the first one."""
+    if run.regions and first.regions and run.regions.keys() != first.regions.keys():
+        yield f"{run.name} has other regions than {first.name}, so its gains are left out"
+    if run.parts and first.parts and run.parts != first.parts:
+        yield f"{run.name} is divided into other parts than {first.name}; this alone can change figures"
+    if run.adequacy and first.adequacy:
+        if not adequacy_changes(first.adequacy, run.adequacy):
+            yield f"the adequacy of {run.name} covers another period than that of {first.name}, so it shows no change"
+        elif run.adequacy.seed != first.adequacy.seed:
+            yield f"{run.name} has other outages than {first.name}; give both the same seed for smaller errors"
+        elif run.adequacy.sample_count != first.adequacy.sample_count:
+            yield f"{run.name} and {first.name} have different numbers of samples; changes use the common ones"
 
 
 def _other_code(first: RunFigures, run: RunFigures) -> Iterator[str]:
@@ -114,10 +197,11 @@ def _other_code(first: RunFigures, run: RunFigures) -> Iterator[str]:
 
 
 def compare_runs(folders: Sequence[Path]) -> Comparison:
-    """Read the figures of runs. Raises RunError."""
+    """Read the figures of runs and studies. A sweep stands for all its studies. Raises GridAccordError."""
+    folders = [study for folder in folders for study in studies_of_sweep(folder) or [folder]]
     paths = [folder.resolve() for folder in folders]
     if len(paths) < 2 or len(set(paths)) < len(paths):
-        raise RunError("give the folders of two or more runs, each of them once")
+        raise RunError("give the folders of two or more runs or studies, each of them once")
     common = Path(os.path.commonpath([path.parent for path in paths]))
     return Comparison(
         tuple(_read(*one) for one in zip(folders, (str(p.relative_to(common)) for p in paths), strict=True))
@@ -125,11 +209,49 @@ def compare_runs(folders: Sequence[Path]) -> Comparison:
 
 
 def _read(folder: Path, name: str) -> RunFigures:
+    adequacy = read_adequacy(folder)
+    if StudyFolder(folder).exists():
+        return _with_adequacy(_study_figures(Overview.read(folder), name), adequacy)
+    if adequacy and not (folder / FOLDER).exists():
+        intervals = pd.DataFrame(columns=["hours", "price", "cost"], dtype=float)
+        return _with_adequacy(RunFigures(name, False, {}, intervals, is_study=True, title=adequacy.name), adequacy)
     try:
-        return _figures(folder, name)
+        return _with_adequacy(_figures(folder, name), adequacy)
     except (OSError, KeyError, pa.ArrowException):
-        remedy = "give the folder of a run, and write its tables with `gridaccord report`"
+        remedy = "give the folder of a study, or write the tables of a run with `gridaccord report`"
         raise RunError(f"{folder}: tables are missing, damaged or of an earlier release; {remedy}") from None
+
+
+def _with_adequacy(run: RunFigures, adequacy: Adequacy | None) -> RunFigures:
+    if adequacy is None:
+        return run
+    warnings = [*run.warnings, *(f"adequacy: {text}" for text in adequacy.warnings)]
+    if run.title and adequacy.name != run.title:
+        warnings.append(f'its costs are those of "{run.title}", but its adequacy is that of "{adequacy.name}"')
+    return replace(run, values={**run.values, **adequacy_values(adequacy)}, adequacy=adequacy, warnings=tuple(warnings))
+
+
+def _study_figures(study: Overview, name: str) -> RunFigures:
+    manifest = study.folder.manifest()
+    hours = study.intervals["hours"]
+    cost_per_h = study.by_region("production_cost").sum(axis=1) / hours
+    prices = {f"lmp_weighted_{region}": totals["lmp_weighted"] for region, totals in study.regions.items()}
+    warnings = study.folder.warnings()
+    if broken := {seam.start_s for seam in study.folder.seams()}:
+        warnings.append(f"{len(broken)} of {manifest['parts'] - 1} seams do not join; `gridaccord report` lists them")
+    return RunFigures(
+        name,
+        is_verified=False,
+        values=study.totals | prices,
+        intervals=pd.DataFrame({"hours": hours, "price": study.prices, "cost": cost_per_h}),
+        releases=(manifest["versions"]["gridaccord"],),
+        solver=f"highspy {manifest['versions']['highspy']}",
+        is_study=True,
+        title=manifest["name"],
+        parts=manifest["parts"],
+        regions=study.regions,
+        warnings=tuple(warnings),
+    )
 
 
 def _figures(folder: Path, name: str) -> RunFigures:

@@ -10,6 +10,8 @@ feeders  the voltage along each feeder, and who was curtailed
 stores   the level, the spill and the value of energy of each store
 incidents  the warnings about the results, from the ledgers
 page     the page with its style, scripts and data
+steps    longer steps for the charts of many intervals
+study    the report of a study, which no chain has verified
 plot     the payments of contracts as an SVG file
 command  the command `gridaccord report`
 """

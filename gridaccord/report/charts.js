@@ -60,6 +60,7 @@ function frame(options, low, high) {
 
 // Label whole hours with the time of day. At the start of each day, add the date underneath.
 function timeAxis(axis, size, x, count) {
+  if (["day", "week"].includes(DATA.step)) return dateAxis(axis, size, x, count);
   const room = Math.max(1, Math.floor((size.width - size.left - size.right) / 46));
   const every = [1, 2, 3, 4, 6, 8, 12, 24, 48, 96, 168].find((step) => count / step <= room) || Math.ceil(count / room);
   let before = "";
@@ -71,6 +72,21 @@ function timeAxis(axis, size, x, count) {
     if (date !== before) axis.append(svg("text", { x: x(at), y: bottom + 32, class: "date" }, date));
     before = date;
   }
+}
+
+// Label days, or the first step of each month if there are many. Each new year stands underneath.
+function dateAxis(axis, size, x, count) {
+  const bottom = size.height - size.bottom;
+  let freeFrom = 0;
+  let year = "";
+  starts.forEach((iso, at) => {
+    const isInsideMonth = count > 120 && (at ? iso.slice(0, 7) === starts[at - 1].slice(0, 7) : iso.slice(8, 10) !== "01");
+    if (isInsideMonth || x(at) < freeFrom || x(at) > size.width - 40) return;
+    axis.append(svg("line", { x1: x(at), x2: x(at), y1: bottom, y2: bottom + 4 }), svg("text", { x: x(at), y: bottom + 17 }, day(iso)));
+    if (iso.slice(0, 4) !== year) axis.append(svg("text", { x: x(at), y: bottom + 32, class: "date" }, iso.slice(0, 4)));
+    year = iso.slice(0, 4);
+    freeFrom = x(at) + 60;
+  });
 }
 
 function durationAxis(axis, size, x, count, each) {
@@ -161,10 +177,10 @@ function stackedBars(options) {
   }
   const line = options.line ? options.line.values : [];
   const chart = frame({ ...options, across: "time", count }, Math.min(0, ...down), Math.max(0, ...up, ...line, 1e-9));
-  const step = (chart.size.width - chart.size.left - chart.size.right) / count, gap = Math.min(2, step * 0.14);
+  const step = (chart.size.width - chart.size.left - chart.size.right) / count, gap = step < 4 ? 0 : Math.min(2, step * 0.14);
   for (const box of boxes) {
     const [top, bottom] = [chart.y(Math.max(box.from, box.to)), chart.y(Math.min(box.from, box.to))];
-    chart.root.append(svg("rect", { x: chart.x(box.at) + gap / 2, width: Math.max(0.5, step - gap), y: top, height: Math.max(0, bottom - top), fill: box.color }));
+    chart.root.append(svg("rect", { x: chart.x(box.at) + gap / 2, width: Math.max(0.5, step - gap), y: top, height: Math.max(0, bottom - top), fill: box.color, "shape-rendering": gap ? null : "crispEdges" }));
   }
   if (options.line) {
     const path = line.map((value, at) => (known(value) ? `${at && known(line[at - 1]) ? "L" : "M"}${chart.x(at)} ${chart.y(value)}H${chart.x(at + 1)}` : "")).join("");
@@ -246,4 +262,15 @@ function divergingBars(rows, format, width) {
     root.append(svg("path", { d: `M${x(total)} ${y - 4}v30`, stroke: "var(--ink)", "stroke-width": 2.5 }));
   });
   return root;
+}
+
+// A chart over time with its legend, and its values as a table. `DATA.step` names the time that each value covers.
+function timeChart(id, options, draw = stepLines) {
+  const { series, format } = options;
+  const unit = DATA.step === "interval" ? options.unit : `${options.unit}, mean of each ${DATA.step}`;
+  fit(id, (width) => [
+    draw({ ...options, unit, width, across: "time" }),
+    legend(series.map((line) => [line.name, line.color, line.dash])),
+    values([DATA.step, ...series.map((line) => line.name)], () => labels.map((label, at) => [label, ...series.map((line) => format(line.values[at]))])),
+  ]);
 }

@@ -1,6 +1,7 @@
 """`gridaccord report`: writes the tables of a run, verifies the run, and writes its HTML page.
 
-The exit code is 0 if every check passes, and 1 if one fails or there is nothing to read.
+The exit code is 0 if every check passes, and 1 if one fails or there is nothing to read. The folder of a study
+gets a page without a verification.
 """
 
 from __future__ import annotations
@@ -21,14 +22,18 @@ from gridaccord.report.incidents import read_warnings, write_warnings
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
 from gridaccord.report.stores import store_figures
+from gridaccord.report.study import study_lines, study_page, study_summary
 from gridaccord.results.checks.ac import write_ac_check
 from gridaccord.results.checks.audits import Auditors
 from gridaccord.results.checks.verdict import Verification
 from gridaccord.results.checks.verification import verify_record, write_verification
 from gridaccord.results.collect import MANIFEST, read_run, write_record
+from gridaccord.results.errors import RunError
 from gridaccord.results.interval_outcome import RULES
 from gridaccord.results.production import STORE_TOTALS, production_totals
 from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.study_folder.folder import StudyFolder
+from gridaccord.study_folder.overview import Overview, studies_of_sweep
 from gridaccord.terminal import echo
 from topology.ac.check import summary_lines
 from topology.units import W_PER_MW
@@ -38,7 +43,7 @@ _FAILURES_SHOWN = 20
 
 RunPath = Annotated[
     Path,
-    typer.Argument(metavar="RUN", help="The folder of a run or of a node."),
+    typer.Argument(metavar="RUN", help="The folder of a run, of a node or of a study."),
 ]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
@@ -46,7 +51,14 @@ WithAc = Annotated[bool, typer.Option("--ac", help="Also check the schedules wit
 
 
 def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: WithAc = False) -> None:
-    """Build tables from the ledgers of a run or node, verify the results independently, and write an HTML report."""
+    """Write an HTML report of a run, node or study. Build tables from any ledgers, and verify them independently."""
+    if studies := studies_of_sweep(run):
+        raise RunError(f"{run}: this is a sweep; use `gridaccord compare`, or give one study, such as {studies[0]}")
+    if StudyFolder(run).exists():
+        if ac:
+            raise RunError(f"{run}: --ac needs the ledgers of a run; check a study with `Study.simulate(ac=True)`")
+        _report_study(run, as_json)
+        return
 
     def show_progress(line: str) -> None:
         if not quiet:
@@ -65,6 +77,19 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: With
         show(verification, run / REPORT)
     if not verification.passed:
         raise typer.Exit(1)
+
+
+def _report_study(folder: Path, as_json: bool) -> None:
+    study = Overview.read(folder, allow_unfinished=True)
+    summary = study_summary(study)
+    file = folder / REPORT
+    file.write_text(study_page(study, summary), encoding="utf-8")
+    if as_json:
+        echo(json.dumps({"report": str(file), **summary}, indent=2, allow_nan=False))
+        return
+    for label, text in study_lines(summary):
+        echo(f"{label:<16} {text}")
+    _show_paths(file)
 
 
 def create_report(
@@ -236,6 +261,10 @@ def show(verification: Verification, file: Path) -> None:
         echo(f"error: {failure}", err=True)
     if len(failures) > _FAILURES_SHOWN:
         echo(f"error: and {len(failures) - _FAILURES_SHOWN} more, in {FOLDER}/failures.parquet", err=True)
+    _show_paths(file)
+
+
+def _show_paths(file: Path) -> None:
     echo(f"{'report':<16} {file}  (open it in a browser)")
     echo(f"{'tables':<16} {file.parent / FOLDER}  (Parquet, for pandas and others)")
 

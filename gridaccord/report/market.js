@@ -7,15 +7,6 @@ const energy = (values) => sum(values.map((value, at) => (value || 0) * hours(DA
 const none = () => note("No interval has ended yet.");
 let chosen = 0, timer = 0;
 
-// A number with its exact value as an attribute, which a test compares with the tables.
-function figure(name, value, text) {
-  return el("b", { "data-figure": name, "data-value": String(value) }, text);
-}
-
-function tile(name, value, shown, unit, text, warn) {
-  return el("div", { class: warn ? "tile warn" : "tile" }, [el("span", { class: "name" }, name), el("p", {}, [figure(value[0], value[1], shown), " ", el("small", {}, unit)]), el("span", {}, text)]);
-}
-
 function money(name, key, eur, text) {
   return tile(name, [key, eur], ...worded(eur), text);
 }

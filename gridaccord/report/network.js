@@ -75,10 +75,6 @@ function drawNetwork(view, width) {
   ];
 }
 
-function dropSection(id) {
-  document.querySelectorAll(`#${id}, nav a[href="#${id}"]`).forEach((one) => one.remove());
-}
-
 function showNetwork() {
   if (!NETWORK) return dropSection("buses");
   const slider = document.getElementById("network-slider"), others = NETWORK.buses.length - NETWORK.located;

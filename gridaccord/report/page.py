@@ -3,25 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from importlib.resources import files
 
 from gridaccord.report.figures import Json
 
-_PARTS = (
-    "style.css",
-    "values.js",
-    "power.js",
-    "charts.js",
-    "sankey.js",
-    "market.js",
-    "network.js",
-    "feeders.js",
-    "carriers.js",
-    "day_ahead.js",
-    "stores.js",
-    "agreement.js",
-)
+_INCLUDED = re.compile(r"\{\{(\w+\.(?:css|js))\}\}")
 
 
 def page(figures: Json, title: str, facts: Mapping[str, str], places: object = None) -> str:
@@ -29,13 +17,14 @@ def page(figures: Json, title: str, facts: Mapping[str, str], places: object = N
 
     The page lists `facts` at the bottom. `places` maps the name of each area to its latitude and longitude.
     """
-    here = files("gridaccord.report")
-    text = here.joinpath("page.html").read_text(encoding="utf-8")
-    parts = {part: here.joinpath(part).read_text(encoding="utf-8") for part in _PARTS}
-    document = figures | {"title": title, "facts": dict(facts), "places": places}
-    for part, content in (*parts.items(), ("figures.json", _embedded(document))):
-        text = text.replace("{{" + part + "}}", content)
-    return text
+    return filled("gridaccord.report", "page.html", figures | {"title": title, "facts": dict(facts), "places": places})
+
+
+def filled(package: str, template: str, document: Json) -> str:
+    """Return a package's template with its data, and with the styles and scripts of the report that it names."""
+    text = files(package).joinpath(template).read_text(encoding="utf-8")
+    text = _INCLUDED.sub(lambda match: files("gridaccord.report").joinpath(match[1]).read_text(encoding="utf-8"), text)
+    return text.replace("{{figures.json}}", _embedded(document))
 
 
 def _embedded(document: Json) -> str:

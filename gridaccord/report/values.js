@@ -97,7 +97,11 @@ const kindColor = (kind) =>
   SHADES[kind.toLowerCase()] || (KINDS[family(kind)] || [])[1] || OTHER_COLORS[allKinds.filter((one) => family(one) < 0).indexOf(kind) % OTHER_COLORS.length];
 const inOrder = (kinds) => [...kinds].sort((one, other) => (family(one) + KINDS.length + 1) % (KINDS.length + 1) - (family(other) + KINDS.length + 1) % (KINDS.length + 1) || (one < other ? -1 : 1));
 
-// Tables and legends.
+// Sections, tables and legends.
+
+function dropSection(id) {
+  document.querySelectorAll(`#${id}, nav a[href="#${id}"]`).forEach((one) => one.remove());
+}
 
 // Cells are texts or elements. `kinds` has a letter for each column: n for numbers, s for short text, t for text that may wrap.
 function grid(headings, rows, kinds, sums) {

@@ -179,7 +179,7 @@ class StudyFolder:
 
     def _write_table(self, name: str, number: int, table: pd.DataFrame) -> str:
         """Write a table, and return its checksum."""
-        content = table.to_parquet(compression="zstd", write_statistics=False)
+        content = table.to_parquet(compression="zstd", use_dictionary=False, write_statistics=False)
         path = self._table_path(name, number)
         path.parent.mkdir(parents=True, exist_ok=True)
         # pandas skips names with a dot in front, so it never meets a file that is half written.

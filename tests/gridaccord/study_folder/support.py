@@ -16,7 +16,9 @@ from gridaccord.study_folder.folder import StudyFolder
 from gridaccord.study_folder.part import Part, Seam
 
 
-def two_towns(tie_mw: float = 20, east_mw: Sequence[float] = (60, 100), **keys: Any) -> ga.Study:
+def two_towns(
+    tie_mw: float = 20, east_mw: Sequence[float] = (60, 100), changes: Sequence[object] = (), **keys: Any
+) -> ga.Study:
     """West needs 50 MW, and has 80 MW of wind and 100 MW of coal at 20. East has 100 MW of gas at 50."""
     units = {"bus": ["w", "w", "e"], "min_mw": 0, "max_mw": [80, 100, 100], "co2_t_per_mwh": [0, 1, 0.4]}
     names = ["wind", "coal", "gas"]
@@ -28,7 +30,7 @@ def two_towns(tie_mw: float = 20, east_mw: Sequence[float] = (60, 100), **keys: 
         "series": pd.DataFrame({"demand:w": 50, "demand:e": east_mw}, index=hours),
     }
     tie = {"add": "line", "id": "tie", "from_bus": "w", "to_bus": "e", "reactance_pu": 0.1, "rating_mw": tie_mw}
-    return ga.Study(tables, changes=[tie], **keys)
+    return ga.Study(tables, changes=[tie, *changes], **keys)
 
 
 def parts_of(study: ga.Study, count: int = 2, *, ac: bool = False) -> list[Part]:

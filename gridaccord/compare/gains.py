@@ -1,0 +1,34 @@
+"""Divides the saving of a variant among the consumers, producers, stores and grids of each region."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+GROUPS = {
+    "consumers": "consumer_surplus",
+    "producers": "producer_surplus",
+    "stores": "store_surplus",
+    "congestion_rent": "congestion_rent",
+}
+"""The quantity of a study's table `regions` that each group gets."""
+
+RegionTotals = Mapping[str, Mapping[str, float | None]]
+Gains = dict[str, dict[str, float]]
+
+
+def gains(base: RegionTotals, variant: RegionTotals) -> Gains:
+    """Return the gain of each group in each region. All gains add up to the fall of the total cost."""
+    return {
+        region: {group: (variant[region][key] or 0.0) - (totals[key] or 0.0) for group, key in GROUPS.items()}
+        for region, totals in base.items()
+    }
+
+
+def gain_rows(by_region: Gains) -> list[list[str]]:
+    """Return a table of texts: the headings, a row for each region, and the sums."""
+    amounts = [(region, [*of_groups.values()]) for region, of_groups in by_region.items()]
+    amounts.append(("all regions", [sum(of_groups[group] for of_groups in by_region.values()) for group in GROUPS]))
+    return [
+        ["region", *(group.replace("_", " ") for group in GROUPS), "together"],
+        *([name, *(f"{gain:+,.0f}" if round(gain) else "0" for gain in (*row, sum(row)))] for name, row in amounts),
+    ]

@@ -1,0 +1,39 @@
+"""Joins intervals into longer steps, so that the charts of a year stay readable and small."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from math import isfinite
+
+import pandas as pd
+
+MOST_STEPS = 400
+_HOURS_OF_STEP = {"hour": 1, "day": 24, "week": 168}
+
+
+class Steps:
+    """The steps of a chart. `name` is `interval`, `hour`, `day` or `week`. They count from the first interval."""
+
+    def __init__(self, interval_starts: pd.Index) -> None:
+        starts = pd.DatetimeIndex(interval_starts)
+        self.name = "interval"
+        self._step_of = starts
+        for name, hours in _HOURS_OF_STEP.items():
+            if self._step_of.nunique() <= MOST_STEPS:
+                break
+            self.name = name
+            self._step_of = starts[0] + (starts - starts[0]).floor(f"{hours}h")
+
+    @property
+    def document(self) -> dict[str, object]:
+        """The data for the time axis of a page."""
+        return {"step": self.name, "intervals": [{"interval": start.isoformat()} for start in self._step_of.unique()]}
+
+    def values(self, of_intervals: pd.Series[float], statistic: str = "mean") -> list[float | None]:
+        """Return the `mean`, `min` or `max` in each step."""
+        return shortened(of_intervals.astype(float).groupby(self._step_of).agg(statistic))
+
+
+def shortened(values: Iterable[float]) -> list[float | None]:
+    """Return numbers for a page's JSON, with None for an unknown one."""
+    return [round(value, 2 if abs(value) >= 100 else 5) if isfinite(value) else None for value in values]

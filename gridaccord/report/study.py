@@ -1,0 +1,130 @@
+"""The report of a study's folder. A study has no ledgers, so its report shows results and verifies nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+from gridaccord.adequacy.folder import read_adequacy
+from gridaccord.report.page import filled
+from gridaccord.report.steps import MOST_STEPS, Steps, shortened
+from gridaccord.study_folder.overview import LEAST_SHADOW_PRICE_PER_MWH, Overview
+from gridaccord_base.errors import GridAccordError
+
+_MOST_DRAWN = 12
+_PRINTED = {
+    "hours": ("length", "h"),
+    "production_cost_eur": ("production cost", "EUR"),
+    "total_cost_eur": ("total cost", "EUR"),
+    "lmp_weighted": ("price", "EUR/MWh"),
+    "shed_mwh": ("shed", "MWh"),
+    "curtailed_mwh": ("curtailed", "MWh"),
+    "co2_t": ("CO2", "t"),
+}
+
+
+def study_summary(study: Overview) -> dict[str, Any]:
+    """Return the results as `report --json` prints them."""
+    warnings = [f"{study.progress}; all figures cover only these"] if study.progress else []
+    try:
+        adequacy = read_adequacy(study.folder.path)
+    except GridAccordError as error:
+        adequacy = None
+        warnings.append(f"adequacy is left out: {error}")
+    warnings += [f"adequacy: {text}" for text in adequacy.warnings] if adequacy else []
+    return {
+        "verified": False,
+        "complete": not study.progress,
+        "parts": len(study.numbers),
+        "totals": study.totals,
+        "regions": study.regions,
+        "seams": [seam._asdict() for seam in study.folder.seams()],
+        "adequacy": adequacy.summary() if adequacy else None,
+        "warnings": [*warnings, *study.folder.warnings()],
+    }
+
+
+def study_lines(summary: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield a label and a text for each line in the terminal."""
+    for key, (label, unit) in _PRINTED.items():
+        total = summary["totals"][key]
+        yield label, "unknown" if total is None else f"{total:z,.2f} {unit}"
+    if adequacy := summary["adequacy"]:
+        yield "LOLE", f"{adequacy['lole_h']:,.2f} ± {adequacy['lole_h_error']:,.2f} h"
+        yield "EENS", f"{adequacy['eens_mwh']:,.2f} ± {adequacy['eens_mwh_error']:,.2f} MWh"
+    yield "not verified", "this is a simulation, and no chain has verified it"
+    if summary["complete"] and summary["parts"] > 1:
+        broken = len({seam["start_s"] for seam in summary["seams"]})
+        yield (
+            "seams",
+            f"{broken} of {summary['parts'] - 1} do not join; the report lists them" if broken else "all join",
+        )
+    for warning in summary["warnings"]:
+        yield "warning", warning
+
+
+def study_page(study: Overview, summary: Mapping[str, Any]) -> str:
+    """Return the HTML of the report. Its size hardly depends on the length of the study."""
+    manifest = study.folder.manifest()
+    starts = study.intervals.index
+    hours = study.intervals["hours"]
+    steps = Steps(starts)
+    end = datetime.fromtimestamp(starts[-1].timestamp() + study.intervals["duration_s"].iloc[-1], UTC)
+    prices = study.by_region("lmp_weighted")
+    mix_mw = study.table("mix")
+    stored_mwh = study.table("stored")
+    document = {
+        **steps.document,
+        "summary": summary,
+        "title": manifest["name"],
+        "period": f"{starts[0]:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M} UTC",
+        "facts": manifest["versions"],
+        "regions": list(prices),
+        "prices": [steps.values(prices[region]) for region in prices],
+        "price_duration": [_duration_curve(prices[region], hours) for region in prices],
+        "mix": {
+            region: {kind: steps.values(power_mw) for kind, power_mw in mix_mw[region].items()}
+            for region in mix_mw.columns.unique("region")
+        },
+        **{name: steps.values(study.by_region(f"{name}_mwh").sum(axis=1) / hours) for name in ("curtailed", "shed")},
+        "stores": [_band(steps, stored_mwh[name]) for name in _largest(stored_mwh.max())],
+        "limits": _limits(study, steps),
+    }
+    return filled("gridaccord.report", "study.html", document)
+
+
+def _largest(sizes: pd.Series[float]) -> list[str]:
+    return list(sizes[sizes > 0].sort_values(ascending=False, kind="stable").index[:_MOST_DRAWN])
+
+
+def _band(steps: Steps, series: pd.Series[float]) -> dict[str, object]:
+    statistics = {"values": "mean", "low": "min", "high": "max"}
+    return {"name": series.name, **{key: steps.values(series, statistic) for key, statistic in statistics.items()}}
+
+
+def _duration_curve(values: pd.Series[float], hours: pd.Series[float]) -> list[float | None]:
+    """Return the values from the highest to the lowest, at equal shares of the time."""
+    ordered = values.sort_values(ascending=False)
+    passed_h = hours.reindex(ordered.index).cumsum().to_numpy()
+    count = min(len(values), MOST_STEPS)
+    return shortened(ordered.to_numpy()[np.searchsorted(passed_h, np.linspace(0, passed_h[-1], count))])
+
+
+def _limits(study: Overview, steps: Steps) -> list[dict[str, object]]:
+    """Return the limits at which one more MW would have saved most."""
+    hours = study.intervals["hours"]
+    binds = study.shadow_prices >= LEAST_SHADOW_PRICE_PER_MWH
+    saving_per_mw = study.shadow_prices.where(binds, 0.0).mul(hours, axis=0).sum()
+    return [
+        {
+            "name": name,
+            "hours": float(hours[binds[name]].sum()),
+            "saving_per_mw": float(saving_per_mw[name]),
+            "binding_share": steps.values(binds[name]),
+        }
+        for name in _largest(saving_per_mw)
+    ]
