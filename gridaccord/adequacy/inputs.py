@@ -55,11 +55,17 @@ class Weather(Strict):
 
 @dataclass(frozen=True)
 class Inputs:
-    """All that the samples depend on. `identity` describes it by settings and by the hashes of files."""
+    """All that the samples depend on. `in_weather` has the scenario with the series of each entry of `Weather`."""
 
     years: tuple[Year, ...]
-    identity: dict[str, JsonValue]
+    scenario: Scenario
+    in_weather: Mapping[str, Scenario]
     warnings: tuple[str, ...]
+
+    def identity(self) -> dict[str, JsonValue]:
+        """Return the settings and the hashes of the files. For a large case in memory, this takes seconds."""
+        weather: JsonValue = {name: varied.identity.get("series") for name, varied in self.in_weather.items()}
+        return self.scenario.identity | {"weather": weather}
 
 
 def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = None) -> Inputs:
@@ -67,7 +73,7 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = No
     scenario, warnings = _with_used_keys(scenario)
     warnings += _checked(case.grid)
     years = []
-    hashes: dict[str, JsonValue] = {}
+    in_weather = {}
     for name, varied, content in [("", scenario, case)] if weather is None else _in_each_weather(scenario, weather):
         market = market_of(varied, content, on_chains=False, with_plans=False)
         periods = _periods(market.intervals)
@@ -76,11 +82,11 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = No
         if left_out := len(market.intervals) - sum(map(len, periods.values())):
             warnings.append(f"{left_out:,} intervals are left out, because they are no part of a whole weather year")
         if weather is not None:
-            hashes[name] = varied.identity.get("series")
+            in_weather[name] = varied
     _check_lengths(years)
     if not years[0].has_outages:
         warnings.append("nothing ever fails, because no unit, line or link has an `outage_rate`")
-    return Inputs(tuple(years), scenario.identity | {"weather": hashes}, tuple(dict.fromkeys(warnings)))
+    return Inputs(tuple(years), scenario, in_weather, tuple(dict.fromkeys(warnings)))
 
 
 def _with_used_keys(scenario: Scenario) -> tuple[Scenario, list[str]]:

@@ -19,8 +19,8 @@ FIGURES = ("lole_h", "eens_mwh", "alone_lole_h", "alone_eens_mwh")
 """The hours with a shortage and the unserved energy: with the lines and links between regions, and without them."""
 Records = NDArray[np.void]
 """A record for each sample. Each of the `FIGURES` has a value for the whole grid, and then one for each region."""
-_FEW_SAMPLES = 30
-"""With fewer samples that have a shortage, the standard error is itself too uncertain."""
+_FEW_SAMPLES = 100
+"""Fewer samples with a shortage often lack the rare, long ones. Both the mean and its error are then too small."""
 _CONFIDENCE = 0.95
 _SAME_LENGTH = 0.01
 
