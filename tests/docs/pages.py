@@ -43,6 +43,7 @@ LONG_WALKS = [
     ["guides/own-grid"],
     ["guides/saved-point"],
     ["guides/zones"],
+    ["guides/adequacy"],
     ["guides/forecasts"],
     ["guides/carriers"],
     ["guides/ac-check"],

@@ -14,6 +14,7 @@ from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.contract_file import ContractFile
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import read_settings
+from gridaccord.adequacy.inputs import Weather
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.invoices.tariffs import TariffFile
@@ -41,6 +42,7 @@ READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (
     (ContractFile, {"contracts": "[]"}),
     (ChangeFile, {}),
     (TariffFile, {}),
+    (Weather, {}),
     (GatewaySettings, {"home": "x", "chain": "x", "devices": "{x: {}}"}),
     (Consortium, {"name": "x", "organizations": "[{name: x, address: 'x:1'}]", "chains": "[{name: x}]"}),
 )
