@@ -1,6 +1,6 @@
 """Compare a study of a year of seasonal stores with PyPSA's optimum over all hours.
 
-    python -m benchmarks.seasonal [--seeds 1 2 3 4 5] [--step 3] [--days 364] [--buses 6] [--scale 1]
+    python -m benchmarks.seasonal [--seeds 1 2 3 4 5] [--step 3] [--days 364] [--buses 6] [--scale 1] [--part-days 7]
     python -m benchmarks.seasonal NETWORK.nc ...
 
 The networks have reservoirs, batteries and hydrogen caverns of a country's size. A network of your own must have no
@@ -121,9 +121,9 @@ def seasonal_network(seed: int, *, days: int = 364, step_h: int = 3, buses: int 
     return network
 
 
-def ours(file: Path) -> Solved:
+def ours(file: Path, part_days: int | None = None) -> Solved:
     started_s = time.process_time()
-    totals = Study(file).simulate().totals
+    totals = Study(file, part_days=part_days).simulate(workers=1 if part_days else None).totals
     return Solved(float(totals["production_cost"]), float(totals["shed_mwh"]), time.process_time() - started_s)
 
 
@@ -139,21 +139,25 @@ def with_pypsa(file: Path) -> Solved:
     return Solved(float(network.objective), 0.0, time.process_time() - started_s)
 
 
-def _compare(file: Path, folder: Path) -> bool:
+def _compare(file: Path, folder: Path, part_days: int | None) -> bool:
     """Print the figures of a network, and return whether they meet all criteria."""
-    study = ours(file)
+    study = ours(file, part_days)
     peer = with_pypsa(file)
     print(f"{file.stem:14}{'cost':>16} {'shed MWh':>9} {'CPU s':>7}")
     for name, solved in (("GridAccord", study), ("PyPSA", peer)):
         print(f"  {name:12}{solved.cost:16,.0f} {solved.shed_mwh:9,.1f} {solved.cpu_s:7.1f}", flush=True)
-    network: Any = pypsa.Network(file)
-    network.set_snapshots(network.snapshots[: max(len(network.snapshots) // 10, 1)])
-    network.export_to_netcdf(folder / "tenth.nc")
-    growth = study.cpu_s / ours(folder / "tenth.nc").cpu_s
     difference = study.cost / peer.cost - 1
     met = [
         is_met(f"the cost differs by {difference:+.2%}", abs(difference) <= MOST_DIFFERENCE),
         is_met("nothing is shed", not study.shed_mwh),
+    ]
+    if part_days:
+        return all(met)
+    network: Any = pypsa.Network(file)
+    network.set_snapshots(network.snapshots[: max(len(network.snapshots) // 10, 1)])
+    network.export_to_netcdf(folder / "tenth.nc")
+    growth = study.cpu_s / ours(folder / "tenth.nc").cpu_s
+    met += [
         is_met(f"{study.cpu_s / peer.cpu_s:.2f} times PyPSA's CPU time", study.cpu_s <= peer.cpu_s),
         is_met(f"ten times the hours take {growth:.1f} times as long", growth <= MOST_GROWTH),
     ]
@@ -168,6 +172,7 @@ def main() -> None:
     parser.add_argument("--days", type=int, default=364)
     parser.add_argument("--buses", type=int, default=6)
     parser.add_argument("--scale", type=float, default=1.0, help="factor on all powers and energies")
+    parser.add_argument("--part-days", type=int, help="divide the study, and judge only its results")
     arguments = parser.parse_args()
     warnings.simplefilter("ignore")
     logging.disable(logging.WARNING)
@@ -182,7 +187,7 @@ def main() -> None:
             files.append(folder / f"seed-{seed}.nc")
             shape = {"days": arguments.days, "step_h": arguments.step, "buses": arguments.buses}
             seasonal_network(seed, scale=arguments.scale, **shape).export_to_netcdf(files[-1])
-        met = [_compare(file, folder) for file in files]
+        met = [_compare(file, folder, arguments.part_days) for file in files]
     sys.exit(not all(met))
 
 

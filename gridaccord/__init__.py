@@ -14,6 +14,7 @@ adequacy/  how often demand goes unserved, from samples of outages and weather
 results/   tables and checks from the ledgers of a run
 report/    the report of a run, as a web page
 compare/   the results of several runs, side by side
+parts/     runs a study in parts of some days, side by side
 sweep/     runs a scenario with many combinations of parameters
 planning/  plans a day in a consortium
 gateway/   connects meters and devices to a node

@@ -38,19 +38,22 @@ class CoarsePlan:
         sites: Sequence[StoreSite],
         terminal: Sequence[Worth],
         rules: MarketRules,
+        seams: Sequence[int] = (),
     ) -> None:
-        """Raises SolverError."""
+        """Blocks end before the intervals `seams`, unless there are too many of them. Raises SolverError."""
         stores = [site.store for site in sites]
         first = period_of(numbers.start)
         per_day = max(round(_HOURS_PER_DAY / first.hours), 1)
         affordable = _MOST_COLUMNS // (len(_QUANTILES) * columns_of(first, sites))
-        blocks = min(max(affordable, _LEAST_BLOCKS), _MOST_BLOCKS)
+        # Levels at seams bind, whereas the others only steer. So they are worth more blocks.
+        blocks = min(max(affordable, _LEAST_BLOCKS), len(numbers) if seams else _MOST_BLOCKS)
         length = -(-max(len(numbers) // blocks, _LEAST_INTERVALS) // per_day) * per_day
-        is_sampled = len(numbers) * first.steps.count > _MOST_STEPS_READ and not any(map(_lasts_a_day, sites))
+        is_sampled = len(numbers) * first.steps.count > _MOST_STEPS_READ and not any(map(lasts_a_day, sites))
         periods: list[Period] = []
         limits = []
         lasts = []
-        self._ends = [*numbers[::length], numbers.stop]
+        cuts = [numbers.start, *(seams if len(seams) <= max(blocks, _MOST_BLOCKS) else ()), numbers.stop]
+        self._ends = [*(end for start, stop in pairwise(cuts) for end in range(start, stop, length)), numbers.stop]
         for start, stop in pairwise(self._ends):
             stride = _STRIDE if is_sampled else 1
             read = [period_of(number) for number in range(start, stop, stride)]
@@ -79,7 +82,7 @@ def columns_of(period: Period, sites: Sequence[StoreSite]) -> int:
     return period.steps.count + 6 * len(sites)
 
 
-def _lasts_a_day(site: StoreSite) -> bool:
+def lasts_a_day(site: StoreSite) -> bool:
     power_w = max(min(limits.charge_w, limits.discharge_w or limits.charge_w) for limits in site.store.limits)
     return site.store.capacity_wh > _HOURS_PER_DAY * power_w
 

@@ -5,9 +5,10 @@ Each window ends with the water values of the coarse pass, so the work grows onl
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from math import ceil
+from types import MappingProxyType
 from typing import NamedTuple
 
 import numpy as np
@@ -15,13 +16,14 @@ import numpy as np
 from actors.fleet.plan import Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels, stored_after
 from actors.fleet.store_offers import daily_energy
-from actors.look_ahead.coarse import CoarsePlan, columns_of
+from actors.look_ahead.coarse import CoarsePlan, columns_of, lasts_a_day
 from actors.look_ahead.periods import Period, StoreLimits, StoreSite
 from actors.look_ahead.program import LookAhead
 from actors.look_ahead.targets import Trajectory, targets_of
 from actors.look_ahead.terminal import probed_values, steering_value
 from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
 from coordinator.market.offers import MICRO, MarketRules
+from topology.arrays import FloatArray
 
 _COLUMNS = 16_000
 """A window has about this many columns, but covers two days at least."""
@@ -41,7 +43,7 @@ class Guide(NamedTuple):
 class Outlook:
     """The plan of some stores for the intervals with these `numbers`, which have no gap.
 
-    What is left at the end is worth nothing. The stores named in `refilled` are to end with their first energy instead.
+    What is left at the end is worth nothing. The stores named in `final_wh` are to end with that energy instead.
     If `guide_from` returns the day that begins with an interval, each window is such a day, and ends at its levels.
     """
 
@@ -54,7 +56,7 @@ class Outlook:
         rules: MarketRules,
         guide_from: Callable[[int], Guide] | None = None,
         *,
-        refilled: Container[str] = (),
+        final_wh: Mapping[str, int] = MappingProxyType({}),
     ) -> None:
         self.numbers = numbers
         self._duration_s = duration_s
@@ -64,8 +66,7 @@ class Outlook:
         self._rules = rules
         self._guide_from = guide_from
         self._final = [
-            Worth(max(store.limits_in(numbers[-1]).least_wh, store.stored_wh * (store.name in refilled)))
-            for store in self._stores
+            Worth(max(store.limits_in(numbers[-1]).least_wh, final_wh.get(store.name, 0))) for store in self._stores
         ]
         self._targets: list[list[Target]] = [[] for _ in sites]
         self._probed: dict[int, list[Worth]] = {}
@@ -83,6 +84,47 @@ class Outlook:
         if stop not in self._probed:
             self._probed[stop] = self._probe(stop)
         return self._probed[stop]
+
+    def levels_around(self, seams: Sequence[tuple[range, range]]) -> dict[int, list[int]]:
+        """Return the levels in Wh before, between and after each pair of days, by the number of the next interval.
+
+        Large stores have their coarse level between the days. The coarse pass knows no time of day, so each pair is
+        planned in full for the others. Raises SolverError.
+        """
+        is_large = np.array([*map(lasts_a_day, self._sites)])
+        cuts = [after.start for _, after in seams] if is_large.any() else []
+        coarse = CoarsePlan(self.numbers, self._period_of, self._sites, self._final, self._rules, cuts)
+
+        def coarse_wh(stop: int) -> FloatArray:
+            return np.array([coarse.before(stop, column)[0] for column in range(len(self._stores))])
+
+        levels_wh = {self.numbers.start: [store.stored_wh for store in self._stores]}
+        for before, after in seams:
+            window = range(before.start, after.stop)
+            first_wh = levels_wh.get(window.start) or self._allowed_wh(window.start, coarse_wh(window.start))
+            initial_wh = np.array(first_wh, dtype=np.float64)
+            limits = StoreLimits.of(self._stores, window)
+            terminal = self._towards_coarse(coarse, window.stop)
+            program = LookAhead([*map(self._period_of, window)], self._sites, limits, initial_wh, terminal, self._rules)
+            between_wh, last_wh = program.plan().level_wh[[len(before) - 1, -1]]
+            shift_wh = (coarse_wh(after.start) - between_wh) * is_large
+            if window.start not in levels_wh:
+                levels_wh[window.start] = self._allowed_wh(window.start, initial_wh + shift_wh)
+            levels_wh[after.start] = self._allowed_wh(after.start, between_wh + shift_wh)
+            levels_wh[after.stop] = self._allowed_wh(after.stop, last_wh + shift_wh)
+        return levels_wh
+
+    def _allowed_wh(self, stop: int, levels_wh: FloatArray) -> list[int]:
+        least_wh = (ceil(lowest[stop - 1 - self.numbers.start] / UNITS_PER_WH) for lowest in self._lowest)
+        most_wh = (store.physics_in(stop - 1).capacity_wh for store in self._stores)
+        return [
+            min(max(round(level), least), most) for level, least, most in zip(levels_wh, least_wh, most_wh, strict=True)
+        ]
+
+    def _towards_coarse(self, coarse: CoarsePlan, stop: int) -> list[Worth]:
+        if stop == self.numbers.stop:
+            return self._final
+        return [self._steering(at, stop, *coarse.before(stop, at)) for at in range(len(self._stores))]
 
     def _probe(self, first: int) -> list[Worth]:
         later = range(first, self.numbers.stop)[: ceil(_PROBED_DAYS * _SECONDS_PER_DAY / self._duration_s)]
@@ -152,9 +194,7 @@ class Outlook:
         overlap = max(length // 4, per_day)
         if len(rest) <= length + overlap:
             return rest, len(rest), self._final
-        stop = rest[length]
-        terminal = [self._steering(at, stop, *self._coarse.before(stop, at)) for at in range(len(self._stores))]
-        return rest[:length], length - overlap, terminal
+        return rest[:length], length - overlap, self._towards_coarse(self._coarse, rest[length])
 
     def _guided_window(self, rest: range, levels: Sequence[int], guide: Guide) -> tuple[range, int, list[Worth]]:
         window = rest[: len(guide.powers_w[0])]

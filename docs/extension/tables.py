@@ -9,7 +9,7 @@ import pyarrow as pa
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.extension.text import inline, sentence, table
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES, Column, Table
-from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, LMP_MEAN, PROFIT, SEED
+from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, FOLDER, LMP, LMP_MEAN, PROFIT, SEED
 
 
 def run_tables() -> str:
@@ -34,7 +34,7 @@ def day_ahead_tables() -> str:
 
 def sweep_columns() -> str:
     """Return the columns of the table of a sweep."""
-    return _columns((COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, ERROR))
+    return _columns((COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, FOLDER, ERROR))
 
 
 def metrics() -> str:

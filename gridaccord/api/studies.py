@@ -13,6 +13,7 @@ from functools import partial
 from math import gcd, isclose
 from os import PathLike
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from pydantic import ValidationError
@@ -27,6 +28,7 @@ from gridaccord.api.examples import EXAMPLES, example_folder
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
 from gridaccord.api.running import RunListener, RunResult, run
 from gridaccord.api.sources import case_of
+from gridaccord.parts.inputs import Inputs, SentScenario, sent_case
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.market import MOST_UNDATED_HOURS
 from gridaccord.scenario.packing import plain
@@ -36,6 +38,7 @@ from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule
 from gridaccord.simulation.result import StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation, named_strategies
+from gridaccord.study_folder.folder import StudyFolder
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import GridAccordError
 from topology.csv_folder import write_csv_folder
@@ -91,6 +94,9 @@ class Study:
         scenario = resolved_paths(_validated(document), Path(), keys).holding(held)
         self.case = scenario.completed(case)
         self.scenario = _for_hours(scenario, self.case, hours)
+        # A file may change before a simulation, which still uses the case as it was read.
+        identity = {} if held and not scenario.series else scenario.identity
+        self._hashes_as_read = {key: identity[key] for key in ("case", "series") if key in identity}
         self._latest: Mapping[str, object] = {}
 
     def __repr__(self) -> str:
@@ -105,8 +111,12 @@ class Study:
         coupled: bool = False,
         groups: int | Tree | None = None,
         ac: bool = False,
+        output: AnyPath | None = None,
+        resume: bool = False,
+        address: str | None = None,
+        workers: int | None = None,
     ) -> StudyResult:
-        """Simulate the market in this process, and return data frames. Raises GridAccordError.
+        """Simulate the market without chains, and return data frames. Raises GridAccordError.
 
         `strategies` maps the ids of units and the names of stores to objects or classes. Each one gets its own copy.
         `pricing` is `nodal`, `zonal`, `flow-based`, `pay-as-bid`, or a function from an `Auction` to a `Settlement`.
@@ -114,8 +124,22 @@ class Study:
         With `coupled`, the regions clear each interval as in a run. This is slower, and decides ties as a run does.
         With `groups`, they couple in a tree. Give the most members of a group, or nested lists of the regions' names.
         With `ac`, an AC power flow checks each dispatch. If an interval fails, the error has the `result` so far.
+
+        With the key `part_days`, parts run side by side: on this machine, or on the Ray cluster at `address`, and at
+        most `workers` at a time. The folder `output` keeps each finished part, and `resume` continues there.
+        With any of these, the result has no `strategies`, and an error has no `result`.
         """
         given = named_strategies(strategies or {})
+        if resume and output is None:
+            raise ConfigurationError("resume needs `output`, the folder of the study to continue")
+        if self.scenario.part_days or (output, address, workers) != (None, None, None):
+            scenario = _validated(self._document_with(given)).holding(self.scenario)
+            rule = None if pricing is None else self._rule(pricing)
+            inputs = Inputs(SentScenario(scenario), rule, groups, coupled=coupled, ac=ac)
+            result, texts = self._as_tasks(scenario, inputs, output, address, workers, resume=resume)
+            self._warn(texts)
+            self._latest = given
+            return result
         setting = Setting(self.scenario, self.case, given, groups, rule=self._rule(pricing), say=_say_in_terminal)
         simulation = Simulation(setting, given, coupled=coupled, say=setting.say)
         try:
@@ -173,6 +197,8 @@ class Study:
 
         By default, each unit and store is an agent. An action is a mark-up per MWh, up to `max_mark_up` either way.
         """
+        if self.scenario.part_days:
+            raise ConfigurationError("`part_days` does not work with an environment, whose agents learn; leave it out")
         try:
             from gridaccord.simulation.environment import MarketEnv
         except ModuleNotFoundError as error:
@@ -202,10 +228,7 @@ class Study:
         used = {Option.CHAINS: True, Option.OTHER_PRICING: rule is not nodal}
         check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(rule)}`"})
         given = self._latest if strategies is None else named_strategies(strategies)
-        document = self.scenario.model_dump(mode="json") | {"pricing": "nodal"}
-        kept = [one | {"units": [unit for unit in one["units"] if unit not in given]} for one in document["strategies"]]
-        added = [{"units": [unit], "class": made} for unit, made in given.items()]
-        document["strategies"] = [*(one for one in kept if one["units"]), *added]
+        document = self._document_with(given) | {"pricing": "nodal"}
         if address is not None and not in_process:
             document["cluster"]["address"] = _reachable(address)
         scenario = _validated(document)
@@ -214,6 +237,34 @@ class Study:
         held = _with_actual_file(held) if scenario.day_ahead else held
         with _stored_beside(held, folder) if self.scenario.held_case else nullcontext(scenario.case) as case:
             return run(scenario.model_copy(update={"case": case}), folder, in_process=in_process, listener=listener)
+
+    def _document_with(self, strategies: Mapping[str, object]) -> dict[str, Any]:
+        """Return the keys of the scenario, in which these strategies replace those of the same units."""
+        document = self.scenario.model_dump(mode="json")
+        for entry in document["strategies"]:
+            entry["units"] = [unit for unit in entry["units"] if unit not in strategies]
+        added = [{"units": [unit], "class": made} for unit, made in strategies.items()]
+        return document | {"strategies": [*(entry for entry in document["strategies"] if entry["units"]), *added]}
+
+    def _as_tasks(
+        self,
+        scenario: Scenario,
+        inputs: Inputs,
+        output: AnyPath | None,
+        address: str | None,
+        workers: int | None,
+        *,
+        resume: bool,
+    ) -> tuple[StudyResult, list[str]]:
+        """Return the result and its warnings."""
+        from gridaccord.parts.jobs import Job, run_job  # Ray takes a second to import.
+
+        made_from = {} if output is None else inputs.identity(scenario) | self._hashes_as_read
+        with TemporaryDirectory() if output is None else nullcontext(output) as path:
+            folder = StudyFolder(Path(path))
+            job = Job(scenario.name, inputs, sent_case(scenario, self.case), folder, made_from, resume)
+            run_job(job, address, workers if scenario.part_days else 1, _say_in_terminal)
+            return folder.result(), folder.warnings()
 
     def _rule(self, pricing: str | PricingRule | None) -> PricingRule:
         return pricing_rule(self.scenario.pricing if pricing is None else pricing, self.scenario.min_margin)

@@ -12,6 +12,7 @@ consent      `gridaccord consent`
 example      `gridaccord example`
 simulate     `gridaccord simulate-faults`
 plan         `gridaccord plan`
+study        `gridaccord study`
 run          `gridaccord run`
 __main__     `python -m gridaccord.cli`
 """
@@ -49,6 +50,7 @@ COMMANDS = {
     "adequacy": (PLAN, "gridaccord.cli.adequacy"),
     "run": (PLAN, "gridaccord.cli.run"),
     "report": (PLAN, "gridaccord.report.command"),
+    "study": (RESEARCH, "gridaccord.cli.study"),
     "sweep": (RESEARCH, "gridaccord.sweep.command"),
     "compare": (RESEARCH, "gridaccord.compare.command"),
     "simulate-faults": (RESEARCH, "gridaccord.cli.simulate"),

@@ -51,7 +51,7 @@ from gridaccord.scenario.day_ahead.look_ahead import hours_after, look_ahead_hou
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_day, planned_days
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
-from gridaccord.scenario.day_ahead.store_outlook import Powers, StoreOutlook
+from gridaccord.scenario.day_ahead.store_outlook import Levels, Powers, StoreOutlook
 from gridaccord.scenario.day_ahead.stores import in_periods
 from gridaccord.scenario.forecast import Forecast
 from gridaccord.scenario.horizon import (
@@ -147,6 +147,8 @@ class ScenarioMarket:
     refilled: frozenset[str] = frozenset()
     """The stores that are to end the last interval with their first energy."""
     effort: Effort = USUAL_EFFORT
+    levels_wh: Levels = field(default_factory=dict)
+    """In a part of a study: the levels of all stores at its seams."""
     _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -242,7 +244,9 @@ class ScenarioMarket:
             parameters = self.parameters
             plans = parameters.planned if isinstance(parameters.planned, DayPlans) else None
             inputs = self.case.grid, self.intervals, parameters.stores, book_of or self.book, self.network_of
-            self._outlook.append(StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned))
+            self._outlook.append(
+                StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned, self.levels_wh)
+            )
         return self._outlook[0]
 
     def region_days(self, first: int, count: int, known: ScenarioMarket | None = None) -> dict[str, RegionDay]:
@@ -267,7 +271,9 @@ class ScenarioMarket:
 
     def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
         """Plan each day from the true costs. Raises the errors of `planning.planned_days`."""
-        return planned_days(self.intervals, self._looking_ahead, self._cut_with, self.parameters.rules, say)
+        return planned_days(
+            self.intervals, self._looking_ahead, self._cut_with, self.parameters.rules, say, self.levels_wh
+        )
 
     def planned_day(
         self,
@@ -550,6 +556,7 @@ def _check_keys(scenario: Scenario, on_chains: bool) -> None:
         Option.OTHER_PRICING: on_chains and scenario.pricing != "nodal",
         Option.MIN_MARGIN: scenario.min_margin != DEFAULT_MIN_MARGIN,
         Option.PLAN: scenario.plan,
+        Option.PART_DAYS: scenario.part_days,
         Option.WINDOW: scenario.market.window_per_mwh != DEFAULT_WINDOW_PER_MWH,
     }
     check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {scenario.pricing}`"})

@@ -282,6 +282,7 @@ MARKET_KEYS = (
     "convention",
     "saved",
     "connection_limits",
+    "part_days",
     *("look_ahead_h", "plan_gap", "plan_nodes", "day_ahead", "forecast_errors", "real_time_minutes"),
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
     *("min_margin", "co2_price", "voltage"),
@@ -421,6 +422,8 @@ class Scenario(Strict):
     """What units pay for each tonne of CO2 that they emit. It is a part of their costs and offers."""
     connection_limits: OptionalLimits = None
     """Gives each connection in a feeder an export and an import limit with its schedule. It needs `voltage`."""
+    part_days: Annotated[int, Field(ge=1)] | None = None
+    """Divides a study, or each combination of a sweep, into parts of this many days, which run side by side."""
     _held: _HeldCase | None = PrivateAttr(None)
 
     @model_validator(mode="after")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -62,16 +62,19 @@ class Setting:
         intervals: Sequence[MarketInterval] = (),
         reshapes: Iterable[Reshape] = (),
         say: Say = quiet,
+        cut: Callable[[ScenarioMarket], ScenarioMarket] | None = None,
     ) -> None:
         """`strategic` names the units and stores that get a strategy besides those of the scenario.
 
         `groups`, `rule` and `intervals` replace those of the scenario. `reshapes` change its grid. The market
         `is_steered` if agents repeat it with mark-ups. `say` gets the progress of plans that may take long.
+        `cut` returns the part of the market to simulate.
         Raises ConfigurationError, GridError, OfferError, FleetError.
         """
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
+        market = cut(market) if cut else market
         self.say = say if market.has_long_plans else quiet
         by_id = stores_known_by_id(market.case)
         market = market.reshaped(tuple(reshapes)).with_price_takers([by_id.get(name, name) for name in strategic])

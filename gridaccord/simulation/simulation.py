@@ -14,6 +14,7 @@ import numpy as np
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import CONVERTER, PlannedStrategy
+from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.strategies import LiveStrategy
 from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
@@ -38,6 +39,7 @@ from gridaccord.simulation.connections import Connections
 from gridaccord.simulation.day.market_days import MarketDays
 from gridaccord.simulation.day.switching import Trial
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
+from gridaccord.simulation.incidents.log import IncidentLog
 from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
@@ -243,6 +245,21 @@ class Simulation:
             self.number = number
             for store in self._bidders.stores.values():
                 store.go_to(number)
+
+    def warm_up(self, until_s: int) -> None:
+        """Run the intervals before a part of a study, and forget their warnings. Raises the errors of `step`."""
+        self._take_fixed_levels()
+        while self.setting.market.intervals[self.number].start_s < until_s:
+            self.step()
+        self._take_fixed_levels()
+        self.monitor.log = IncidentLog()
+        if self.days:
+            self.days.forget_warnings()
+
+    def _take_fixed_levels(self) -> None:
+        market = self.setting.market
+        for name, level_wh in market.levels_wh.get(market.intervals[self.number].start_s, {}).items():
+            self._bidders.stores[name].level = level_wh * UNITS_PER_WH
 
     def honest_offers(self) -> Book:
         """Return the offers for the next interval that the resources would make without strategies."""

@@ -9,6 +9,7 @@ foresight     the lowest possible cost, if all intervals were known in advance
 market_day    runs one combination as a simulation, and collects its figures
 sweep_folder  the folder of a sweep
 columns       the columns of a sweep's table
+hourly        runs a combination as a study, with the results of every interval
 sweeping      runs the combinations as Ray tasks
 command       the command `gridaccord sweep`
 """

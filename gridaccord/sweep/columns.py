@@ -92,6 +92,7 @@ FIGURES = (
     Column("spilled_mwh", _REAL, _ENERGY, "energy that did not fit into stores"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
+FOLDER = Column("folder", _TEXT, "", "with `hourly` or `part_days`: the folder of its study, within that of the sweep")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
 LMP_MEAN = Column(f"{_MEAN_PREFIX}<region>", _REAL, _PRICE, "plain mean LMP over the region's buses and all intervals")
 PROFIT = Column(f"{PROFIT_PREFIX}<resource>", _REAL, _MONEY, "profit of one unit, such as `profit_unit-steam`")
@@ -144,7 +145,7 @@ def table_of(name: str, keys: Sequence[str], rows: Sequence[Row]) -> pa.Table:
     named = [
         Column(key, one.type, one.unit, one.meaning) for start, one in kinds for key in names if key.startswith(start)
     ]
-    columns = (COMBINATION, *parameters, SEED, *FIGURES, *named, ERROR)
+    columns = (COMBINATION, *parameters, SEED, *FIGURES, *named, *([FOLDER] if FOLDER.name in names else []), ERROR)
     fields = [pa.field(one.name, one.type, metadata={"unit": one.unit, "description": one.meaning}) for one in columns]
     schema = pa.schema(fields, metadata={"sweep": name, **code_versions()})
     found = {one.name: [_cell(one, row.get(one.name)) for row in rows] for one in columns}

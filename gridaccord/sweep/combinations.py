@@ -13,7 +13,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import product
 from math import prod
 from pathlib import Path
@@ -24,7 +24,8 @@ from pydantic import Field, JsonValue, ValidationError
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Strict, read_settings
 from coordinator.node.setup.setting_errors import explain
-from gridaccord.scenario.packing import class_path, packed, plain
+from gridaccord.parts.inputs import market_identity, rule_identity
+from gridaccord.scenario.packing import class_path, plain
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, MARKET_KEYS, Scenario, read_scenario, resolved_paths
 from gridaccord.simulation.pricing import PricingRule, pricing_rule, rule_name
 from gridaccord.sweep.exchange import ExchangeKind
@@ -33,8 +34,6 @@ from gridaccord_base.identities import counted_settings
 COMBINATIONS_MAX = 100_000
 _STUDY, _CLASS, _PRICING = "study", ".class", "pricing"
 _MARKET = tuple(key for key in MARKET_KEYS if key != "seed")
-_ELSEWHERE = ("name", "cluster")
-"""These keys of a scenario cannot affect the results, so `Combination.identity` leaves them out."""
 Values = Annotated[tuple[JsonValue, ...], Field(min_length=1)]
 
 
@@ -50,7 +49,7 @@ class Study(Strict):
     foresight: bool = True
     """Also compute `foresight_cost`, the lowest possible cost if all intervals were known in advance.
 
-    This needs a lot of memory if stores hold their energy for several weeks.
+    This needs a lot of memory if stores hold their energy for several weeks. A study in several parts has none.
     """
 
 
@@ -64,6 +63,8 @@ class SweepFile(Strict):
     """A list of values for each key, such as `devices.flexible_share`. Every combination of the values is run."""
     seeds: Annotated[tuple[Annotated[int, Field(ge=0)], ...], Field(min_length=1)] | None = None
     """Each combination is run with each of these seeds. Without this key, the scenario's seed is used."""
+    hourly: bool = False
+    """Also keep the results of every interval, in a study's folder for each combination. `part_days` implies this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,15 +80,15 @@ class Combination:
     @property
     def identity(self) -> dict[str, JsonValue]:
         """All settings that determine the results. A saved result is reused only if they and the code are unchanged."""
-        scenario = self.scenario.identity
-        for key in _ELSEWHERE:
-            del scenario[key]
-        return scenario | {_STUDY: counted_settings(self.study)} | self.rule_identity
+        return market_identity(self.scenario) | {_STUDY: counted_settings(self.study)} | self.rule_identity
+
+    @property
+    def label(self) -> str:
+        return _shown(self.parameters)
 
     @property
     def rule_identity(self) -> dict[str, JsonValue]:
-        code = self.rule and packed({"class": self.rule})["code"]
-        return {_PRICING: hashlib.sha256(code.encode()).hexdigest()} if code else {}
+        return rule_identity(self.rule)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +98,12 @@ class Sweep:
     name: str
     keys: tuple[str, ...]
     combinations: tuple[Combination, ...]
+    hourly: bool = False
+
+    @property
+    def has_studies(self) -> bool:
+        """Whether each combination gets the folder of a study."""
+        return self.hourly or any(combination.scenario.part_days for combination in self.combinations)
 
     @property
     def config_hash(self) -> str:
@@ -109,7 +116,8 @@ def read_sweep(path: Path) -> Sweep:
     """Read the file of a sweep. Raises ConfigurationError, which names the wrong key."""
     given = read_settings(path, SweepFile)
     scenario = read_scenario(path.parent / given.scenario)
-    return make_sweep(given.name, scenario, given.parameters, given.seeds, base=path.parent)
+    plan = make_sweep(given.name, scenario, given.parameters, given.seeds, base=path.parent)
+    return replace(plan, hourly=given.hourly)
 
 
 class _HasScenario(Protocol):

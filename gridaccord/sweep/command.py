@@ -6,19 +6,20 @@ import json
 import time
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from gridaccord.tasks.options import INTERRUPTED, Address, Workers
 from gridaccord.terminal import echo
 
 if TYPE_CHECKING:
     from gridaccord.sweep.combinations import Sweep
     from gridaccord.sweep.sweeping import Finished
 
-_INTERRUPTED = 130
 _SHOWN_MOST = 20
 GAP_MOST = 1e-6
 """The objective of a coupled interval may differ from the central optimum by at most this fraction."""
@@ -31,15 +32,11 @@ def sweep(
         typer.Option("-o", "--output", metavar="DIR", help="A new folder. Default: one in results/."),
     ] = None,
     resume: Annotated[bool, typer.Option("--resume", help="Continue the sweep in --output.")] = False,
-    address: Annotated[
-        str | None,
-        typer.Option(
-            help="Address of a Ray cluster. 'local' starts one on this machine, and 'auto' finds a running one."
-            " Default: the environment variable RAY_ADDRESS, or 'local' if it is not set."
-        ),
-    ] = None,
+    address: Address = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    hourly: Annotated[bool, typer.Option("--hourly", help="Also keep the results of every interval.")] = False,
+    workers: Workers = None,
 ) -> None:
     """Run the market of a scenario for every combination of parameters and seeds, and write one table of results."""
     if resume and output is None:
@@ -49,6 +46,7 @@ def sweep(
     from gridaccord.sweep.combinations import read_sweep
 
     plan = read_sweep(file)
+    plan = replace(plan, hourly=plan.hourly or hourly)
     folder = output or Path("results") / f"{file.stem}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
     progress = _Progress(plan, quiet)
     started = time.monotonic()
@@ -56,11 +54,19 @@ def sweep(
         # The command reports failed combinations itself.
         with warnings.catch_warnings(action="ignore", category=sweeping.SweepWarning):
             table = sweeping.sweep(
-                plan, folder, address=address, resume=resume, listener=progress.finished, notice=progress.say
+                plan,
+                folder,
+                address=address,
+                resume=resume,
+                listener=progress.finished,
+                notice=progress.say,
+                workers=workers,
             )
     except KeyboardInterrupt:
-        echo(f"interrupted; continue with: gridaccord sweep {file} --resume -o {folder}", err=True)
-        raise typer.Exit(_INTERRUPTED) from None
+        echo(
+            f"interrupted; continue with: gridaccord sweep {file}{' --hourly' * hourly} --resume -o {folder}", err=True
+        )
+        raise typer.Exit(INTERRUPTED) from None
     summary = {
         "sweep": plan.name,
         "combinations": len(plan.combinations),
@@ -138,6 +144,5 @@ class _Progress:
         gap = one.row.get("worst_gap")
         if isinstance(gap, float) and combination.study.exchange is ExchangeKind.COUPLED:
             self.worst_gap = max(self.worst_gap, gap)
-        point = ", ".join(f"{key}={value}" for key, value in combination.parameters.items())
         text = one.error or ("kept" if one.kept else f"{one.row['seconds']:.1f} s, net cost {one.row['net_cost']:,.2f}")
-        self.say(f"{one.number:>6}  {point}: {text}")
+        self.say(f"{one.number:>6}  {combination.label}: {text}")

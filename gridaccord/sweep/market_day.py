@@ -28,10 +28,11 @@ from coordinator.market.sites import electric_shares, values_at_sites
 from gridaccord.scenario.cases import Row
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.scenario.grid_changes import networks_of
+from gridaccord.scenario.market import Reshape
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.simulation import ClearedOutcome, Simulation
 from gridaccord.sweep.combinations import Study
 from gridaccord.sweep.exchange import ExchangeKind, scaled_ties, without_ties
 from gridaccord.sweep.foresight import Foresight, foresight
@@ -101,45 +102,83 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
 
     Raises ConfigurationError, GridError, OfferError, FleetError, SolverError, CertificateError, RoundLimitError.
     """
-    started, is_alone = time.perf_counter(), study.exchange is ExchangeKind.NONE
-    if study.window_per_mwh != Study().window_per_mwh:
-        rules = scenario.market.model_copy(update={"window_per_mwh": study.window_per_mwh})
-        scenario = scenario.model_copy(update={"market": rules})
-    scaled = partial(scaled_ties, scale=study.tie_line_scale)
-    setting = Setting(scenario, case, rule=rule, reshapes=[without_ties if is_alone else scaled])
-    simulation, market, tables = Simulation(setting, coupled=True), setting.market, setting.tables
-    # The central optimum and the foresight always let the regions trade.
-    networks = [*networks_of(market.case.grid, market.intervals, replace(market, reshapes=(scaled,)).network_of)]
-    units = {name: place for place, name in enumerate(compress(tables.names, setting.is_unit))}
-    intervals, best = tuple(_next_interval(simulation, one, units, is_alone) for one in networks), None
-    if study.foresight:
-        cuts = {key: market.cut_of(one) for key, one in {id(one): one for one in networks}.items()}
+    started_s = time.perf_counter()
+    setting = Setting(with_window(scenario, study), case, rule=rule, reshapes=[reshape_of(study)])
+    simulation = Simulation(setting, coupled=True)
+    figures = DayFigures(study, simulation)
+    while not simulation.is_over:
+        figures.add(simulation.step())
+    return replace(figures.day(simulation.totals), seconds=time.perf_counter() - started_s)
+
+
+def with_window(scenario: Scenario, study: Study) -> Scenario:
+    if study.window_per_mwh == Study().window_per_mwh:
+        return scenario
+    rules = scenario.market.model_copy(update={"window_per_mwh": study.window_per_mwh})
+    return scenario.model_copy(update={"market": rules})
+
+
+def reshape_of(study: Study) -> Reshape:
+    return without_ties if study.exchange is ExchangeKind.NONE else partial(scaled_ties, scale=study.tie_line_scale)
+
+
+class DayFigures:
+    """Collects the figures of a simulation from its next interval on."""
+
+    def __init__(self, study: Study, simulation: Simulation) -> None:
+        setting = simulation.setting
+        self._study = study
+        self._simulation = simulation
+        self._started_s = time.perf_counter()
+        self._earlier_accounts = len(simulation.settled)
+        # The central optimum and the foresight always let the regions trade.
+        trading = replace(setting.market, reshapes=(partial(scaled_ties, scale=study.tie_line_scale),))
+        self._networks = [*networks_of(trading.case.grid, trading.intervals, trading.network_of)]
+        self._units = {name: place for place, name in enumerate(compress(setting.tables.names, setting.is_unit))}
+        self._intervals: list[IntervalFigures] = []
+
+    def add(self, outcome: ClearedOutcome) -> None:
+        network = self._networks[self._simulation.number - 1]
+        is_alone = self._study.exchange is ExchangeKind.NONE
+        self._intervals.append(_figures_of(self._simulation, outcome, network, self._units, is_alone))
+
+    def day(self, totals: Mapping[str, float]) -> MarketDay:
+        """Return the results of the added intervals. There is a foresight only if these are all intervals."""
+        simulation = self._simulation
+        stored = zip(simulation.setting.market.parameters.stores, simulation.stored_mwh.tolist(), strict=True)
+        return MarketDay(
+            tuple(self._intervals),
+            sum(held_mwh for site, held_mwh in stored if site.store.name.startswith(BATTERY)),
+            totals["stored_value"],
+            self._foresight() if self._study.foresight and len(self._intervals) == len(self._networks) else None,
+            time.perf_counter() - self._started_s,
+            tuple(simulation.settled[self._earlier_accounts :]),
+            totals,
+            simulation.warnings,
+        )
+
+    def _foresight(self) -> Foresight:
+        simulation = self._simulation
+        market = simulation.setting.market
+        tables = simulation.setting.tables
+        distinct = {id(network): network for network in self._networks}
+        cuts = {key: market.cut_of(network) for key, network in distinct.items()}
         resources = {name: Resource(site, "") for name, site in zip(tables.names, tables.sites, strict=True)}
-        in_order = [cuts[id(one)] for one in networks]
+        in_order = [cuts[id(network)] for network in self._networks]
         market = market.with_offers(simulation.stages.offers()) if simulation.stages else market
         best = foresight(market, in_order, market.parameters.rules, resources, tables.expected_prices)
         # The optimum, too, has to pay for the first energy of the stores that follow the look-ahead.
         values = simulation.stored_values
-        best = replace(best, cost=best.cost - sum(values[site.store.name] for site in market.outlook().followers))
-    stored = zip(market.parameters.stores, simulation.stored_mwh.tolist(), strict=True)
-    return MarketDay(
-        intervals,
-        sum(held_mwh for site, held_mwh in stored if site.store.name.startswith(BATTERY)),
-        simulation.totals["stored_value"],
-        best,
-        time.perf_counter() - started,
-        tuple(simulation.settled),
-        simulation.totals,
-        simulation.warnings,
-    )
+        return replace(best, cost=best.cost - sum(values[site.store.name] for site in market.outlook().followers))
 
 
-def _next_interval(
-    simulation: Simulation, network: DcNetwork, units: Mapping[str, int], is_alone: bool
+def _figures_of(
+    simulation: Simulation, outcome: ClearedOutcome, network: DcNetwork, units: Mapping[str, int], is_alone: bool
 ) -> IntervalFigures:
-    """Run an interval, and return its figures. `network` is that of the central optimum."""
+    """Return the figures of the interval that has just run. `network` is that of the central optimum."""
     setting, tables, market = simulation.setting, simulation.setting.tables, simulation.setting.market
-    hours, outcome, rules = market.intervals[simulation.number].hours, simulation.step(), market.parameters.rules
+    hours = market.intervals[simulation.number - 1].hours
+    rules = market.parameters.rules
     coupling = outcome.cleared.coupling
     assert coupling is not None
     steps = tabulate(outcome.book.at_sites(tables.names, tables.site, len(network.site_ids)), rules).steps

@@ -3,6 +3,7 @@
 manifest.json      versions, name and parameters of the sweep, its state (running or complete), and times
 done/<key>.json    the row of a finished combination, with the settings, case and versions that it depends on
 results.parquet    all rows, once every combination is finished
+studies/<key>/     with `hourly` or `part_days`: the folder of a combination's study, under the start of its key
 earlier/<hash>/    the manifest and table of a finished sweep that other versions have since resumed
 
 A resumed sweep uses a finished row again only if its settings, case and versions are still the same. It runs all other
@@ -41,6 +42,7 @@ class SweepFolder:
         self.path = path
         self._done = path / "done"
         self._finished_before: Sweep | None = None
+        self._looked_up: dict[int, dict[str, JsonValue]] = {}
 
     @property
     def results(self) -> Path:
@@ -68,11 +70,21 @@ class SweepFolder:
 
     def row(self, combination: Combination) -> dict[str, JsonValue] | None:
         """Return the row of a combination if it was computed with the same settings, case and versions, else None."""
-        path = self._path(_made_from(combination))
+        made_from = _made_from(combination)
+        self._looked_up[id(combination)] = made_from
+        path = self._path(made_from)
         if not path.exists():
             return None
         row: dict[str, JsonValue] = _ROW.read_json(path)["row"]
         return row
+
+    def study(self, combination: Combination) -> Path:
+        """Return the folder of a combination's study. Other settings, files or versions get another one."""
+        return self.path / "studies" / self._path(self._as_looked_up(combination)).stem[:12]
+
+    def _as_looked_up(self, combination: Combination) -> dict[str, JsonValue]:
+        """A file may change while the sweep runs. A result belongs to the content that `row` saw before."""
+        return self._looked_up.get(id(combination)) or _made_from(combination)
 
     def changes(self, combinations: Iterable[Combination]) -> Counter[str]:
         """Count the saved results that are out of date, grouped by the settings or versions that have changed."""
@@ -90,7 +102,7 @@ class SweepFolder:
     def keep(self, combination: Combination, row: dict[str, JsonValue]) -> None:
         """Store the row of a finished combination, so that a resumed sweep does not run it again."""
         self._reopen()
-        made_from = _made_from(combination)
+        made_from = self._as_looked_up(combination)
         content = {"parameters": dict(combination.parameters), "made_from": made_from, "row": row}
         replace_file(self._path(made_from), json.dumps(_ROW.stamped(content), allow_nan=False).encode() + b"\n")
 

@@ -4,12 +4,12 @@ import pytest
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(1, 6))
-def test_a_year_of_seasonal_stores_is_near_the_optimum(seed, tmp_path):
+@pytest.mark.parametrize(("seed", "part_days"), [*((seed, None) for seed in range(1, 6)), (1, 14)])
+def test_a_year_of_seasonal_stores_is_near_the_optimum(seed, part_days, tmp_path):
     from benchmarks.seasonal import ours, seasonal_network, with_pypsa  # PyPSA takes seconds to import.
 
     file = tmp_path / "year.nc"
     seasonal_network(seed, step_h=12).export_to_netcdf(file)
-    study = ours(file)
+    study = ours(file, part_days)
     assert study.shed_mwh == 0
     assert study.cost == pytest.approx(with_pypsa(file).cost, rel=0.02)

@@ -9,7 +9,7 @@ from pathlib import Path
 from docs.extension import GENERATED, expanded, settings
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from gridaccord.scenario.scenario import Fault, FaultKind
-from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, LMP_MEAN, PROFIT, SEED
+from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, FOLDER, LMP, LMP_MEAN, PROFIT, SEED
 from tests.docs.pages import DOCS, ROOT
 from tests.gridaccord.support import gridaccord
 
@@ -64,7 +64,7 @@ def test_every_column_of_a_run_and_of_a_sweep_is_there() -> None:
     ]
     assert [row[0] for row in page] == [f"`{column.name}`" for column in wanted]
     assert all(column.meaning for column in wanted)
-    sweep = (COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, ERROR)
+    sweep = (COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, FOLDER, ERROR)
     assert [row[0] for row in rows("reference/sweep", "column")] == [f"`{column.name}`" for column in sweep]
 
 

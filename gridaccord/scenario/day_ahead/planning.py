@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from statistics import fmean
@@ -272,11 +272,13 @@ def planned_days(
     cut_with: Callable[[Values], RegionCut],
     rules: MarketRules,
     say: Say = quiet,
+    seams_s: Container[int] = (),
 ) -> Iterator[PlannedDay]:
     """Yield the plans of each day.
 
     `inputs_of` takes the number of the day's first interval, and the count of its intervals. The days that it returns
     may have a look-ahead. `cut_with` returns the regions of the network with these values of its series.
+    At the times `seams_s`, stores begin as these days say, and not as the day before leaves them.
 
     Raises CommitmentError, OfferError, InfeasibleError, SolverError, RoundLimitError.
     """
@@ -286,6 +288,8 @@ def planned_days(
         if last is not None and last.intervals[-1].end_s == intervals[numbers.start].start_s:
             for region, day in inputs.items():
                 assets = continued(day.assets, last.inputs[region].assets, last.stage.planned[region].plan)
+                if intervals[numbers.start].start_s in seams_s:
+                    assets = replace(assets, stores=day.assets.stores)
                 inputs[region] = replace(day, assets=assets)
             states = {unit.name: state_after(unit, plan) for _, unit, plan in last.units}
             cut_off = [

@@ -10,8 +10,8 @@ from itertools import pairwise, product
 
 import numpy as np
 
-from actors.fleet.plan import MILLION, Target
-from actors.fleet.storage import UNITS_PER_WH, expected_powers_w
+from actors.fleet.plan import MILLION, PlannedStore, Target
+from actors.fleet.storage import UNITS_PER_WH, expected_powers_w, stored_after
 from actors.look_ahead.outlook import Guide, Outlook
 from actors.look_ahead.periods import Period, StoreLimits, StoreSite, followers
 from actors.look_ahead.program import OUTAGE_DOUBT, LookAhead
@@ -20,7 +20,7 @@ from coordinator.market.offers import MarketRules, Offer, OfferBook, Step, tabul
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.day_ahead.inputs import days
 from gridaccord.scenario.day_ahead.planning import DayPlans
-from gridaccord.scenario.day_ahead.stores import is_recordable, record_of, recorded_worth
+from gridaccord.scenario.day_ahead.stores import ending_at, is_recordable, record_of, recorded_worth
 from gridaccord.scenario.forecast import Forecast, local_prices
 from topology.dc import DcNetwork
 from topology.grid import Grid
@@ -28,6 +28,8 @@ from topology.varying import Values, of_network, varied_grid
 
 Powers = Mapping[tuple[int, str], int]
 """The power in W by the number of the interval and the name of the store."""
+Levels = Mapping[int, Mapping[str, int]]
+"""The energy in Wh by the time in seconds and the name of the store."""
 _FEW = 100
 _LARGE_WH = MILLION
 """A plan must fit into a transaction. So it has small stores, such as those of homes, only among the largest few."""
@@ -39,6 +41,7 @@ class StoreOutlook:
 
     The stores named in `refilled` are to end with their first energy. If the intervals have gaps, all are.
     With `plans`, stores keep near these, and `unplanned` is the outlook from which the plans were made.
+    Stores are to reach `levels_wh`, and go on from exactly these levels.
     """
 
     grid: Grid
@@ -50,6 +53,7 @@ class StoreOutlook:
     refilled: frozenset[str] = frozenset()
     plans: DayPlans | None = None
     unplanned: StoreOutlook | None = None
+    levels_wh: Levels = field(default_factory=dict)
     _last_network: list[tuple[Values, DcNetwork]] = field(default_factory=list, init=False)
 
     def __deepcopy__(self, memo: object) -> StoreOutlook:
@@ -71,6 +75,27 @@ class StoreOutlook:
         """Return the value of each store's energy to a plan that ends before the interval `stop`."""
         return dict(zip(self._columns, self._outlook_at(stop - 1).terminal_values(stop), strict=True))
 
+    def within_stretch(self, numbers: range) -> range:
+        """Return the first of these intervals, up to a gap or to fixed levels."""
+        return range(numbers.start, min(numbers.stop, self._outlook_at(numbers.start).numbers.stop))
+
+    def levels_around(self, seams: Sequence[tuple[range, range]]) -> Levels:
+        """Return the expected levels at the start, and before, between and after each pair of days.
+
+        The intervals must have no gap. Raises SolverError.
+        """
+        first = self.intervals[0]
+        numbers = {0, *(number for before, after in seams for number in (before.start, after.start, after.stop))}
+        planned_wh = self._outlooks[0].levels_around(seams) if self.followers else {}
+        levels_wh = {at: dict(zip(self._columns, planned_wh.get(at, ()), strict=True)) for at in sorted(numbers)}
+        for store in (site.store for site in self._price_takers):
+            levels = [store.stored_wh * UNITS_PER_WH]
+            for number, power_w in enumerate(self._price_takers_w[store.name]):
+                levels.append(stored_after(store, number, levels[-1], power_w, first.duration_s))
+            for number in numbers:
+                levels_wh[number][store.name] = max(levels[number], 0) // UNITS_PER_WH
+        return {first.start_s + number * first.duration_s: by_name for number, by_name in levels_wh.items()}
+
     def recorded_values(self, stop: int, day_stop: int | None = None) -> dict[str, Worth]:
         """Return the `terminal_values` for the day-ahead stage, with the water values before `day_stop`."""
         values = {}
@@ -81,18 +106,30 @@ class StoreOutlook:
 
     def water_value(self, name: str, stop: int) -> int:
         """Return the marginal value of a store's energy before the interval `stop`, in micro-units per MWh."""
-        return 0 if stop in self._ends else self.target(name, stop - 1).value_micro_per_mwh
+        is_end = stop in self._ends and self.intervals[stop - 1].end_s not in self.levels_wh
+        return 0 if is_end else self.target(name, stop - 1).value_micro_per_mwh
 
     def records(self, numbers: range) -> list[tuple[Store, str]]:
         """Return the stores that the day-ahead stage plans in these intervals, each with its bus."""
         duration_s = self.intervals[0].duration_s
         sites = (site for site in self.followers if site.store.name in self._recordable)
-        return [(record_of(site.store, numbers, duration_s), site.bus) for site in sites]
+        final_wh = self.levels_wh.get(self.intervals[numbers[-1]].end_s, {})
+        records = []
+        for site in sites:
+            record = record_of(self._begun(site.store, numbers.start), numbers, duration_s)
+            records.append((ending_at(record, site.store, final_wh.get(record.name, 0)), site.bus))
+        return records
+
+    def _begun(self, store: PlannedStore, number: int) -> PlannedStore:
+        """Return the store with the level that is fixed before an interval, if there is one."""
+        levels_wh = self.levels_wh.get(self.intervals[number].start_s)
+        return replace(store, stored_wh=levels_wh[store.name]) if levels_wh else store
 
     def revised_powers(self, numbers: range, known: StoreOutlook, levels: Mapping[str, int]) -> Powers:
         """Return new powers for the `bids` in some intervals, from the real levels and the forecast of `known`."""
         if self._columns.keys() <= self._recordable:
             return {}
+        numbers = self.within_stretch(numbers)
         periods = [self.period(number, known.intervals[number], known.book_of(number)) for number in numbers]
         limits = StoreLimits.of([site.store for site in self.followers], numbers)
         initial_wh = np.array([max(levels[name], 0) / UNITS_PER_WH for name in self._columns])
@@ -124,7 +161,7 @@ class StoreOutlook:
         store = site.store
         if store.is_price_taker:
             power_w = self._price_takers_w[store.name][number]
-        elif revised_w:
+        elif (number, store.name) in revised_w:
             power_w = revised_w[number, store.name]
         else:
             power_w = self.target(store.name, number).power_w
@@ -165,7 +202,7 @@ class StoreOutlook:
     def _price_takers_w(self) -> Mapping[str, Sequence[int]]:
         duration_s = self.intervals[0].duration_s
         return {
-            site.store.name: expected_powers_w(site.store, self.forecast[site.bus], duration_s)
+            site.store.name: expected_powers_w(self._begun(site.store, 0), self.forecast[site.bus], duration_s)
             for site in self._price_takers
         }
 
@@ -175,19 +212,24 @@ class StoreOutlook:
 
     @cached_property
     def _ends(self) -> list[int]:
-        """The number after each stretch of intervals without a gap."""
+        """The number after each stretch of intervals without a gap or fixed levels."""
         pairs = enumerate(pairwise(self.intervals), start=1)
-        return [*(number for number, (earlier, later) in pairs if earlier.end_s != later.start_s), len(self.intervals)]
+        ends = (
+            at for at, (earlier, later) in pairs if earlier.end_s != later.start_s or later.start_s in self.levels_wh
+        )
+        return [*ends, len(self.intervals)]
 
     @cached_property
     def _outlooks(self) -> list[Outlook]:
-        refilled = self._columns if len(self._ends) > 1 else self.refilled
+        return [self._outlook_of(range(*ends)) for ends in pairwise([0, *self._ends])]
+
+    def _outlook_of(self, numbers: range) -> Outlook:
+        refilled = self._columns if len(self._ends) > 1 and not self.levels_wh else self.refilled
+        first_wh = {site.store.name: site.store.stored_wh for site in self.followers if site.store.name in refilled}
+        final_wh = self.levels_wh.get(self.intervals[numbers[-1]].end_s, first_wh)
+        sites = [replace(site, store=self._begun(site.store, numbers.start)) for site in self.followers]
         guide = None if self.plans is None else self._guide
-        duration_s = self.intervals[0].duration_s
-        return [
-            Outlook(range(*ends), duration_s, self.period, self.followers, self.rules, guide, refilled=refilled)
-            for ends in pairwise([0, *self._ends])
-        ]
+        return Outlook(numbers, self.intervals[0].duration_s, self.period, sites, self.rules, guide, final_wh=final_wh)
 
     def _outlook_at(self, number: int) -> Outlook:
         return self._outlooks[bisect_right(self._ends, number)]

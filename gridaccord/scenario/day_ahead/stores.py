@@ -49,6 +49,11 @@ def beginning_at(record: Store, store: PlannedStore, level: int) -> Store:
     return replace(record, initial_wh=min(_recorded(store, max(level, 0) // UNITS_PER_WH), record.max_wh))
 
 
+def ending_at(record: Store, store: PlannedStore, level_wh: int) -> Store:
+    """Return a record that ends with this energy or more."""
+    return replace(record, final_wh=max(record.final_wh, min(_recorded(store, level_wh), record.max_wh)))
+
+
 def with_reachable_limits(assets: Assets) -> Assets:
     """Return assets whose stores can keep their limits: a plan leaves out the use that full power cannot cover.
 

@@ -108,6 +108,7 @@ class MarketDays:
         self._surplus_period = -1
         self._known_to_stores: _Commitment | None = None
         self._failures: list[str] = []
+        self._forgotten_days = 0
 
     def _add_bidders(self, strategic: Iterable[str]) -> None:
         market = self._setting.market
@@ -136,7 +137,12 @@ class MarketDays:
     @property
     def warnings(self) -> tuple[str, ...]:
         """What the plans so far could not achieve."""
-        return (*plan_warnings(self.planned), *self._failures[:1], *self.accounts.warnings)
+        return (*plan_warnings(self.planned[self._forgotten_days :]), *self._failures[:1], *self.accounts.warnings)
+
+    def forget_warnings(self) -> None:
+        """Leave the plans so far out of the `warnings`."""
+        self._forgotten_days = len(self.planned)
+        self._failures = []
 
     def open(self, number: int, strategies: Mapping[str, Strategic], clear: Clear) -> None:
         """Decide which units run in the next interval. If it begins a day, plan that first."""

@@ -94,7 +94,7 @@ class RunningStores:
         parts = self._market.parts
         first, passed = divmod(number, parts)
         left = parts - passed
-        stop = first + len(expected)
+        stop = self._outlook.within_stretch(range(first, first + len(expected))).stop
         periods = [*map(self._period, range(first, stop), expected)]
         periods[0] = periods[0]._replace(hours=periods[0].hours * left, weight_h=periods[0].weight_h * left)
         now = StoreLimits.of(self._stores, range(number, number + left)).merged(np.arange(left))

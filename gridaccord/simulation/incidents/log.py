@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord_base.text import printable
@@ -88,6 +88,17 @@ class IncidentLog:
             named = {phrase: Counter(names) for phrase, names in causes.items()}
             incident = _Group({interval.start_s: interval.time.replace(" ", "T", 1)}, sizes, max(sizes.values()), named)
             self._groups.setdefault(kind, {}).setdefault(frozenset(causes), _Group()).merge(incident)
+
+    def records(self) -> list[dict[str, Any]]:
+        """Return the incidents as JSON values."""
+        groups = ((kind, group) for kind, by_causes in self._groups.items() for group in by_causes.values())
+        return [vars(group) | {"kind": kind.name, "times": list(group.times.items())} for kind, group in groups]
+
+    def add_records(self, records: Sequence[Mapping[str, Any]]) -> None:
+        """Add the `records` of another log."""
+        for record in records:
+            group = _Group(dict(record["times"]), record["sizes"], record["peak"], record["causes"])
+            self._groups.setdefault(Kind[record["kind"]], {}).setdefault(frozenset(group.causes), _Group()).merge(group)
 
     def notices(self) -> Iterator[Notice]:
         """Yield the warnings in the order of their kinds, and the largest of each kind first."""

@@ -47,6 +47,11 @@ class Monitor:
     def warnings(self) -> tuple[str, ...]:
         return tuple(notice.text for notice in self.log.notices())
 
+    @property
+    def units(self) -> list[WatchedUnit]:
+        """The planned units, as the last interval has left them."""
+        return list(self._planned.values())
+
     def follow_plan(self, day_s: int, regions: Iterable[Assets]) -> None:
         """Watch the units of the plans that begin at `day_s`, until these end. A repeated call does nothing."""
         if day_s in self._days_s:

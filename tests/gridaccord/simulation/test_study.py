@@ -92,7 +92,7 @@ def test_a_refused_run_leaves_no_case_behind(tmp_path):
 
 
 def test_auto_starts_a_cluster_if_none_is_running(monkeypatch):
-    def connect(_):
+    def connect(*_):
         raise ConnectionError
 
     monkeypatch.delenv("RAY_ADDRESS", raising=False)

@@ -39,6 +39,7 @@ KEYS = {
     Option.MIN_MARGIN: {"min_margin": 0.5},
     Option.WINDOW: {"market": {"window_per_mwh": 9}},
     Option.LOAD_PROFILE: {"load_profile": {"start": hour(0), "factors": [1]}},
+    Option.PART_DAYS: {"part_days": 1},
     Option.SERIES: {},
     Option.CARRIERS: {"case": CARRIERS},
     Option.MESHED_VOLTAGE: {"voltage": True},

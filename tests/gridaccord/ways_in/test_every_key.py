@@ -68,6 +68,7 @@ CHANGES = {
     "groups": (2, {}),
     "pricing": ("pay-as-bid", {}),
     "min_margin": (1, {"pricing": "flow-based", "regions": "2"}),
+    "part_days": (1, {"case": "undated", "load_profile": TWO_DAYS}),
     "co2_price": (30, {}),
     "batteries": ([AT | {"power_mw": 5, "energy_mwh": 9}], {}),
     "vehicles": ([AT | {"power_mw": 5, "energy_mwh": 9, "used_mwh": 1, "arrives": 18, "leaves": 6}], {}),
@@ -88,7 +89,7 @@ CHANGES = {
     "market.window_per_mwh": (40, {}),
 }
 """For each key of the market: a value, and the other keys with which it matters."""
-REFUSED_BY_RUNS = {"plan", "pricing", "min_margin", "market.window_per_mwh"}
+REFUSED_BY_RUNS = {"plan", "part_days", "pricing", "min_margin", "market.window_per_mwh"}
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
     **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes", "co2_price", "voltage")},
@@ -155,7 +156,8 @@ def nested(keys):
 
 def simulated(given, key, _):
     # A direct clearing has neither regions nor rounds, and no ties between prices.
-    result = given.simulate(coupled=key in ("regions", "seed") or key.startswith("market."))
+    is_coupled = key in ("regions", "seed", "part_days") or key.startswith("market.")
+    result = given.simulate(coupled=is_coupled, workers=1 if key == "part_days" else None)
     frames = result.dispatch, result.payments, result.redispatch, result.export_limits
     return [frame.round(4).to_dict() for frame in frames]
 
