@@ -1,0 +1,6 @@
+# Four weeks of a windy north and a dear south, with one tie-line of 200 MW. All data is synthetic.
+# docs/guides/compare-variants.md compares this scenario with line.yaml.
+name: One tie-line
+case: grid
+devices: {flexible_share: 0}
+part_days: 7
