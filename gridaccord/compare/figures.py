@@ -140,15 +140,16 @@ class Comparison:
                 found.append(f"{run.name} has other intervals than {first.name}, so their totals are not comparable")
             found.extend(_other_code(first, run))
             found.extend(_other_method(first, run))
-            found.extend(f"{run.name}: {text}" for text in run.warnings)
+        for text in dict.fromkeys(text for run in self.runs for text in run.warnings):
+            found.append(f"{', '.join(run.name for run in self.runs if text in run.warnings)}: {text}")
         return found
 
     @property
     def notes(self) -> list[str]:
         """The origin of the figures of studies."""
-        notes = [
-            f'{run.name} is the study "{run.title}". No chain has verified it.' for run in self.runs if run.is_study
-        ]
+        notes = [f"{run.name}: {run.title}" for run in self.runs if run.is_study]
+        if notes:
+            notes.append("These studies are simulations. No chain has verified them.")
         if any(run.adequacy for run in self.runs):
             notes.append("Only LOLE and EENS count random outages. ± is one standard error.")
         return notes
@@ -198,14 +199,18 @@ def _other_code(first: RunFigures, run: RunFigures) -> Iterator[str]:
 
 def compare_runs(folders: Sequence[Path]) -> Comparison:
     """Read the figures of runs and studies. A sweep stands for all its studies. Raises GridAccordError."""
-    folders = [study for folder in folders for study in studies_of_sweep(folder) or [folder]]
-    paths = [folder.resolve() for folder in folders]
+    variants = [variant for folder in folders for variant in _variants(folder)]
+    paths = [path for _, path in variants]
     if len(paths) < 2 or len(set(paths)) < len(paths):
         raise RunError("give the folders of two or more runs or studies, each of them once")
     common = Path(os.path.commonpath([path.parent for path in paths]))
-    return Comparison(
-        tuple(_read(*one) for one in zip(folders, (str(p.relative_to(common)) for p in paths), strict=True))
-    )
+    return Comparison(tuple(_read(folder, str(path.relative_to(common))) for folder, path in variants))
+
+
+def _variants(folder: Path) -> list[tuple[Path, Path]]:
+    """Return the folders to read, each with a path that names it. The studies of a sweep are named by their rows."""
+    rows = [(study, folder.resolve() / f"row {number}") for number, study in enumerate(studies_of_sweep(folder))]
+    return rows or [(folder, folder.resolve())]
 
 
 def _read(folder: Path, name: str) -> RunFigures:
@@ -236,9 +241,6 @@ def _study_figures(study: Overview, name: str) -> RunFigures:
     hours = study.intervals["hours"]
     cost_per_h = study.by_region("production_cost").sum(axis=1) / hours
     prices = {f"lmp_weighted_{region}": totals["lmp_weighted"] for region, totals in study.regions.items()}
-    warnings = study.folder.warnings()
-    if broken := {seam.start_s for seam in study.folder.seams()}:
-        warnings.append(f"{len(broken)} of {manifest['parts'] - 1} seams do not join; `gridaccord report` lists them")
     return RunFigures(
         name,
         is_verified=False,
@@ -250,7 +252,7 @@ def _study_figures(study: Overview, name: str) -> RunFigures:
         title=manifest["name"],
         parts=manifest["parts"],
         regions=study.regions,
-        warnings=tuple(warnings),
+        warnings=tuple(study.folder.warnings()),
     )
 
 

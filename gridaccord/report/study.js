@@ -80,7 +80,8 @@ function showLimits() {
 function showSeams() {
   if (SUMMARY.parts < 2 || !SUMMARY.complete) return dropSection("seams");
   if (!SUMMARY.seams.length) return put("seam-note", "Each part begins in the state in which the part before it ends.");
-  put("seam-note", "These states do not join: one part ends with another value than the next part begins with.");
+  put("seam-note", "These states do not join: one part ends with another value than the next part begins with."
+    + " For a unit, is_on is 1 while it runs, and held_h is the rest of its minimum up or down time.");
   put("seam-table", grid(["time (UTC)", "element", "quantity", "before", "after"], SUMMARY.seams.map((seam) => [
     clock(new Date(seam.start_s * 1000).toISOString()), seam.element, seam.quantity, number(seam.before, 3), number(seam.after, 3),
   ]), "sttnn"));

@@ -112,5 +112,5 @@ def studies_of_sweep(path: Path) -> list[Path]:
         remedy = "give the folders of the others, which are in the column `folder` of results.parquet"
         raise StudyFolderError(f"{path}: combination {failed[0]} has failed; {remedy}")
     if not all(row.get("folder") for row in rows):
-        raise StudyFolderError(f"{path}: this sweep kept no hourly results; repeat it with --hourly")
+        raise StudyFolderError(f"{path}: this sweep kept no hourly results; repeat it with --hourly --resume")
     return [path / row["folder"] for row in rows]

@@ -6,9 +6,11 @@ import re
 from pathlib import Path
 from typing import Any
 
+import pandas as pd
 import pytest
 
 import gridaccord as ga
+from gridaccord.api.examples import example_folder
 from tests.gridaccord.study_folder.support import parts_of, stored, two_towns
 from tests.gridaccord.support import gridaccord
 
@@ -57,7 +59,7 @@ def test_gains_of_a_stronger_tie_line(keys: dict[str, Any]) -> None:
     shown = gridaccord("compare", "base", "variant").out
     assert re.search(r"total cost +EUR +6,000 +2,900 +-3,100\n", shown)
     assert re.search(r"all regions +-200 +\+3,200 +0 +\+100 +\+3,100\n", shown)
-    assert "No chain has verified it" in shown
+    assert "No chain has verified them" in shown
 
 
 @pytest.mark.slow
@@ -105,3 +107,20 @@ def test_adequacy_changes_by_the_paired_samples() -> None:
     assert without_costs["adequacy_changes"] == comparison["adequacy_changes"]
     assert f"{change['eens_mwh']:.2f} ± {change['eens_mwh_error']:.2f}\n" in gridaccord("compare", *studies).out
     assert gridaccord("report", "base", "--json").json["adequacy"]["eens_mwh"] == base["eens_mwh"]
+
+
+@pytest.mark.slow
+def test_a_sweep_stands_for_its_rows() -> None:
+    scenario = example_folder("five_buses") / "day.yaml"
+    Path("ties.yaml").write_text(f"name: ties\nscenario: {scenario}\nparameters:\n  study.tie_line_scale: [1, 1.5]\n")
+    sweep = ("sweep", "ties.yaml", "-o", "ties", "--workers", "1")
+    assert gridaccord(*sweep).code == 0
+    assert "repeat it with --hourly --resume" in gridaccord("compare", "ties").err
+    assert gridaccord(*sweep, "--hourly", "--resume").code == 0
+    table = pd.read_parquet("ties/results.parquet")
+    comparison = gridaccord("compare", "ties", "--json").json
+    assert list(comparison["runs"]) == ["row 0", "row 1"]
+    assert of_both(comparison, "total_cost_eur") == table["net_cost"].tolist()
+    assert of_both(comparison, "lmp_weighted_valley") == table["lmp_weighted_valley"].tolist()
+    assert f"such as ties/{table['folder'][0]}" in gridaccord("report", "ties").err
+    assert gridaccord("report", f"ties/{table['folder'][0]}").code == 0
