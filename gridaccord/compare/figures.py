@@ -31,6 +31,7 @@ from gridaccord.study_folder.overview import Overview, studies_of_sweep
 _SECONDS_PER_HOUR = 3600
 _UNNUMBERED = "0.1.0"
 _PRICE = "lmp_weighted_eur_per_mwh"
+_MINOR_COSTS = ("flexed_cost_eur", "stored_value_eur", "withdrawal_value_eur", "shed_cost_eur")
 
 
 class Figure(NamedTuple):
@@ -79,6 +80,12 @@ class RunFigures:
     adequacy: Adequacy | None = None
     warnings: tuple[str, ...] = ()
 
+    def has(self, figure: Figure) -> bool:
+        """Return whether a figure needs a row. A study leaves out the parts of its total cost that are zero."""
+        if self.is_study and figure.key in _MINOR_COSTS:
+            return bool(self.values.get(figure.key))
+        return figure.key in self.values
+
 
 @dataclass(frozen=True)
 class Comparison:
@@ -92,7 +99,7 @@ class Comparison:
         keys = dict.fromkeys(key for run in self.runs for key in run.values if key.startswith("lmp_weighted_"))
         sampled = {key: index for run in self.runs for key, index in indices(run.adequacy).items()}
         return [
-            *(figure for figure in _FIGURES if any(figure.key in run.values for run in self.runs)),
+            *(figure for figure in _FIGURES if any(run.has(figure) for run in self.runs)),
             *(Figure(key, f"price in {key.removeprefix('lmp_weighted_')}", "EUR/MWh", 2) for key in keys),
             *(Figure(key, index.label, index.unit, 2) for key, index in sampled.items()),
         ]
