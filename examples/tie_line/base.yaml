@@ -3,4 +3,3 @@
 name: One tie-line
 case: grid
 devices: {flexible_share: 0}
-part_days: 7

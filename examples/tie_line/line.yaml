@@ -2,6 +2,5 @@
 name: Two tie-lines
 case: grid
 devices: {flexible_share: 0}
-part_days: 7
 changes:
   - {add: line, id: tie-2, like: tie}

@@ -283,7 +283,7 @@ def example(name: str, **arguments: Any) -> Study:
 
     The first word of an example's name is enough, such as `rts`. Raises GridAccordError.
     """
-    markets = [key for key, one in EXAMPLES.items() if one.command in ("run", "couple")]
+    markets = [key for key, one in EXAMPLES.items() if one.command in ("run", "couple", "study")]
     found = [key for key in markets if name in (key, key.partition("_")[0])]
     if len(found) != 1:
         raise ConfigurationError(f"there is no example study {name}{suggestion(name, found or markets)}")

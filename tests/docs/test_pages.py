@@ -27,6 +27,7 @@ EXCEPTIONS = (
     ("README", "form", "needs a Ray cluster; tests/gridaccord/simulation/test_on_ray.py runs it"),
     ("README", "form", "installs the project and starts these tests"),
     ("tutorial", "form", "installs the project"),
+    ("guides/compare-variants", "form", "downloads a year, and runs it on several machines"),
     ("guides/repeat", "form", "installs an earlier commit"),
     ("guides/several-machines", "form", "starts Ray on several machines"),
     ("guides/several-machines", "form", "sweeps on these machines"),

@@ -67,7 +67,7 @@ def test_a_copied_example_has_all_that_its_command_reads(name, tmp_path, monkeyp
     elif command == "sweep":
         assert read_sweep(Path(file)).combinations
     else:
-        assert ga.read_case(ga.read_scenario(file).case if command == "run" else file).grid.buses
+        assert ga.read_case(ga.read_scenario(file).case if command in ("run", "study") else file).grid.buses
 
 
 def test_a_copied_program_starts_and_leaves_a_foreign_folder_alone(tmp_path, monkeypatch):
