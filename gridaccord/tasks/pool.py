@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import platform
 import re
+import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
-from inspect import isgeneratorfunction
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 import ray
 from ray.exceptions import RayError, RayTaskError
+from ray.util.client import ray as ray_client
 
 from actors.cluster.connection import alive_nodes, connected, is_own_cluster
 from actors.cluster.sources import library_versions
@@ -27,9 +28,10 @@ _TRIES = 3
 """Number of attempts for a task whose worker crashes."""
 _IDLE_S = 60.0
 """After this time without a result, check that the cluster can run tasks at all."""
+_WATCH_S = 2.0
+"""The time between two checks for lost machines."""
 _MOST_STARTED = 2000
 """Ray gets this many tasks at a time. Those that wait make a cluster grow."""
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,12 @@ class _Task:
     function: Callable[..., object]
     arguments: tuple[object, ...]
     crashes: int = 0
+    node: str | None = None
+    """The machine on which the task has begun."""
+
+
+class _Begun(NamedTuple):
+    node: str
 
 
 class _Step(NamedTuple):
@@ -69,6 +77,7 @@ class TaskPool:
         self._connection = ExitStack()
         self._waiting: deque[_Task] = deque()
         self._running: dict[Any, _Task] = {}
+        self._nodes: set[str] = set()
 
     def __enter__(self) -> Self:
         return self
@@ -108,19 +117,42 @@ class TaskPool:
     def _messages_here(self) -> Iterator[tuple[_Task, object]]:
         while self._waiting:
             task = self._waiting.popleft()
-            result = task.function(*task.arguments)
-            for message in _messages(result) if isinstance(result, Generator) else [result]:
+            for message in _messages(task.function(*task.arguments)):
                 yield task, message
 
     def _messages_of_workers(self) -> Iterator[tuple[_Task, object]]:
+        heard_s = time.monotonic()
+        watch_s = heard_s
         while self._waiting or self._running:
             while self._waiting and len(self._running) < (self._workers or _MOST_STARTED):
                 self._start(self._waiting.popleft())
-            ready, _ = ray.wait(list(self._running), timeout=_IDLE_S)
-            if not ready:
-                _check_cpus()
-            for reference in ready:
+            if time.monotonic() >= watch_s:
+                yield from self._leave_lost_machines()
+                watch_s = time.monotonic() + _WATCH_S
+            for reference in ray.wait(list(self._running), timeout=_WATCH_S)[0]:
                 yield from self._receive(reference)
+                heard_s = time.monotonic()
+            if time.monotonic() - heard_s > _IDLE_S:
+                _check_cpus()
+                heard_s = time.monotonic()
+
+    def _leave_lost_machines(self) -> Iterator[tuple[_Task, Crash]]:
+        """Ray knows of a cut or frozen machine within seconds, but goes on waiting for its tasks."""
+        alive = {node["NodeID"] for node in alive_nodes()}
+        has_lost = not self._nodes <= alive
+        self._nodes = alive
+        if not has_lost or _is_client():
+            return
+        for reference, task in reversed(list(self._running.items())):
+            if task.node in alive:
+                continue
+            ray.cancel(reference)
+            del self._running[reference]
+            if task.node:
+                yield from self._retry(task, "its machine was lost")
+            else:
+                # It may have been on its way to that machine.
+                self._waiting.appendleft(task)
 
     def _connect(self) -> None:
         if not ray.is_initialized():
@@ -128,7 +160,8 @@ class TaskPool:
 
     def _start(self, task: _Task) -> None:
         self._connect()
-        remote: Any = ray.remote(_stream if isgeneratorfunction(task.function) else _call)
+        task.node = None
+        remote: Any = ray.remote(_call if _is_client() else _stream)
         # Turn off Ray's retries. They are silent, and they never end if the worker keeps running out of memory.
         remote = remote.options(num_cpus=1, max_retries=0, name=task.name)
         self._running[remote.remote(library_versions(), task.function, *task.arguments)] = task
@@ -136,20 +169,27 @@ class TaskPool:
     def _receive(self, reference: Any) -> Iterator[tuple[_Task, object]]:
         task = self._running.pop(reference)
         try:
-            message = ray.get(next(reference) if isgeneratorfunction(task.function) else reference)
+            message = ray.get(reference if _is_client() else next(reference))
         except RayTaskError as error:
             raise error.cause from None
         except RayError as error:
-            task.crashes += 1
-            reason = re.split(r"\n|\. ", str(error).strip())[0]
-            self._notice(f"{task.name}: its worker crashed on attempt {task.crashes} of {_TRIES}: {reason}")
-            if task.crashes < _TRIES:
-                self._waiting.appendleft(task)
-                return
-            message = Crash(f"its worker crashed {task.crashes} times: {reason}")
-        if isinstance(message, _Step):
+            yield from self._retry(task, re.split(r"\n|\. ", str(error).strip())[0])
+            return
+        if isinstance(message, _Begun | _Step):
             self._running[reference] = task
-        yield task, message
+        if isinstance(message, _Begun):
+            task.node = message.node
+            self._nodes.add(message.node)
+        else:
+            yield task, message
+
+    def _retry(self, task: _Task, reason: str) -> Iterator[tuple[_Task, Crash]]:
+        task.crashes += 1
+        self._notice(f"{task.name}: its worker crashed on attempt {task.crashes} of {_TRIES}: {reason}")
+        if task.crashes < _TRIES:
+            self._waiting.appendleft(task)
+        else:
+            yield task, Crash(f"its worker crashed {task.crashes} times: {reason}")
 
 
 def check_libraries(libraries: Mapping[str, str]) -> None:
@@ -160,28 +200,29 @@ def check_libraries(libraries: Mapping[str, str]) -> None:
         raise ServiceError(f"machine {platform.node()} has {problem}; install the same versions on every machine")
 
 
-def result_of(steps: Generator[float, None, Result]) -> Result:
-    """Run a long task in this process."""
-    result: Result = deque(_messages(steps), maxlen=1).pop()
-    return result
+def _is_client() -> bool:
+    """Return whether the address is `ray://...`. A task can then send nothing but its result."""
+    return bool(ray_client.is_connected())  # type: ignore[no-untyped-call]
 
 
-def _call(libraries: Mapping[str, str], function: Callable[..., Any], *arguments: object) -> Any:
+def _call(*arguments: Any) -> Any:
+    return deque(_stream(*arguments), maxlen=1).pop()
+
+
+def _stream(libraries: Mapping[str, str], function: Callable[..., object], *arguments: object) -> Any:
     check_libraries(libraries)
-    return function(*arguments)
+    yield _Begun(ray.get_runtime_context().get_node_id())
+    yield from _messages(function(*arguments))
 
 
-def _stream(libraries: Mapping[str, str], function: Callable[..., Any], *arguments: object) -> Any:
-    yield from _messages(_call(libraries, function, *arguments))
-
-
-def _messages(steps: Generator[float, None, object]) -> Iterator[Any]:
-    """Yield the steps of a long task, and then its result."""
+def _messages(returned: object) -> Iterator[object]:
+    """Yield the steps of a task, if it is a generator, and then its result."""
     try:
-        while True:
-            yield _Step(next(steps))
+        while isinstance(returned, Generator):
+            yield _Step(next(returned))
     except StopIteration as end:
-        yield end.value
+        returned = end.value
+    yield returned
 
 
 def _check_cpus() -> None:
