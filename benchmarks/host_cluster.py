@@ -12,7 +12,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
@@ -32,7 +32,7 @@ _WAIT_FOR_NO_RAY = "for _ in {1..60}; do pgrep -af '/[r]ay/|[r]ay::|[r]ay.script
 _COUNT_NODES = """
 import ray, time
 ray.init("auto")
-while sum(node["Alive"] for node in ray.nodes()) < 4:
+while sum(node["Alive"] for node in ray.nodes()) <= {workers}:
     time.sleep(0.5)
 """
 
@@ -71,20 +71,25 @@ class HostCluster:
 
     def wait_for_event(self, process: subprocess.Popen[bytes], run: str, kind: str) -> None:
         """Wait until a run on the head has had an event of this kind, or has ended."""
-        file, deadline = self.home(HEAD) / run / "events.jsonl", time.monotonic() + WITHIN_S
-        while process.poll() is None and not (file.exists() and f'"{kind}"' in file.read_text(encoding="utf-8")):
+        file = self.home(HEAD) / run / "events.jsonl"
+        self.wait_until(process, lambda: file.exists() and f'"{kind}"' in file.read_text(encoding="utf-8"), kind)
+
+    def wait_until(self, process: subprocess.Popen[bytes], has_happened: Callable[[], object], event: str) -> None:
+        """Wait until something has happened, or a command has ended."""
+        deadline = time.monotonic() + WITHIN_S
+        while process.poll() is None and not has_happened():
             if time.monotonic() > deadline:
-                raise TimeoutError(f"{file} has no event {kind}")
+                raise TimeoutError(f"there was no event {event}")
             time.sleep(0.05)
 
-    def wait_for_workers(self) -> None:
-        """Wait until Ray runs on all workers."""
-        self.do("on", HEAD, f"python -c {shlex.quote(_COUNT_NODES)}")
+    def wait_for_workers(self, count: int = len(WORKERS)) -> None:
+        """Wait until Ray runs on this many workers."""
+        self.do("on", HEAD, f"python -c {shlex.quote(_COUNT_NODES.format(workers=count))}")
 
     def restart_ray(self, host: int) -> None:
-        """Start Ray afresh on a worker, with the commands of `cluster.yaml`."""
+        """Start Ray afresh on a host, with the commands of `cluster.yaml`. A new head restarts its workers."""
         config = yaml.safe_load((self.home(HEAD) / "cluster.yaml").read_text(encoding="utf-8"))
-        commands = "; ".join(config["worker_start_ray_commands"])
+        commands = "; ".join(config["head_start_ray_commands" if host == HEAD else "worker_start_ray_commands"])
         self.do("on", host, f"export RAY_HEAD_IP={config['provider']['head_ip']}; {commands}")
 
     def keep_logs(self) -> Path:
@@ -97,8 +102,8 @@ class HostCluster:
                 shutil.copyfile(file, target)
         return kept
 
-    def launch(self) -> None:
-        """Create the hosts, and start Ray on them."""
+    def launch(self, head_options: str = "") -> None:
+        """Create the hosts, and start Ray on them. `head_options` are further options of `ray start --head`."""
         self.do("up", 1 + len(WORKERS), ROOT, sys.base_prefix, *_LIBRARIES)
         for host in (HEAD, *WORKERS):
             self._install(host)
@@ -111,7 +116,7 @@ class HostCluster:
             profile.write("export AUTOSCALER_HEARTBEAT_TIMEOUT_S=86400\n")
             # Ray deletes a finished job's sources after ten minutes. A worker must be able to return after that too.
             profile.write("export RAY_RUNTIME_ENV_TEMPORARY_REFERENCE_EXPIRATION_S=15\n")
-        text = (ROOT / "cluster.yaml").read_text(encoding="utf-8")
+        text = (ROOT / "cluster.yaml").read_text(encoding="utf-8").replace("--head", f"--head {head_options}")
         for host in (HEAD, *WORKERS):
             text = text.replace(f"192.0.2.{9 + host}", f"10.213.0.{host}")
         config = yaml.safe_load(text) | {"head_setup_commands": []}
@@ -141,12 +146,12 @@ class HostCluster:
 
 
 @contextmanager
-def host_cluster() -> Iterator[HostCluster]:
+def host_cluster(head_options: str = "") -> Iterator[HostCluster]:
     """Provide the cluster. At the end, remove the hosts with their processes and files. An error keeps their logs."""
     with TemporaryDirectory(prefix="hosts-", dir="/tmp") as folder:
         cluster = HostCluster(Path(folder) / "hosts")
         try:
-            cluster.launch()
+            cluster.launch(head_options)
             yield cluster
         except Exception as error:
             error.add_note(f"the logs of the hosts are in {cluster.keep_logs()}")

@@ -7,6 +7,7 @@
 #   hosts.sh ssh                    start an sshd on each host; all accept the throw-away key ~/.ssh/id_ed25519
 #   hosts.sh cut N                  take the link of host N down; `join N` brings it up again
 #   hosts.sh freeze N               stop all processes of host N; `thaw N` continues them
+#   hosts.sh crash N                kill the processes of host N, as a power cut would; its files stay
 #   hosts.sh down                   end the hosts with all their processes, and delete their files
 #
 # HOSTS_DIR keeps their files: N/home and N/tmp. If it is in /tmp, no host sees those of another.
@@ -86,6 +87,14 @@ signal() {
     ip netns pids "$name-$2" | xargs kill "-$1" 2>/dev/null || true
 }
 
+# Process 1 and its parent hold the namespaces of the host.
+crash() {
+    local init parent
+    init=$(cat "$dir/$1/pid")
+    parent=$(ps -o ppid= -p "$init" | tr -d ' ')
+    ip netns pids "$name-$1" | grep -vx -e "$init" -e "$parent" | xargs kill -KILL 2>/dev/null || true
+}
+
 down() {
     local space
     [ -e "$dir/passwd" ]
@@ -98,11 +107,11 @@ down() {
 }
 
 case ${1:-} in
-    up | boot | on | down) "$@" ;;
+    up | boot | on | crash | down) "$@" ;;
     cut) ip -n "$name-switch" link set "port$2" down ;;
     join) ip -n "$name-switch" link set "port$2" up ;;
     freeze) signal STOP "$2" ;;
     thaw) signal CONT "$2" ;;
     ssh) start_ssh ;;
-    *) sed -n '2,13s/^# \?//p' "$0"; exit 2 ;;
+    *) sed -n '2,14s/^# \?//p' "$0"; exit 2 ;;
 esac

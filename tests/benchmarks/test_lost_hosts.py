@@ -1,18 +1,34 @@
-"""A sweep and a run on four hosts without a shared folder. One host freezes, and its ledgers are collected later."""
+"""A sweep, a run and a study on four hosts without a shared folder. Hosts fail, but no result is lost."""
 
 import os
 import sys
 
 import pytest
+import yaml
 
+import gridaccord as ga
 from actors.cluster.machines.homes import elsewhere
-from benchmarks.host_cluster import HEAD, WORKERS, host_cluster
+from benchmarks.host_cluster import HEAD, WITHIN_S, WORKERS, host_cluster
 from benchmarks.interruptions import RunProcess, differences
 from benchmarks.lost_hosts import SCENARIO, sweep_rows, write_inputs
 from gridaccord.results.checks.verification import verify
+from tests.gridaccord.parts.support import BATTERY, assert_same, towns
 from tests.support.programs import needs
+from topology.csv_folder import write_csv_folder
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="creates network namespaces")
+GATE = """
+import pathlib, time
+
+class Gate:
+    def offer(self, unit):
+        closed = pathlib.Path.home() / f"closed-day-{unit.start.day}"
+        while closed.exists():
+            closed.with_suffix(".reached").touch()
+            time.sleep(0.1)
+        return unit.cost
+"""
+"""A strategy that holds its part on a day, for as long as its host has a file for that day."""
 
 
 @needs("unshare", "ip", "pgrep", "rsync", "sshd")
@@ -38,6 +54,47 @@ def test_a_run_loses_a_host_but_no_result_and_no_ledger(tmp_path):
         cluster.finish(cluster.gridaccord(f"run {SCENARIO} -o run --resume"))
         assert {chain.agreeing for chain in verify(run).chains} == {("alpha", "bravo", "charlie", "delta")}
         assert not [path for host in WORKERS for path in (cluster.home(host) / ".local/state/gridaccord").iterdir()]
+
+
+@needs("unshare", "ip", "pgrep", "rsync", "sshd")
+def test_a_study_loses_a_worker_and_then_its_head_and_resumes_to_the_same_tables():
+    with host_cluster("--num-cpus=0") as cluster:
+        head = cluster.home(HEAD)
+        write_csv_folder(towns(), head / "grid")
+        (head / "gate.py").write_text(GATE)
+        (head / "regions.csv").write_text("bus,region\nw,hills\ne,coast\n")
+        keys = {"name": "towns", "case": "grid", "regions": "regions.csv", "batteries": [BATTERY], "part_days": 2}
+        strategies = [{"units": ["gas"], "class": "gate:Gate"}]
+        (head / "towns.yaml").write_text(yaml.safe_dump(keys | {"strategies": strategies}))
+        gates = {day: {host: cluster.home(host) / f"closed-day-{day}" for host in WORKERS} for day in (3, 6)}
+        for gate in (*gates[3].values(), *gates[6].values()):
+            gate.touch()
+
+        def hosts_of_second_part():
+            return [host for host, gate in gates[3].items() if gate.with_suffix(".reached").exists()]
+
+        def kept():
+            return {file.stem: file.stat().st_mtime_ns for file in head.glob("study/parts/*.json")}
+
+        process = cluster.gridaccord("study towns.yaml -o study")
+        cluster.wait_until(process, hosts_of_second_part, "second part begun")
+        lost = hosts_of_second_part()[0]
+        cluster.do("cut", lost)
+        for gate in gates[3].values():
+            gate.unlink()
+        cluster.wait_until(process, lambda: len(kept()) == 2, "two parts kept")
+        cluster.do("crash", HEAD)
+        assert process.wait(WITHIN_S)
+        before = kept()
+        assert before.keys() == {"0000", "0001"}
+
+        for gate in gates[6].values():
+            gate.unlink()
+        cluster.restart_ray(HEAD)
+        cluster.wait_for_workers(len(WORKERS) - 1)
+        cluster.finish(cluster.gridaccord("study towns.yaml -o study --resume"))
+        assert before.items() < kept().items()
+        assert_same(ga.read_study(head / "study"), ga.Study(head / "towns.yaml").simulate(workers=1))
 
 
 @needs("unshare", "ip", "pgrep", "rsync", "sshd")
