@@ -92,6 +92,10 @@ def outage_rate_problem(grid: Grid) -> GridError | None:
         rate = element.outage_rate
         if rate == 0 or (rate is None and not element.repair_h):
             continue
+        for column, value in (("outage_rate", rate), ("repair_h", element.repair_h)):
+            if value and math.isnan(value):
+                remedy = "write it without a unit or a thousands separator, such as 0.04 for 4 %"
+                return GridError(grid.name, label(element), f"{column} is not a plain number", remedy)
         if rate is None or not 0 < rate < 1:
             problem = "it has a repair_h, but no outage_rate" if rate is None else f"outage_rate is {rate:g}"
             return GridError(grid.name, label(element), problem, "give a share of the time, such as 0.04 for 4 %, or 0")

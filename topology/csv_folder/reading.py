@@ -311,8 +311,8 @@ def _branch(row: Row) -> Branch:
         in_service=row.flag("in_service", True),
         transformer=row.flag("transformer", False),
         outage_group=row.text("outage_group", ""),
-        outage_rate=row.optional("outage_rate"),
-        repair_h=row.optional("repair_h"),
+        outage_rate=row.lenient("outage_rate"),
+        repair_h=row.lenient("repair_h"),
     )
 
 
@@ -326,8 +326,8 @@ def _link(row: Row) -> ControllableLink:
         owner=row.text("owner", ""),
         saved_mw=row.optional("saved_mw"),
         in_service=row.flag("in_service", True),
-        outage_rate=row.optional("outage_rate"),
-        repair_h=row.optional("repair_h"),
+        outage_rate=row.lenient("outage_rate"),
+        repair_h=row.lenient("repair_h"),
     )
 
 
@@ -344,8 +344,8 @@ def _unit(row: Row, bus_of: Mapping[str, Bus]) -> Resource:
         saved_mw=row.optional("saved_mw"),
         slack=row.flag("slack", False),
         co2_t_per_mwh=row.optional("co2_t_per_mwh"),
-        outage_rate=row.optional("outage_rate"),
-        repair_h=row.optional("repair_h"),
+        outage_rate=row.lenient("outage_rate"),
+        repair_h=row.lenient("repair_h"),
     )
 
 

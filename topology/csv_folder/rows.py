@@ -5,6 +5,7 @@ A blank cell gets the default value of its column, as if the column were missing
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -103,6 +104,13 @@ class Row:
     def optional(self, column: str) -> float | None:
         """Return a number, or None for a blank cell."""
         return self.number(column) if self.cells.get(column) else None
+
+    def lenient(self, column: str) -> float | None:
+        """Like `optional`, but text gives NaN. Earlier releases ignored this column, so only its users may fail."""
+        try:
+            return self.optional(column)
+        except GridError:
+            return math.nan
 
     def limit(self, column: str) -> float | None:
         """Return a number, or None for no limit."""

@@ -193,9 +193,9 @@ def _branch(row: Row) -> Branch:
 def _with_outage_rates(case: Case, tables: Mapping[str, Sequence[Row]]) -> Case:
     """Return the case with the forced outages of units, and the permanent faults of lines and links."""
     units: dict[str, dict[str, Any]] = {
-        row.text("gen_uid"): {"outage_rate": row.number("for"), "repair_h": row.optional("mttr_hr")}
+        row.text("gen_uid"): {"outage_rate": row.lenient("for"), "repair_h": row.lenient("mttr_hr")}
         for row in tables["gen.csv"]
-        if row.optional("for")
+        if row.lenient("for")
     }
     lines = _faults(tables["branch.csv"], "perm_outrate", "duration")
     links = _faults(tables["dc_branch.csv"], "line_for_perm", "mttr_line_hours")
@@ -214,8 +214,8 @@ def _faults(rows: Sequence[Row], frequency: str, duration: str) -> dict[str, dic
     """Return the outage data by id, given the columns of the faults in a year of service, and of their hours."""
     data = {}
     for row in rows:
-        repair_h = row.number(duration, 0.0)
-        if out_h := row.number(frequency, 0.0) * repair_h:
+        repair_h = row.lenient(duration) or 0.0
+        if out_h := (row.lenient(frequency) or 0.0) * repair_h:
             data[row.text("uid")] = {"outage_rate": out_h / (_HOURS_PER_YEAR + abs(out_h)), "repair_h": repair_h}
     return data
 

@@ -44,14 +44,18 @@ def test_the_tables_of_rts_gmlc_have_rates(tmp_path):
     [
         ((4, 50), "outage_rate is 4"),
         ((-0.1, 50), "outage_rate is -0.1"),
+        (("low", 50), "outage_rate is not a plain number"),
+        ((0.1, "2 days"), "repair_h is not a plain number"),
         ((0.1,), "repair_h is missing"),
         ((0.1, 0), "repair_h is 0"),
         ((None, 50), "it has a repair_h, but no outage_rate"),
     ],
 )
-def test_an_impossible_rate_stops_only_adequacy(cells, problem):
+def test_an_impossible_rate_stops_only_adequacy(cells, problem, tmp_path):
     study = Study(frames({"demand:a": [50]}, units=[("coal", "a", 100, *cells)]))
     assert any(problem in warning for warning in study.case.warnings)
+    write_csv_folder(study.case, tmp_path)
+    assert any(problem in warning for warning in read_case(tmp_path).warnings)
     with pytest.raises(GridAccordError, match=f"unit coal: {problem}"):
         adequacy(study)
 
