@@ -11,6 +11,7 @@ import io
 import json
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -18,6 +19,7 @@ from pydantic import JsonValue
 
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.adequacy.inputs import USED_KEYS
 from gridaccord.adequacy.result import FIGURES, Adequacy, Records, empty_records
 from gridaccord_base.stamps import Format
 
@@ -38,7 +40,7 @@ class AdequacyFolder:
     def begin(self, result: Adequacy, made_from: Mapping[str, JsonValue], *, resume: bool) -> None:
         """Describe the coming result, or check that the folder has samples of it. Raises GridAccordError."""
         if resume and self._manifest.exists():
-            before = _FORMAT.read_json(self._manifest).get("made_from", {})
+            before = self.made_from()
             if changed := [key for key in {**before, **made_from} if before.get(key) != made_from.get(key)]:
                 problem = f"these have changed since its samples were drawn: {', '.join(changed)}"
                 raise ConfigurationError(f"{self.path}: {problem}; give a new folder, or remove this one")
@@ -48,6 +50,9 @@ class AdequacyFolder:
         content = {key: getattr(result, key) for key in _DESCRIPTION} | {"made_from": made_from}
         replace_file(self._manifest, json.dumps(_FORMAT.stamped(content), indent=2).encode() + b"\n")
         self._done.mkdir(exist_ok=True)
+
+    def made_from(self) -> dict[str, Any]:
+        return dict(_FORMAT.read_json(self._manifest).get("made_from", {}))
 
     def kept(self, samples: range) -> Records | None:
         """Return the records of a task, or None if they are missing or damaged."""
@@ -89,3 +94,16 @@ def read_adequacy(output: Path) -> Adequacy | None:
     """Return the result in a folder, or None if it has no samples of adequacy. Raises GridAccordError."""
     folder = AdequacyFolder(Path(output))
     return folder.read() if folder.path.is_dir() else None
+
+
+def other_inputs(output: Path, of_study: Mapping[str, Any]) -> list[str]:
+    """Return a warning if the samples in a study's folder have other inputs than the study. Raises GridAccordError."""
+    folder = AdequacyFolder(output)
+    if not folder.path.is_dir():
+        return []
+    of_samples = folder.made_from()
+    keys = [key for key in USED_KEYS if key not in ("name", "seed", "case")]
+    changed = [key for key in keys if of_samples.get(key) != of_study.get(key)]
+    # A study may read more files, such as those for commitment.
+    changed += [file for file, digest in of_samples["case"].items() if of_study.get("case", {}).get(file) != digest]
+    return [f"its costs and its adequacy have different inputs: {', '.join(changed)}"] if changed else []

@@ -16,10 +16,10 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
-from gridaccord.adequacy.folder import read_adequacy
+from gridaccord.adequacy.folder import other_inputs, read_adequacy
 from gridaccord.adequacy.result import Adequacy
 from gridaccord.compare.adequacy import adequacy_changes, adequacy_values, indices
-from gridaccord.compare.gains import Gains, RegionTotals, gains
+from gridaccord.compare.gains import Gains, RegionTotals, gains, regions_with_other_loads
 from gridaccord.report.lines import BINDING_TABLES, congested_intervals
 from gridaccord.results.errors import RunError
 from gridaccord.results.production import production_totals
@@ -147,6 +147,9 @@ class Comparison:
                 found.append(f"{run.name} has other intervals than {first.name}, so their totals are not comparable")
             found.extend(_other_code(first, run))
             found.extend(_other_method(first, run))
+            if run.name in self.gains and (regions := regions_with_other_loads(first.regions, run.regions)):
+                problem = f"{run.name} has other loads than {first.name} in {', '.join(regions)}"
+                found.append(f"{problem}; its cost and gains count less consumption as a saving")
         for text in dict.fromkeys(text for run in self.runs for text in run.warnings):
             found.append(f"{', '.join(run.name for run in self.runs if text in run.warnings)}: {text}")
         return found
@@ -238,8 +241,6 @@ def _with_adequacy(run: RunFigures, adequacy: Adequacy | None) -> RunFigures:
     if adequacy is None:
         return run
     warnings = [*run.warnings, *(f"adequacy: {text}" for text in adequacy.warnings)]
-    if run.title and adequacy.name != run.title:
-        warnings.append(f'its costs are those of "{run.title}", but its adequacy is that of "{adequacy.name}"')
     return replace(run, values={**run.values, **adequacy_values(adequacy)}, adequacy=adequacy, warnings=tuple(warnings))
 
 
@@ -259,7 +260,7 @@ def _study_figures(study: Overview, name: str) -> RunFigures:
         title=manifest["name"],
         parts=manifest["parts"],
         regions=study.regions,
-        warnings=tuple(study.folder.warnings()),
+        warnings=(*study.folder.warnings(), *other_inputs(study.folder.path, manifest["made_from"])),
     )
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from math import isclose
 
+_ROUNDING_SHARE = 1e-6
 GROUPS = {
     "consumers": "consumer_surplus",
     "producers": "producer_surplus",
@@ -22,6 +24,14 @@ def gains(base: RegionTotals, variant: RegionTotals) -> Gains:
         region: {group: (variant[region][key] or 0.0) - (totals[key] or 0.0) for group, key in GROUPS.items()}
         for region, totals in base.items()
     }
+
+
+def regions_with_other_loads(base: RegionTotals, variant: RegionTotals) -> list[str]:
+    return [
+        region
+        for region, totals in base.items()
+        if not isclose(totals["wanted_mwh"] or 0.0, variant[region]["wanted_mwh"] or 0.0, rel_tol=_ROUNDING_SHARE)
+    ]
 
 
 def gain_rows(by_region: Gains) -> list[list[str]]:

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from gridaccord.adequacy.folder import read_adequacy
+from gridaccord.adequacy.folder import other_inputs, read_adequacy
 from gridaccord.report.page import filled
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
 from gridaccord.study_folder.overview import LEAST_SHADOW_PRICE_PER_MWH, Overview
@@ -35,7 +35,9 @@ def study_summary(study: Overview) -> dict[str, Any]:
     except GridAccordError as error:
         adequacy = None
         warnings.append(f"adequacy is left out: {error}")
-    warnings += [f"adequacy: {text}" for text in adequacy.warnings] if adequacy else []
+    if adequacy:
+        warnings += [f"adequacy: {text}" for text in adequacy.warnings]
+        warnings += other_inputs(study.folder.path, study.folder.manifest()["made_from"])
     return {
         "verified": False,
         "complete": not study.progress,

@@ -71,6 +71,7 @@ class RegionalAccounts:
             surplus -= outcome.honest.money_per_h(power_w)[2] * setting.is_load * hours
         by_resource = {
             "demand_mwh": demand_mw * hours,
+            "wanted_mwh": -outcome.honest.fixed_w * setting.is_load * (hours / W_PER_MW),
             "shed_mwh": shed_mwh,
             "curtailed_mwh": curtailed_w * (hours / W_PER_MW),
             "co2_t": outcome.co2_t,

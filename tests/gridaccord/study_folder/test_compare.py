@@ -77,6 +77,7 @@ def test_shed_demand_is_no_saving() -> None:
     assert comparison["gains"]["variant"]["east"] == gains(consumers=260 * 9950, producers=-200 * 9950, rent=rent)
     assert of_both(comparison, "total_cost_eur") == [200 * 50 + 20 * 10_000, 80 * 20 + 120 * 50]
     assert any(text.startswith("base: 20 MWh of demand are shed") for text in comparison["warnings"])
+    assert not any("other loads" in text for text in comparison["warnings"])
 
 
 @pytest.mark.slow
@@ -124,3 +125,15 @@ def test_a_sweep_stands_for_its_rows() -> None:
     assert of_both(comparison, "lmp_weighted_valley") == table["lmp_weighted_valley"].tolist()
     assert f"such as ties/{table['folder'][0]}" in gridaccord("report", "ties").err
     assert gridaccord("report", f"ties/{table['folder'][0]}").code == 0
+
+
+def test_other_loads_and_the_adequacy_of_another_grid_get_warnings():
+    two_towns().simulate(output="base", workers=1)
+    two_towns(east_mw=(60, 90)).simulate(output="variant", workers=1)
+    two_towns().adequacy(2, output="base", workers=1)
+    two_towns(70, (60, 90)).adequacy(2, output="variant", workers=1)
+    warnings = gridaccord("compare", "base", "variant", "--json").json["warnings"]
+    mixed = "its costs and its adequacy have different inputs: changes"
+    assert [text for text in warnings if "different inputs" in text] == [f"variant: {mixed}"]
+    assert mixed in gridaccord("report", "variant", "--json").json["warnings"]
+    assert any(text.startswith("variant has other loads than base in east;") for text in warnings)
