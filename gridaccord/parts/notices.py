@@ -27,7 +27,7 @@ def study_warnings(notes: Sequence[Notes], seams: Sequence[Seam], totals: Mappin
 
 
 def _each_once(notes: Sequence[Notes]) -> Iterator[str]:
-    """Yield the warnings that all parts have. Of others that differ only in their numbers, yield the first."""
+    """Yield the warnings that all parts have. Others appear once if only their numbers differ."""
     parts_with = Counter(text for part in notes for text in dict.fromkeys(part["warnings"]))
     similar: dict[str, list[str]] = {}
     for text, count in parts_with.items():

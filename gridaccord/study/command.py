@@ -185,7 +185,8 @@ def _case_with_series(path: Path, allow_unread: bool, quiet: bool) -> Case:
     case = scenario.model_copy(update={"allow_unread": allow_unread or scenario.allow_unread}).read_case()
     for entry in scenario.series:
         _progress(described(entry), quiet)
-    if unused := sorted(scenario.model_fields_set - {"name", "case", "allow_unread", "plan", "series", "changes"}):
+    keys = {key for key in scenario.model_fields_set if getattr(scenario, key) != ()}
+    if unused := sorted(keys - {"name", "case", "allow_unread", "plan", "series", "changes"}):
         warning = f"keys of the scenario that are no part of its case, and are left out: {', '.join(unused)}"
         return replace(case, warnings=(*case.warnings, warning))
     return case

@@ -102,7 +102,7 @@ class Sweep:
 
     @property
     def has_studies(self) -> bool:
-        """Whether each combination gets the folder of a study."""
+        """Gives each combination the folder of a study."""
         return self.hourly or any(combination.scenario.part_days for combination in self.combinations)
 
     @property

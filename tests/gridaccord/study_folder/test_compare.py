@@ -137,3 +137,8 @@ def test_other_loads_and_the_adequacy_of_another_grid_get_warnings():
     assert [text for text in warnings if "different inputs" in text] == [f"variant: {mixed}"]
     assert mixed in gridaccord("report", "variant", "--json").json["warnings"]
     assert any(text.startswith("variant has other loads than base in east;") for text in warnings)
+
+
+def test_validate_names_only_the_keys_that_a_variant_has():
+    checked = gridaccord("validate", example_folder("tie_line") / "line.yaml")
+    assert "are left out: devices\n" in checked.out + checked.err
