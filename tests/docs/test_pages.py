@@ -29,6 +29,7 @@ EXCEPTIONS = (
     ("tutorial", "form", "installs the project"),
     ("guides/compare-variants", "form", "downloads a year, and runs it on several machines"),
     ("guides/repeat", "form", "installs an earlier commit"),
+    ("reference/sweep", "form", "needs a Ray cluster; tests/benchmarks/test_lost_hosts.py runs it"),
     ("guides/several-machines", "form", "starts Ray on several machines"),
     ("guides/several-machines", "form", "sweeps on these machines"),
     ("guides/several-machines", "form", "submits a job to these machines"),
