@@ -44,12 +44,20 @@ class AdequacyFolder:
             if changed := [key for key in {**before, **made_from} if before.get(key) != made_from.get(key)]:
                 problem = f"these have changed since its samples were drawn: {', '.join(changed)}"
                 raise ConfigurationError(f"{self.path}: {problem}; give a new folder, or remove this one")
+            if (finished := self._finished_count()) > result.sample_count:
+                raise ConfigurationError(f"{self.path}: it has {finished:,} samples; ask for at least as many")
         elif any(self.path.iterdir()):
             remedy = "" if resume else ", or resume to continue its samples (--resume)"
             raise ConfigurationError(f"{self.path}: not empty; give a new folder{remedy}")
         content = {key: getattr(result, key) for key in _DESCRIPTION} | {"made_from": made_from}
         replace_file(self._manifest, json.dumps(_FORMAT.stamped(content), indent=2).encode() + b"\n")
         self._done.mkdir(exist_ok=True)
+
+    def _finished_count(self) -> int:
+        try:
+            return self.read().sample_count
+        except ConfigurationError:
+            return 0
 
     def made_from(self) -> dict[str, Any]:
         return dict(_FORMAT.read_json(self._manifest).get("made_from", {}))

@@ -22,7 +22,7 @@ from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import STORE_KEYS, Devices, Market, Scenario
 from gridaccord.series_files.keys import SeriesFile
 from topology.csv_folder.reading import with_files_used
-from topology.errors import counted
+from topology.errors import GridError, counted
 from topology.grid import ELECTRICITY, Case, Grid
 from topology.validation import outage_rate_problem
 
@@ -41,6 +41,9 @@ _OF_A_PLAIN_CASE = {"devices": Devices(flexible_share=0), "market": Market(round
 """A study of a case without a scenario has these settings, which the user has not chosen."""
 SHORTEST_YEAR_H = 364 * 24
 LONGEST_YEAR_H = 366 * 24
+_USUAL_LINE_OUTAGE_RATE = 0.1
+_USUAL_DEMAND_RATIO = 2
+"""Weather alone does not change the demand of a region by more than this factor."""
 
 WeatherSource = str | PathLike[str] | Mapping[Any, Sequence[Mapping[str, Any]]]
 """The path of a file of `Weather`, or its `years`."""
@@ -75,7 +78,12 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = No
     years = []
     in_weather = {}
     for name, varied, content in [("", scenario, case)] if weather is None else _in_each_weather(scenario, weather):
-        market = market_of(varied, content, on_chains=False, with_plans=False)
+        try:
+            market = market_of(varied, content, on_chains=False, with_plans=False)
+        except (ConfigurationError, GridError) as error:
+            if weather is None:
+                raise
+            raise ConfigurationError(f"with the series of weather year {name}: {error}") from None
         periods = _periods(market.intervals)
         years += [Year(f"{name} {label}".strip(), market, numbers) for label, numbers in periods.items()]
         warnings += market.notes
@@ -84,6 +92,7 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = No
         if weather is not None:
             in_weather[name] = varied
     _check_lengths(years)
+    warnings += _unequal_demand(years)
     if not years[0].has_outages:
         warnings.append("nothing ever fails, because no unit, line or link has an `outage_rate`")
     return Inputs(tuple(years), scenario, in_weather, tuple(dict.fromkeys(warnings)))
@@ -122,6 +131,10 @@ def _checked(grid: Grid) -> Iterator[str]:
             raise ConfigurationError(f"{grid.name}: {problem}; declare a link instead")
     if consumers:
         yield counted("units whose flexible consumption does not count as demand", [unit.id for unit in consumers])
+    if frail := [line.id for line in grid.branches if (line.outage_rate or 0) > _USUAL_LINE_OUTAGE_RATE]:
+        yield counted(
+            f"lines with an `outage_rate` above {_USUAL_LINE_OUTAGE_RATE}, which is a share and no percentage", frail
+        )
     if grid.named_outages:
         yield counted("contingencies that are not drawn", [outage.id for outage in grid.named_outages])
 
@@ -186,3 +199,15 @@ def _check_lengths(years: Sequence[Year]) -> None:
     if hours[longest] * SHORTEST_YEAR_H > hours[shortest] * LONGEST_YEAR_H:
         problem = f"weather year {shortest} has {hours[shortest]:,g} hours, but {longest} has {hours[longest]:,g}"
         raise ConfigurationError(f"{problem}; give files of the same length, or set the key `intervals`")
+
+
+def _unequal_demand(years: Sequence[Year]) -> Iterator[str]:
+    """Yield a warning for each region whose demand differs so much between years that a file may be misread."""
+    for position, region in enumerate(years[0].regions):
+        demand_w = {year.name: year.demand_w[year.region_of_bus == position].mean() for year in years}
+        lowest = min(demand_w, key=demand_w.__getitem__)
+        highest = max(demand_w, key=demand_w.__getitem__)
+        if demand_w[highest] > _USUAL_DEMAND_RATIO * demand_w[lowest]:
+            share = demand_w[lowest] / demand_w[highest]
+            problem = f"in weather year {lowest}, region {region} has {100 * share:.2g} % of its demand in {highest}"
+            yield f"{problem}; check the units and decimal marks of the files"

@@ -110,3 +110,16 @@ def test_each_sample_draws_a_year_of_the_weather_file(tmp_path):
     assert outcomes(adequacy(doubled, 10, weather=file)) == {("2018", 70), ("2019", 10)}
     with pytest.raises(GridAccordError, match="weather year 2 has 2 hours, but 1 has 3"):
         adequacy(case, weather={1: [], 2: [entry | {"file": tmp_path / "short.csv", "column": "calm"}]})
+    with pytest.raises(GridAccordError, match="weather year 2: intervals: 3 is more"):
+        adequacy(Study(case, intervals=3), weather={2: [entry | {"file": tmp_path / "short.csv", "column": "calm"}]})
+
+
+def test_a_percentage_and_a_wrong_unit_of_demand_get_warnings(tmp_path):
+    file = tmp_path / "load.csv"
+    file.write_text("time,load\n2030-01-01T00:00Z,60\n2030-01-01T01:00Z,90\n2030-01-01T02:00Z,70\n")
+    study = Study(two_towns(), changes=[{"change": "line", "id": "tie", "outage_rate": 0.8}])
+    weather = {1: [], 2: [{"file": file, "column": "load", "element": "demand", "id": "a", "unit": "kW"}]}
+    text = " ".join(adequacy(study, weather=weather).warnings)
+    assert "no percentage: 1 (tie)" in text
+    assert "in weather year 2, region a has 0.1 % of its demand in 1" in text
+    assert "region b has" not in text

@@ -39,6 +39,8 @@ def test_a_folder_resumes_only_the_same_study(tmp_path):
     lines = []
     resumed = adequacy(study, 50, output=tmp_path, resume=True, say=lines.append)
     assert lines[0] == "drawing 30 samples; 20 are kept from before"
+    with pytest.raises(GridAccordError, match="it has 50 samples"):
+        adequacy(study, 4, output=tmp_path, resume=True)
     assert resumed.summary() == read_adequacy(tmp_path).summary() == adequacy(study, 50).summary()
 
 
