@@ -450,9 +450,12 @@ NAMES = {
         "validate": "gridaccord.study.command",
     },
     "gridaccord.cli.consortium.serve": {
+        "ConsortiumFile": "gridaccord.cli.consortium.creation",
         "ConsortiumFolder": "gridaccord.cli.consortium.certificates",
+        "Output": "gridaccord.cli.consortium.creation",
         "encode_content": "gridaccord.cli.consortium.contents",
         "encode_interval_content": "gridaccord.cli.consortium.contents:encode_content",
+        "init": "gridaccord.cli.consortium.creation",
         "prove": "gridaccord.cli.proofs.prove",
         "renew": "gridaccord.cli.consortium.certificates",
         "revoke": "gridaccord.cli.consortium.certificates",

@@ -54,7 +54,7 @@ COMMANDS = {
     "sweep": (RESEARCH, "gridaccord.sweep.command"),
     "compare": (RESEARCH, "gridaccord.compare.command"),
     "simulate-faults": (RESEARCH, "gridaccord.cli.simulate"),
-    "init": (OPERATE, "gridaccord.cli.consortium.serve"),
+    "init": (OPERATE, "gridaccord.cli.consortium.creation"),
     "serve": (OPERATE, "gridaccord.cli.consortium.serve"),
     "status": (OPERATE, "gridaccord.cli.consortium.serve"),
     "grid": (OPERATE, "gridaccord.cli.consortium.grid"),

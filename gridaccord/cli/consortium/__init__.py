@@ -1,7 +1,8 @@
 """Commands that create and operate a consortium.
 
 contents      encodes the JSON that users give to `submit` and `signal`
-serve         `gridaccord init`, `serve`, `status`, `submit`
+creation      `gridaccord init`
+serve         `gridaccord serve`, `status`, `submit`
 members       `gridaccord member`, `signal`
 certificates  `gridaccord tls`
 grid_file     the file with a change of a region's grid
