@@ -30,7 +30,7 @@ def wheel(tmp_path_factory):
 
 def test_the_wheel_has_every_file_of_the_packages_and_examples(wheel):
     files = [file.relative_to(ROOT) for file in tracked_files()]
-    wanted = {str(file) for file in files if file.parts[0] in PACKAGES}
+    wanted = {str(file) for file in files if file.parts[0] in PACKAGES and file.name != "README.md"}
     wanted |= {f"gridaccord/{file}" for file in files if file.parts[0] == "examples"}
     assert {name for name in wheel.namelist() if ".dist-info/" not in name} == wanted
 

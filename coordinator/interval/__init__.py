@@ -15,7 +15,7 @@ Statements
     the coupling.
 
 Steps
-    `docs/explanation/intervals.md` lists the steps, from GATE to the bills.
+    `README.md` in this folder lists the steps, from GATE to the bills.
 
 How an interval begins and ends
     The hub begins to couple an interval once two regions have made their COMMIT statements. A single region therefore
