@@ -13,7 +13,7 @@ version = release = installed_version("gridaccord")
 project_copyright = "the authors of GridAccord, Apache License 2.0"
 
 extensions = ["myst_parser", "docs.extension"]
-exclude_patterns = ["extension"]
+exclude_patterns = ["extension", "generators"]
 myst_enable_extensions = ["dollarmath"]
 myst_heading_anchors = 4
 

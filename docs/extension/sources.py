@@ -7,6 +7,7 @@ a copy of the file as a page, so that a browser shows it instead of saving it.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -29,22 +30,34 @@ _PAGE = """<!doctype html>
 """
 
 
-def contributing() -> str:
-    """Return CONTRIBUTING.md as a page in this folder."""
-    text = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
-    return re.sub(r"\]\((?=[\w.]+/)", "](../", text).replace("](../docs/", "](")
-
-
 def register(app: Sphinx) -> None:
     """Connect to Sphinx."""
+    app.connect("source-read", _include_contributing)
     app.connect("doctree-read", _link, priority=_BEFORE_SPHINX)
 
 
+def _include_contributing(_app: Sphinx, page: str, source: list[str]) -> None:
+    """Show CONTRIBUTING.md as the page `contributing`, and let links to that file lead there."""
+    if page == "contributing":
+        text = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
+        source[0] = re.sub(r"\]\((?=[\w.]+/)", "](../", text).replace("](../docs/", "](")
+    source[0] = source[0].replace("../CONTRIBUTING.md", "contributing.md")
+
+
+def _outside(tree: nodes.document) -> Iterator[tuple[nodes.Element, str]]:
+    """Yield each link to a file outside the site. MyST takes a Markdown file there for a page with an absolute name."""
+    for download in tree.findall(addnodes.download_reference):
+        yield download, download["reftarget"]
+    for link in tree.findall(addnodes.pending_xref):
+        if link.get("refdomain") == "doc" and Path(link["reftarget"]).is_absolute():
+            yield link, f"{link['reftarget']}.md"
+
+
 def _link(app: Sphinx, tree: nodes.document) -> None:
-    """Turn downloads of source files into links to their pages, and write these pages."""
+    """Turn links to source files into links to their pages, and write these pages."""
     page = app.env.docname
-    for node in list(tree.findall(addnodes.download_reference)):
-        file = (Path(app.srcdir, page).parent / node["reftarget"]).resolve()
+    for node, path in list(_outside(tree)):
+        file = (Path(app.srcdir, page).parent / path).resolve()
         if not file.is_relative_to(ROOT):
             continue
         name = file.relative_to(ROOT).as_posix()

@@ -26,7 +26,7 @@ GAP_MOST = 1e-6
 
 
 def sweep(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="A YAML file; see docs/reference/sweep.md.")],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A YAML file; see docs/reference/scenario.md.")],
     output: Annotated[
         Path | None,
         typer.Option("-o", "--output", metavar="DIR", help="A new folder. Default: one in results/."),

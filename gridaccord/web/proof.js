@@ -1,4 +1,4 @@
-// Checks proof files with the browser's own cryptography (WebCrypto). docs/reference/proof.md specifies every byte.
+// Checks proof files with the browser's own cryptography (WebCrypto). gridaccord/web/README.md specifies every byte.
 // Bytes are Uint8Array, and all numbers of a proof are BigInt. A failed check throws Proof.Invalid.
 
 const Proof = (() => {

@@ -93,13 +93,3 @@ def test_the_commands_of_the_welcome_text_exist() -> None:
 def test_a_mistake_is_found(command: str) -> None:
     (found,) = unknown(command)
     assert "wrong" in found
-
-
-def test_the_table_of_options_names_the_benchmarks_that_have_them() -> None:
-    page = PAGES["explanation/measurements"].read_text(encoding="utf-8")
-    listed = re.findall(r"^python -m benchmarks\.(\w+)", page, re.MULTILINE)
-    known = {name: module_options(f"benchmarks.{name}") for name in listed}
-    rows = re.findall(r"^\| `(--\w+).*\| (.*) \|$", page, re.MULTILINE)
-    assert rows
-    for option, names in rows:
-        assert names.split(", ") == [name for name in known if option in known[name]], option

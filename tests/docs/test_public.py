@@ -10,16 +10,16 @@ from importlib import import_module
 import pytest
 
 import gridaccord
-from docs.extension.modules import PACKAGES
 from tests.docs.pages import PAGES, ROOT
 from tests.docs.test_reference import names, rows
 
 PAGE = "reference/public"
-EXPORTED = [name.strip("`") for name, _ in rows(PAGE, "name")]
+TEXT = PAGES[PAGE].read_text(encoding="utf-8")
+EXPORTED = dict(re.findall(r"^- `(\w+)`: (.*)", TEXT.partition("exports -->")[2].split("\n\n")[1], re.MULTILINE))
 LISTED = {f"gridaccord.{name}" for name in EXPORTED} | {
     f"{module.strip('`')}.{name}" for module, cell, _ in rows(PAGE, "Module") for name in names(cell) or ["*"]
 }
-OURS = "|".join((*PACKAGES, "protos", "benchmarks", "tests"))
+OURS = "gridaccord_base|topology|coordinator|actors|gridaccord|protos|benchmarks|tests"
 EXAMPLES = [file for file in (ROOT / "examples").rglob("*") if file.suffix in (".py", ".ipynb")]
 
 
@@ -34,8 +34,14 @@ def unlisted(text):
 
 
 def test_the_page_explains_every_exported_name() -> None:
-    assert gridaccord.__all__ == EXPORTED
-    assert all(meaning for _, meaning in rows(PAGE, "name"))
+    assert gridaccord.__all__ == list(EXPORTED)
+    assert all(EXPORTED.values())
+
+
+def test_no_other_row_looks_like_a_module_with_its_names() -> None:
+    """The next release reads such rows to learn what this one has promised."""
+    alike = re.findall(r"^\| (`[\w.]+`) \| (?:all \||[^|]*`\w+`)", TEXT, re.MULTILINE)
+    assert alike == [module for module, _, _ in rows(PAGE, "Module")]
 
 
 def test_every_listed_name_exists() -> None:

@@ -6,10 +6,9 @@ import csv
 import re
 from pathlib import Path
 
-from docs.extension import GENERATED, expanded, settings
+from docs.generators import keys
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from gridaccord.scenario.scenario import Fault, FaultKind
-from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, FOLDER, LMP, LMP_MEAN, PROFIT, SEED
 from tests.docs.pages import DOCS, ROOT
 from tests.gridaccord.support import gridaccord
 
@@ -19,7 +18,7 @@ GRID = ROOT / "examples" / "five_buses" / "grid"
 def rows(page: str, heading: str) -> list[list[str]]:
     """Return the cells of the tables on a page whose first column has this heading."""
     found, inside = [], False
-    for line in expanded((DOCS / f"{page}.md").read_text(encoding="utf-8")).splitlines():
+    for line in (DOCS / f"{page}.md").read_text(encoding="utf-8").splitlines():
         cells = [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
         inside = bool(cells) and (inside or cells[0] == heading)
         if inside and cells[0] != heading and not cells[0].startswith("---"):
@@ -33,14 +32,20 @@ def names(text: str) -> set[str]:
 
 
 def test_every_key_has_a_meaning() -> None:
-    assert settings.undocumented() == [], "write a docstring below the field"
+    assert keys.undocumented() == [], "write a docstring below the field"
 
 
 def test_keys_have_their_defaults() -> None:
-    found = {key.strip("`"): default for key, _, default, _ in rows("reference/scenario", "key")}
-    assert found["devices.meters"] == "`3000`"
-    assert found["hub_pace.delay_ms"] == "`200`", "the scenario's default, not that of all chains"
-    assert found["batteries[].power_mw"] == "required"
+    found = {key for key, _ in rows("reference/scenario", "Key")}
+    assert {"`devices.meters: 3000`", "**`batteries[].power_mw`**", "`own_stores[].parameters: {}`"} <= found
+    assert "`pace.delay_ms: 200`" in found, "the scenario's default, not that of all chains"
+    repeated = dict(rows("reference/node", "Key"))["`chains[].pace`"]
+    assert repeated == "As [`pace`](scenario.md), but with `delay_ms: 250`."
+
+
+def test_every_column_of_a_run_has_a_meaning() -> None:
+    tables = (*TABLES, *PROOFS, *AC_TABLES, *DAY_AHEAD_TABLES, *OPTIONAL_TABLES)
+    assert all(column.meaning for table in tables for column in table.columns)
 
 
 def test_every_fault_names_what_it_is_about() -> None:
@@ -55,19 +60,6 @@ def test_every_fault_names_what_it_is_about() -> None:
         Fault.model_validate({"kind": kind, "interval": 1, **{target: values[target] for target in targets}})
 
 
-def test_every_column_of_a_run_and_of_a_sweep_is_there() -> None:
-    page = rows("reference/tables", "column")
-    wanted = [
-        column
-        for table in (*TABLES, *PROOFS, *AC_TABLES, *DAY_AHEAD_TABLES, *OPTIONAL_TABLES)
-        for column in table.columns
-    ]
-    assert [row[0] for row in page] == [f"`{column.name}`" for column in wanted]
-    assert all(column.meaning for column in wanted)
-    sweep = (COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, FOLDER, ERROR)
-    assert [row[0] for row in rows("reference/sweep", "column")] == [f"`{column.name}`" for column in sweep]
-
-
 def test_the_checks_of_a_run_are_there() -> None:
     text = (ROOT / "gridaccord" / "report" / "agreement.js").read_text(encoding="utf-8")
     known = re.findall(r"^  (\w+): \"", text.partition("CHECK_MEANINGS")[2].partition("};")[0], re.MULTILINE)
@@ -76,7 +68,7 @@ def test_the_checks_of_a_run_are_there() -> None:
 
 def test_files_of_couple_have_the_columns_of_the_page(tmp_path: Path) -> None:
     assert gridaccord("couple", GRID, "--hours", "1", "--output", tmp_path / "out", "--quiet").code == 0
-    for file, _, columns in rows("reference/output", "File"):
+    for file, columns in rows("reference/output", "File"):
         with (tmp_path / "out" / file.strip("`")).open(encoding="utf-8") as stream:
             assert set(next(csv.reader(stream))) <= names(columns)
 
@@ -87,8 +79,3 @@ def test_json_output_has_the_keys_of_the_page() -> None:
     coupled = gridaccord("couple", GRID, "--hours", "1", "--json", "--quiet").json
     assert set(cleared) <= known
     assert set(coupled["scenarios"][0]) <= known
-
-
-def test_every_generated_part_is_on_a_page() -> None:
-    text = "".join(page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md"))
-    assert set(re.findall(r"<!-- generated: ([\w-]+) -->$", text, re.MULTILINE)) == set(GENERATED)

@@ -1,4 +1,4 @@
-"""The site builds without a warning, and every link leads somewhere: between pages, to headings, into the code."""
+"""The manual is short, its site builds without a warning, and every link leads somewhere."""
 
 from __future__ import annotations
 
@@ -14,8 +14,6 @@ import pytest
 
 from tests.docs.pages import DOCS, ROOT
 
-OUTSIDE = [*ROOT.glob("*.md"), *(ROOT / "examples").rglob("*.md")]
-"""Pages that are no part of the site."""
 LINK = re.compile(r"\]\(([^)#\s]+)?(?:#([\w-]+))?\)")
 CODE = (
     "actors",
@@ -29,6 +27,33 @@ CODE = (
     "tools",
     "topology",
 )
+MANUAL = sorted(DOCS.rglob("*.md"))
+OUTSIDE = [*sorted(ROOT.glob("*.md")), *sorted(page for folder in CODE for page in (ROOT / folder).rglob("*.md"))]
+"""Pages that are no part of the site, such as those beside the code."""
+FIELD_WORDS = (
+    "dynamic operating envelope",
+    "uplift",
+    "make-whole payment",
+    "security-constrained dispatch",
+    "SCED",
+    "SCOPF",
+    "two-settlement",
+    "fast-start unit",
+    "PTDF",
+    "LODF",
+    "GSK",
+    "RAM",
+    "NTC",
+    "water value",
+    "headroom",
+    "time-of-use",
+    "collective self-consumption",
+    "allocation key",
+    "blockchain",
+    "smart contract",
+    "prosumer",
+)
+"""Words that readers of the field search for."""
 
 
 class Anchors(HTMLParser):
@@ -46,6 +71,17 @@ class Anchors(HTMLParser):
         self.ids |= {given["id"] or ""} if "id" in given else set()
         target = given.get("href") if tag == "a" else given.get("src") if tag == "img" else None
         self.links |= {target} if target else set()
+
+
+def prose(page: Path) -> str:
+    """Return a page without its blocks of code."""
+    return re.sub(r"```[\s\S]*?```", "", page.read_text(encoding="utf-8"))
+
+
+def slugs(page: Path) -> set[str]:
+    """Return the anchors of a page's headings."""
+    headings = re.findall(r"^#+ (.*)", prose(page), re.MULTILINE)
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 def built(folder: Path) -> Path:
@@ -71,17 +107,24 @@ def test_the_site_builds_and_every_link_leads_somewhere(tmp_path: Path) -> None:
     assert broken == []
 
 
-@pytest.mark.parametrize("page", OUTSIDE, ids=lambda page: page.relative_to(ROOT).as_posix())
-def test_links_of_other_pages_lead_somewhere(page: Path) -> None:
-    for path, anchor in LINK.findall(page.read_text(encoding="utf-8")):
-        if re.match(r"[a-z]+:", path):
-            continue
+@pytest.mark.parametrize("page", [*MANUAL, *OUTSIDE], ids=lambda page: page.relative_to(ROOT).as_posix())
+def test_links_lead_somewhere_in_a_checkout(page: Path) -> None:
+    broken = []
+    for path, anchor in LINK.findall(prose(page)):
         target = (page.parent / path).resolve() if path else page
-        assert target.exists(), path
-        if anchor:
-            headings = re.findall(r"^#+ (.*)", target.read_text(encoding="utf-8"), re.MULTILINE)
-            slugs = {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
-            assert anchor in slugs, f"{path}#{anchor}"
+        if not re.match(r"[a-z]+:", path) and not (target.exists() and (not anchor or anchor in slugs(target))):
+            broken.append(f"{path}#{anchor}")
+    assert broken == []
+
+
+def test_the_manual_is_short() -> None:
+    assert len(MANUAL) <= 55
+    assert sum(len(page.read_text(encoding="utf-8").split()) for page in MANUAL) <= 85_000
+
+
+def test_the_glossary_has_the_words_of_the_field() -> None:
+    text = " ".join(prose(DOCS / "reference" / "glossary.md").split())
+    assert [word for word in FIELD_WORDS if not re.search(rf"\b{word}\b", text)] == []
 
 
 def test_pages_that_the_code_names_exist() -> None:
@@ -101,7 +144,7 @@ def functions(file: Path) -> set[str]:
 
 
 def test_the_main_files_of_an_interval_have_the_functions_that_the_page_names() -> None:
-    page = (DOCS / "explanation" / "intervals.md").read_text(encoding="utf-8")
+    page = (ROOT / "coordinator" / "interval" / "README.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| \d+ \| \[`([^`]+)`\]\((\S+)\) \| ([^|]+) \|", page, re.MULTILINE)
     assert 10 < len({file for file, _, _ in rows}) == len(rows) <= 20
     for file, link, function in rows:

@@ -2,28 +2,35 @@
 
 import re
 
-import pytest
-
 from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS, Rule
-from gridaccord_base.combinations import REFUSALS
+from docs.generators import generated
 from gridaccord_base.release import sources
 from tests.docs.pages import DOCS
 
-TABLES = {
-    "protocol": [(str(rule.since), rule.meaning, f"`{rule.name}`") for rule in Rule],
-    "combinations": [(row.option, f"{row.verb} {'; '.join(row.others)}", row.reason, row.remedy) for row in REFUSALS],
-}
+PLACE = re.compile(r"^<!-- generated: ([\w-]+) -->\n(?:\n(?:[|`-].*\n)+)?", re.MULTILINE)
+"""A mark and the table or list below it, which a new mark still lacks."""
 
 
-@pytest.mark.parametrize("name", TABLES)
-def test_a_page_has_the_rows_of_the_code(name, pytestconfig):
-    page = DOCS / "reference" / f"{name}.md"
-    before, shown, after = re.split(r"(?<=---\|\n)((?:\|.*\n)*)", page.read_text(encoding="utf-8"), maxsplit=1)
-    rows = "".join(f"| {' | '.join(cells)} |\n" for cells in TABLES[name])
+def renewed(text, tables):
+    """Return a page with the present table below each mark."""
+    return PLACE.sub(lambda place: f"<!-- generated: {place[1]} -->\n\n{tables[place[1]]}\n", text)
+
+
+def test_the_pages_have_the_tables_of_the_code(pytestconfig):
+    tables = generated()
+    pages = {page: page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md")}
+    assert sorted(PLACE.findall("".join(pages.values()))) == sorted(tables), "each table needs one mark"
+    stale = [page for page, text in pages.items() if renewed(text, tables) != text]
     if pytestconfig.getoption("--rewrite"):
-        page.write_text(before + rows + after, encoding="utf-8")
+        for page in stale:
+            page.write_text(renewed(pages[page], tables), encoding="utf-8")
     else:
-        assert shown == rows, "run `pytest --rewrite tests/docs/test_tables.py`"
+        assert stale == [], "run `pytest --rewrite tests/docs/test_tables.py`"
+
+
+def test_renewing_replaces_only_the_table():
+    page = "Above.\n\n<!-- generated: a -->\n{}\n- Below.\n"
+    assert renewed(page.format("\n| old |\n| older |\n"), {"a": "| new |"}) == page.format("\n| new |\n")
 
 
 def test_the_code_asks_for_each_listed_rule():

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import ast
 import inspect
-import re
 import textwrap
 import typing
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
@@ -15,16 +15,15 @@ from pydantic import BaseModel
 
 from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.home import NodeSettings
-from coordinator.node.setup.interval_genesis import IntervalSettings
-from docs.extension.text import inline, sentence, table
-from gridaccord.scenario.scenario import Fault, Scenario
+from docs.generators.text import code_list, first_sentence, inline, sentence, table
+from gridaccord.scenario.scenario import MARKET_KEYS, STORE_KEYS, Scenario
 from gridaccord.sweep.combinations import Study, SweepFile
 
 MEANINGS = {
     "Scenario.name": "The title of the run and of its report.",
-    "Scenario.case": "The grid: a folder of CSV files, or a MATPOWER file.",
+    "Scenario.case": "The grid, as a CSV folder or in [another format](other-formats.md).",
     "Scenario.faults": "Failures that the run causes on purpose.",
-    "Fault.kind": "One of the kinds below.",
+    "Fault.kind": "A kind from the next table.",
     "Market.asset": "The currency of all prices and payments.",
     "Market.round_limit": "Rounds after which a region that still objects is excluded.",
     "Pace.minimum_interval_ms": "Shortest time between two blocks.",
@@ -62,7 +61,7 @@ MEANINGS = {
     "Without the section `escrow`, `init` computes this key and the next two.",
     "Windows.window_max": "Largest number of hub blocks between the opening of a payment and its deadline.",
     "Windows.netting_window": "Hub blocks between the opening of an interval's netting and its deadline.",
-    "IntervalSettings.grid": "MATPOWER file or folder of CSV files.",
+    "IntervalSettings.grid": "The [case](input.md).",
     "IntervalSettings.regions": "How the grid is divided: `area`, a number of regions, or a CSV file `bus,region`. "
     "Each region needs a chain with its name.",
     "IntervalSettings.asset": "The currency of prices.",
@@ -104,70 +103,113 @@ MEANINGS = {
     "PeerSettings.address": "`HOST:PORT` of the other node.",
 }
 """Meanings of keys that have no docstring in the code. If there is a docstring, it replaces the text here."""
-_WORDS = {"integer": "whole number", "number": "number", "string": "text", "boolean": "`true` or `false`"}
-_ENDLESS = 2**62
-"""Larger limits are not shown, because no value can reach them."""
-_FORMATS = {"date-time": "time with offset", "path": "path"}
+SCENARIO_SECTIONS = {
+    "change-keys": ("changes",),
+    "household-keys": ("devices", "households", "contracts", "communities", "events"),
+    "chain-keys": ("market", "pace", "hub_pace", "cluster"),
+    "fault-keys": ("faults",),
+}
+"""Keys of a scenario that have a table of their own, as do its stores and series. All others are in the first table."""
+_ENDLESS = 2**31
+"""Larger limits are not shown, because no usual value reaches them."""
+_MOST_CHOICES = 8
+"""A key with more values needs a table that explains them."""
 
 
-def scenario_keys() -> str:
-    """Return the keys of a scenario, a table for each group."""
-    return _grouped(Scenario)
+@dataclass(frozen=True)
+class Key:
+    """A key of a YAML file. `inner` has the keys of a section, and `is_list` says that the section repeats."""
+
+    name: str
+    default: str
+    is_required: bool
+    meaning: str
+    inner: tuple[Key, ...] = ()
+    is_list: bool = False
+
+    def row(self, prefix: str = "") -> list[str]:
+        """Return the key as a user would write it with its default, and its meaning."""
+        shown = f"`{prefix}{self.name}{'[]' * self.is_list}{f': {self.default}' if self.default else ''}`"
+        return [f"**{shown}**" if self.is_required else shown, self.meaning]
 
 
-def sweep_keys() -> str:
-    """Return the keys of a sweep's file."""
-    return _table(_keys(SweepFile))
+class _Tables:
+    """Writes tables of keys. A section that an earlier table has shown gets only a link to it."""
+
+    def __init__(self) -> None:
+        self._shown: dict[tuple[tuple[str, str], ...], tuple[str, Key]] = {}
+
+    def table(self, page: str, keys: Iterable[Key], prefix: str = "") -> str:
+        """Return the table of these keys for a page of the reference."""
+        return table(["Key", "Meaning"], self._rows(page, keys, prefix))
+
+    def _rows(self, page: str, keys: Iterable[Key], prefix: str) -> Iterator[list[str]]:
+        for key in keys:
+            name, meaning = key.row(prefix)
+            content = tuple((inner.name, inner.meaning) for inner in key.inner)
+            if content in self._shown:
+                link, first = self._shown[content]
+                others = [inner.row()[0] for inner in key.inner if inner not in first.inner]
+                yield [name, f"As {link}{', but with ' * bool(others)}{', '.join(others)}."]
+                continue
+            yield [name, meaning]
+            if key.inner:
+                self._shown[content] = (f"[`{prefix}{key.name}`]({page}.md)", key)
+                yield from self._rows(page, key.inner, f"{prefix}{key.name}{'[]' * key.is_list}.")
 
 
-def study_keys() -> str:
-    """Return the keys that only a sweep can vary."""
-    return _table(_keys(Study, "study."))
+def key_tables() -> dict[str, str]:
+    """Return the tables of all files by their names."""
+    scenario = {key.name: key for key in keys_of(Scenario)}
+    consortium = {key.name: key for key in keys_of(Consortium)}
+    tables = _Tables()
+    found = {
+        "store-keys": _stores([scenario.pop(name) for name in STORE_KEYS]),
+        "series-keys": tables.table("input", scenario.pop("series").inner),
+    }
+    for name, section in SCENARIO_SECTIONS.items():
+        found[name] = tables.table("scenario", [scenario.pop(key) for key in section])
+    return found | {
+        "scenario-keys": tables.table("scenario", scenario.values()),
+        "sweep-keys": tables.table("scenario", keys_of(SweepFile)),
+        "study-keys": tables.table("scenario", keys_of(Study), "study."),
+        "interval-keys": tables.table("node", consortium.pop("intervals").inner, "intervals."),
+        "consortium-keys": tables.table("node", consortium.values()),
+        "node-keys": tables.table("node", keys_of(NodeSettings)),
+    }
 
 
-def consortium_keys() -> str:
-    """Return the keys of a consortium file, without the section `intervals`."""
-    return _grouped(Consortium, without=IntervalSettings)
+def varied_keys() -> str:
+    """Return the keys of a scenario that a sweep can vary as parameters."""
+    return textwrap.fill(code_list(sorted(set(MARKET_KEYS) - {"seed"})) + ".", 120)
 
 
-def interval_keys() -> str:
-    """Return the keys of the section `intervals` of a consortium file."""
-    return _table(_keys(IntervalSettings, "intervals."))
+def _stores(stores: list[Key]) -> str:
+    """Return one table for all kinds of stores, which begins with the keys that they share."""
+    shared = [key for key in stores[0].inner if all(key in store.inner for store in stores)]
+    rows = [key.row() for key in shared]
+    for store in stores:
+        rows.append(store.row())
+        rows += [key.row(f"{store.name}[].") for key in store.inner if key not in shared]
+    return table(["Key", "Meaning"], rows)
 
 
-def node_keys() -> str:
-    """Return the keys of node.yaml."""
-    return _table(_keys(NodeSettings))
-
-
-def _grouped(kind: type[BaseModel], without: type[BaseModel] | None = None) -> str:
-    """Return the plain keys of a model as one table, and a section for each key that holds others."""
-    plain, sections = [], []
+def keys_of(kind: type[BaseModel], given: Any = None) -> tuple[Key, ...]:
+    """Return the keys of a model. `given` holds defaults that differ from the model's own."""
+    keys = []
     for name, field in kind.model_fields.items():
+        is_required = field.is_required()
+        default = None if is_required else getattr(given, name, field.get_default(call_default_factory=True))
+        meaning = _meaning(kind, name)
         inner, is_list = model_in(field.annotation)
         if inner is None:
-            plain.append(_row(kind, name, name))
-        elif inner is not without:
-            key = f"{name}[]." if is_list else f"{name}."
-            about = _meaning(kind, name) or sentence(inline(inspect.getdoc(inner) or "").partition(". ")[0])
-            heading = f"### {name}\n\n{about}" + (" A list; each entry has these keys:" if is_list else "")
-            sections.append(f"{heading}\n\n{_table(_keys(inner, key, field.get_default()))}")
-    return "\n\n".join([_table(plain), *sections])
-
-
-def _table(rows: typing.Iterable[list[str]]) -> str:
-    return table(["key", "value", "default", "meaning"], rows)
-
-
-def _keys(kind: type[BaseModel], before: str = "", given: Any = None) -> Iterator[list[str]]:
-    """Yield a row for each key, also of nested models. `given` holds defaults that differ from the model's own."""
-    for name, field in kind.model_fields.items():
-        inner, is_list = model_in(field.annotation)
-        if inner is None:
-            yield _row(kind, name, before + (field.alias or name), given)
+            values = _values(_schema(kind)["properties"][name], _schema(kind).get("$defs", {}), meaning)
+            keys.append(Key(field.alias or name, _yaml(default), is_required, f"{meaning} {values}".strip()))
             continue
-        default = getattr(given, name, None) if isinstance(given, BaseModel) else field.get_default()
-        yield from _keys(inner, f"{before}{name}{'[]' if is_list else ''}.", default)
+        inner_keys = keys_of(inner, default if isinstance(default, BaseModel) else None)
+        by_name = ".NAME" * (typing.get_origin(field.annotation) is dict)
+        keys.append(Key(name + by_name, "", is_required, meaning or first_sentence(inner.__doc__), inner_keys, is_list))
+    return tuple(keys)
 
 
 def model_in(annotation: object) -> tuple[type[BaseModel] | None, bool]:
@@ -186,55 +228,28 @@ def _schema(kind: type[BaseModel]) -> dict[str, Any]:
     return kind.model_json_schema(by_alias=False)
 
 
-def _row(kind: type[BaseModel], name: str, key: str, given: Any = None) -> list[str]:
-    field, schema = kind.model_fields[name], _schema(kind)
-    if field.is_required():
-        default = "required"
-    else:
-        value = getattr(given, name) if isinstance(given, BaseModel) else field.get_default(call_default_factory=True)
-        default = _shown(value)
-    return [f"`{key}`", _type(schema["properties"][name], schema.get("$defs", {})), default, _meaning(kind, name)]
-
-
-def _shown(value: object) -> str:
-    if value is None or value in ((), {}, ""):
-        return ""
+def _yaml(value: object) -> str:
     if isinstance(value, tuple):
-        return ", ".join(f"`{one}`" for one in value)
-    return f"`{str(value).lower() if isinstance(value, bool) else value}`"
+        return f"[{', '.join(map(_yaml, value))}]"
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, float):
+        return f"{value:.15g}"
+    return "" if value is None else str(value)
 
 
-def _type(schema: dict[str, Any], groups: dict[str, Any]) -> str:
-    """Return the values that a key takes, in words."""
+def _values(schema: dict[str, Any], groups: dict[str, Any], meaning: str) -> str:
+    """Return the range of a key, or its choices unless the meaning names them."""
     if "$ref" in schema:
-        return _type(groups[schema["$ref"].rpartition("/")[2]], groups)
-    if "allOf" in schema:
-        return _type(schema["allOf"][0], groups)
-    if "enum" in schema:
-        return "one of " + ", ".join(f"`{value}`" for value in schema["enum"])
-    if "const" in schema:
-        return f"`{schema['const']}`"
-    if "anyOf" in schema:
-        return " or ".join(_type(one, groups) for one in schema["anyOf"] if one.get("type") != "null")
-    if schema.get("type") == "array":
-        least = f", at least {schema['minItems']}" if schema.get("minItems", 0) > 1 else ""
-        return f"list of {_plural(_type(schema.get('items', {}), groups))}{least}"
-    if schema.get("type") == "object":
-        inner = schema.get("additionalProperties") or next(iter(schema.get("patternProperties", {}).values()), None)
-        return f"{_type(inner, groups)} by name" if isinstance(inner, dict) else "group of keys"
-    if schema.get("format") in _FORMATS:
-        return _FORMATS[schema["format"]]
-    return _WORDS.get(schema.get("type", ""), "any value") + _bounds(schema)
-
-
-def _plural(words: str) -> str:
-    return re.sub(r"\b(number|text|value|path)\b", r"\1s", words)
-
-
-def _bounds(schema: dict[str, Any]) -> str:
-    words = (("minimum", "from"), ("exclusiveMinimum", "above"), ("maximum", "to"))
-    limits = [(word, schema[name]) for name, word in words if name in schema and schema[name] < _ENDLESS]
-    return "".join(f" {word} {limit:,.15g}" for word, limit in limits)
+        return _values(groups[schema["$ref"].rpartition("/")[2]], groups, meaning)
+    choices = schema.get("enum", ())
+    if len(choices) <= _MOST_CHOICES and any(f"`{choice}`" not in meaning for choice in choices):
+        return f"({code_list(choices)})"
+    lowest = schema.get("minimum", schema.get("exclusiveMinimum"))
+    if lowest is not None and schema.get("maximum", _ENDLESS) < _ENDLESS:
+        return f"({'>' * ('minimum' not in schema)}{lowest:,.15g}\N{HORIZONTAL ELLIPSIS}{schema['maximum']:,.15g})"
+    parts = [*schema.get("anyOf", ()), *schema.get("allOf", ()), *([schema["items"]] if "items" in schema else [])]
+    return "".join(_values(part, groups, meaning) for part in parts)
 
 
 def _meaning(kind: type[BaseModel], name: str) -> str:
@@ -266,6 +281,13 @@ def _docstrings(kind: type) -> dict[str, str]:
 
 def undocumented() -> list[str]:
     """Return the keys that have a meaning neither in the code nor above."""
-    kinds = (Scenario, Fault, SweepFile, Study, Consortium, IntervalSettings, NodeSettings)
-    rows = [(key, meaning) for kind in kinds for key, _, _, meaning in _keys(kind)]
-    return [key for key, meaning in rows if not meaning]
+    kinds = [Scenario, SweepFile, Study, Consortium, NodeSettings]
+    missing = []
+    for kind in kinds:
+        for name, field in kind.model_fields.items():
+            inner, _ = model_in(field.annotation)
+            if inner is not None:
+                kinds.append(inner)
+            elif not _meaning(kind, name):
+                missing.append(f"{kind.__name__}.{name}")
+    return missing

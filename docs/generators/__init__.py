@@ -1,0 +1,31 @@
+"""The tables of the reference that follow from the code.
+
+A page has the line `<!-- generated: NAME -->` above such a table. `pytest --rewrite tests/docs/test_tables.py` writes
+the tables into the pages, and without `--rewrite` it fails if one is out of date.
+
+text      Markdown from docstrings
+commands  commands and their options
+keys      keys of YAML files
+columns   columns of results, and metrics
+exports   the public names of the package
+rules     protocol rules and refused combinations
+"""
+
+from __future__ import annotations
+
+from docs.generators import columns, commands, exports, keys, rules
+
+
+def generated() -> dict[str, str]:
+    """Return the Markdown of each table by its name."""
+    return {
+        "commands": commands.commands(),
+        **keys.key_tables(),
+        "varied-keys": keys.varied_keys(),
+        "run-tables": columns.run_tables(),
+        "sweep-columns": columns.sweep_columns(),
+        "metrics": columns.metrics(),
+        "exports": exports.exports(),
+        "protocol": rules.protocol(),
+        "combinations": rules.combinations(),
+    }

@@ -1,0 +1,32 @@
+"""Columns of runs and sweeps and the metrics of a node, from the code that writes them."""
+
+from __future__ import annotations
+
+from coordinator.node.setup.metrics import NodeMetrics
+from docs.generators.text import code_list, inline, sentence, table
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
+from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, FOLDER, LMP, LMP_MEAN, PROFIT, SEED
+
+
+def run_tables() -> str:
+    """Return a row for each table of a run, with the names of its columns."""
+    rows = (
+        [f"`{one.name}`", inline(one.row), code_list(column.name for column in one.columns)]
+        for one in (*TABLES, *PROOFS, *AC_TABLES, *DAY_AHEAD_TABLES, *OPTIONAL_TABLES)
+    )
+    return table(["Table", "A row for each", "Columns"], rows)
+
+
+def sweep_columns() -> str:
+    """Return the columns of the table of a sweep."""
+    columns = (COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, FOLDER, ERROR)
+    return table(["Column", "Meaning"], ([f"`{one.name}`", sentence(inline(one.meaning))] for one in columns))
+
+
+def metrics() -> str:
+    """Return the metrics of a node, with the names that Prometheus shows."""
+    rows = []
+    for family in NodeMetrics().registry.collect():
+        name = f"{family.name}_total" if family.type == "counter" else family.name
+        rows.append([f"`{name}`", sentence(inline(family.documentation))])
+    return table(["Metric", "Meaning"], sorted(rows))
