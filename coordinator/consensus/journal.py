@@ -22,6 +22,11 @@ from coordinator.consensus.wire import ZERO_HASH, Reader
 
 _VOTE = struct.Struct(">BQQQ32s")
 _FLOOR = struct.Struct(">QQQ")
+_PLAN = struct.Struct(">QQ")
+_LOSS = struct.Struct(">Q")
+
+ERA_VIEWS = 10**10
+"""A recovery takes place in the next view that is a multiple of this number. No chain gets there view by view."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +69,38 @@ class FloorRecord:
     next_epoch_too: bool = True
 
 
-Record = VoteRecord | CertificateRecord | CertifiedRecord | FloorRecord
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The block from which a chain goes on after a disaster. It is notarized or final in `parent_view` of `epoch`."""
+
+    epoch: int
+    parent_view: int
+    header: Header
+
+    @property
+    def view(self) -> int:
+        """The view in which the validators finalize the block."""
+        return (self.parent_view // ERA_VIEWS + 1) * ERA_VIEWS
+
+    @property
+    def round(self) -> tuple[int, int]:
+        return self.epoch, self.view
+
+
+@dataclass(frozen=True, slots=True)
+class PledgeRecord:
+    """This node's vote to finalize a plan. The node casts no other vote until the plan's round or a later one is final.
+
+    A loss of records is named by its `FloorRecord.nonce`. `seen_losses` are those that this node knew of when it
+    pledged. `own_loss` is its own loss, if the pledge has replaced the floor.
+    """
+
+    plan: Plan
+    seen_losses: tuple[int, ...] = ()
+    own_loss: int | None = None
+
+
+Record = VoteRecord | CertificateRecord | CertifiedRecord | FloorRecord | PledgeRecord
 
 
 def encode_record(record: Record) -> bytes:
@@ -76,6 +112,10 @@ def encode_record(record: Record) -> bytes:
         return b"\x02" + record.certificate.encode()
     if isinstance(record, CertifiedRecord):
         return b"\x03" + record.header.encode() + (b"\x01" if record.ok else b"\x00")
+    if isinstance(record, PledgeRecord):
+        plan = _PLAN.pack(record.plan.epoch, record.plan.parent_view) + record.plan.header.encode()
+        own = b"\x00" if record.own_loss is None else b"\x01" + _LOSS.pack(record.own_loss)
+        return b"".join((b"\x05", plan, own, *map(_LOSS.pack, record.seen_losses)))
     packed = _FLOOR.pack(record.epoch, record.view, record.nonce)
     return b"\x04" + packed + (b"\x01" if record.next_epoch_too else b"\x00")
 
@@ -93,6 +133,8 @@ def decode_record(data: bytes) -> Record:
     elif kind == 4:
         epoch, view, nonce = _FLOOR.unpack(reader.take(_FLOOR.size, "floor"))
         record = FloorRecord(epoch, view, nonce, _decode_flag(reader))
+    elif kind == 5:
+        record = _decode_pledge(reader)
     else:
         raise DecodeError(f"record: there is no kind {kind}")
     reader.end()
@@ -108,6 +150,16 @@ def _decode_vote(reader: Reader) -> VoteRecord:
     if view < 1 or parent_view >= view:
         raise DecodeError(f"record: view {view} must be at least 1 and above parent view {parent_view}")
     return VoteRecord(VoteKind(kind), epoch, view, parent_view, digest)
+
+
+def _decode_pledge(reader: Reader) -> PledgeRecord:
+    epoch, parent_view = _PLAN.unpack(reader.take(_PLAN.size, "plan"))
+    plan = Plan(epoch, parent_view, decode_header(reader.take(HEADER_BYTES, "header")))
+    if plan.view >= 1 << 63:
+        raise DecodeError(f"record: no recovery can follow view {parent_view}")
+    own_loss = reader.u64("loss") if _decode_flag(reader) else None
+    seen_losses = tuple(reader.u64("loss") for _ in range(reader.remaining // _LOSS.size))
+    return PledgeRecord(plan, seen_losses, own_loss)
 
 
 def _decode_flag(reader: Reader) -> bool:
