@@ -28,7 +28,9 @@ from dataclasses import dataclass, replace
 
 from coordinator.day_ahead.newer_records import refuse_newer_record
 from coordinator.day_ahead.results import RESULT, Result, accept_result
-from coordinator.interval.statements.changes import WAIT_MAX_S
+from coordinator.interval.chain.amending.terms import TERMS_EVENT
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.statements.changes import WAIT_MAX_S, MarketTerms
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import GenesisError, Rejected
@@ -134,6 +136,8 @@ class Board:
 def _on_post(context: Context, content: bytes) -> None:
     board, post = Board(context.records), Post.decode(content)
     _check_operator(context, post.region)
+    if post.region not in _regions_in(context, post.day):
+        raise Rejected("not_awaited", f"region {post.region} does not trade under the terms of this day")
     most_bytes = context.view.sizes.day_ahead_message_bytes
     if len(post.message) > most_bytes or post.round > ROUNDS_MAX:
         raise Rejected("too_long", f"a day has at most {ROUNDS_MAX} rounds, and a message {most_bytes} bytes")
@@ -169,6 +173,13 @@ def _check_operator(context: Context, region: str) -> None:
         raise Rejected("not_operator", f"{context.signer} is not the operator of a region named {region[:60]!r}")
 
 
+def _regions_in(context: Context, day: Interval) -> list[str]:
+    """Return the regions that have an operator, and trade at the start of a day."""
+    terms = HubIntervals(context).terms(day.start_s)
+    operators = Board(context.records).rules.operators
+    return [region for region, _ in operators if terms is None or region in terms.members]
+
+
 def _without(rounds: Rounds, regions: Collection[str]) -> Rounds:
     return replace(rounds, present=tuple(name for name in rounds.present if name not in regions))
 
@@ -181,7 +192,7 @@ def _put_day(context: Context, day: Interval, rounds: Rounds, is_overdue: bool =
         for key, _ in records.items(_MESSAGE_KEY + day.encode()):
             records.delete(key)
         return
-    awaited = rounds.present if rounds.round else [region for region, _ in Board(records).rules.operators]
+    awaited = rounds.present if rounds.round else _regions_in(context, day)
     if is_overdue or {*awaited} <= {*rounds.heard}:
         rounds = replace(rounds, since=_now(context), round=rounds.round + 1, heard=())
     records.put(DAY_KEY + day.encode(), rounds.encode())
@@ -215,6 +226,15 @@ def _change_rules(context: Context, content: bytes) -> None:
     _put_rules(context, BoardRules(tuple(operators.items()), join_s, round_s))
 
 
+def _on_new_terms(context: Context, payload: bytes) -> None:
+    """Add the operators of the regions that join."""
+    rules = Board(context.records).rules
+    operators = dict(rules.operators)
+    for region, operator in MarketTerms.decode(payload).operators:
+        operators.setdefault(region, operator)
+    _put_rules(context, replace(rules, operators=tuple(operators.items())))
+
+
 def _put_rules(context: Context, rules: BoardRules) -> None:
     if not all(1 <= seconds <= WAIT_MAX_S for seconds in (rules.join_s, rules.round_s)):
         raise Rejected("bad_rules", f"`join_s` and `round_s` must be from 1 to {WAIT_MAX_S}")
@@ -238,6 +258,7 @@ DAY_AHEAD_HUB = Module(
     handlers={POST: _on_post, LEAVE: _on_leave, RESULT: _on_result},
     since={RESULT: Rule.DAY_AHEAD_MARKET.since},
     changes={RULES: _change_rules},
+    listeners={TERMS_EVENT: _on_new_terms},
     end_of_block=_end_of_block,
     genesis=_genesis,
 )

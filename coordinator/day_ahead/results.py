@@ -82,7 +82,7 @@ def _check(hub: HubIntervals, result: Result) -> None:
     ):
         limits = f"at most a week, and at most {_MARKET_INTERVALS_MAX} intervals of {length_s} s"
         raise Rejected("no_such_interval", f"a day has {limits}, which begin at {parameters.opens_s} s")
-    if not {result.region} < {*terms.regions} <= {*parameters.regions}:
+    if not {result.region} < {*terms.regions} <= {parameters.regions[number] for number in hub.members(day.start_s)}:
         raise Rejected(
             "bad_result", f"the result must be that of region {result.region} and of other regions of this hub"
         )

@@ -83,7 +83,8 @@ def region_covers(view: View) -> list[RegionCover]:
     books = market.escrow
     needed: dict[tuple[str, str], int] = {}
     if any(view.items(INTERVAL_HUB.prefix)):
-        for number, region in enumerate(market.parameters.regions):
+        for number in market.members(market.first_open_s):
+            region = market.parameters.regions[number]
             if books.region(region) is not None:
                 needed[region, market.parameters.asset] = market.collateral_of(number) + hub_exchange.collateral(market)
     direct = Counter[tuple[str, str]]()

@@ -135,8 +135,9 @@ class DayInPlanning:
     def _read_grids(self) -> None:
         region = RegionIntervals.of(self._views.region)
         hub = HubIntervals.of(self._views.hub)
+        day = self._request.day
         changes = [region.grids.at(timed.start_s) for timed in self._horizon]
-        summaries = hub.grids.summaries(self._request.day.start_s)
+        summaries = hub.summaries(day.start_s)
         if (any(changes) or summaries) and not Rule.PLANS_ON_CHANGED_GRIDS.applies(self._views.hub):
             needed = Rule.PLANS_ON_CHANGED_GRIDS.since
             self.warnings.append(f"the plan has the grid of genesis; raise the hub's protocol version to {needed}")
@@ -148,7 +149,9 @@ class DayInPlanning:
                 counted("series that do not change feeders (announce them with `gridaccord grid`)", unused)
             )
         self._grids = DayGrids(versions, summaries)
-        self._ties_out = [hub.ties_out(Interval(timed.start_s, timed.duration_s)) for timed in self._horizon]
+        self._ties_out = [hub.existing(hub.outages.ties_out(timed.start_s), day) for timed in self._horizon]
+        if any(day.start_s < terms.from_s < day.end_s for terms in hub.all_terms()):
+            self.warnings.append("new terms begin during this day; the plan has the regions and tie-lines of its start")
         sites = [{*version.known.grid.network.site_ids} for version in versions]
         self._sites = set.intersection(*sites)
         if passing := sorted(set.union(*sites) - self._sites):

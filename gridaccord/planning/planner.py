@@ -33,7 +33,7 @@ from coordinator.node.network.day_ahead_calls import (
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed, ConfigurationError
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.interval_files import read_public, region_knowledge
+from coordinator.node.setup.interval_files import read_terms, region_files, region_knowledge
 from gridaccord.planning.course import Course
 from gridaccord.planning.day import Begin, DayInPlanning, Request, Result, Views
 from gridaccord.results.run_ledgers import LEDGER, open_view
@@ -104,7 +104,7 @@ class Planner:
                 raise ConfigurationError("the day has its plan already; add --again, and ask the operator to do so too")
             return Result(planned=existing)
         course = await Course.read(self.calls, region, on_chain, request.day)
-        known = await asyncio.to_thread(self._knowledge, views)
+        known = await asyncio.to_thread(self._knowledge, views, request.day.start_s)
         day = await asyncio.to_thread(DayInPlanning, self.calls.organization, known, request, views, course, self.say)
         if not request.resumes:
             await register(self.calls, request.day, day.models.assets, day.models.bids, day.models.holders)
@@ -130,11 +130,15 @@ class Planner:
         await rounds.leave()
         return day.result_of(outcome, planned)
 
-    def _knowledge(self, views: Views) -> RegionKnowledge:
-        topology = RegionIntervals.of(views.region).parameters.topology
-        public = read_public(self.home.chain_folder(self.hub.genesis.name), topology)
-        known = region_knowledge(views.region, public, self.home.chain_folder(self.region))
-        return replace(known, rules=HubIntervals.of(views.hub).market_rules(known.rules))
+    def _knowledge(self, views: Views, start_s: int) -> RegionKnowledge:
+        on_hub = HubIntervals.of(views.hub)
+        terms = on_hub.terms(start_s)
+        if terms is not None and self.region not in terms.members:
+            raise ConfigurationError(f"region {self.region} does not trade at the start of this day; plan another day")
+        files = region_files(views.hub, views.region, start_s)
+        public = read_terms(self.home.chain_folder(self.hub.genesis.name), views.hub, files)
+        known = region_knowledge(views.region, public, self.home.chain_folder(self.region), files)
+        return replace(known, rules=on_hub.market_rules(known.rules))
 
     async def _talk(self, request: Request, rounds: HubRounds, begin: Begin) -> Outcome:
         def show(number: int, regions: list[str]) -> None:

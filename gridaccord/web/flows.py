@@ -75,7 +75,8 @@ def _ties_by_angles(
     """Compute the flows from the angles at the boundary. Return None if the hub no longer knows that topology."""
     books = HubIntervals.of(ledger.state.view)
     out = books.ties_out(ended.interval)
-    known = topology_without(books.parameters.topology, out), books.topology(ended.interval)
+    unchanged = (books.terms(ended.interval.start_s) or books.parameters).topology
+    known = topology_without(unchanged, out), books.topology(ended.interval)
     ((angle, difference),) = ((one.angle, one.price_difference) for one in state.intervals)
     if state.scope.topology_id not in known or len(angle) != len(grid.boundary_ids):
         return None

@@ -19,6 +19,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import INTERCONNECTION
+from coordinator.node.setup.interval_files import terms_folder
 from gridaccord.openadr.prices import price_per_mwh
 from gridaccord.web.flows import borders
 from gridaccord.web.ledgers import Chain, Folder, Json, OpenLedger
@@ -32,7 +33,8 @@ INTERVALS, _SETTLEMENTS = 168, 48
 class _Hub:
     """The hub's recent intervals and settlements, read up to the block at `height`."""
 
-    grid: Interconnection | None = None
+    grids: dict[bytes, Interconnection | None] = field(default_factory=dict)
+    """The interconnection under each terms, by the digest of their files."""
     height: int = -1
     intervals: dict[Interval, Json] = field(default_factory=dict)
     settlements: dict[SettlementId, tuple[bytes, Json]] = field(default_factory=dict)
@@ -44,9 +46,6 @@ class _Hub:
         """Read the new blocks. The first call starts with the oldest interval that is shown."""
         execute, view = ledger.connection.execute, ledger.state.view
         if self.height < 0:
-            self.grid = (
-                read_interconnection(file) if (file := ledger.path.with_name(INTERCONNECTION)).exists() else None
-            )
             query = "SELECT height FROM receipts WHERE instr(receipt, ?) ORDER BY height DESC LIMIT 1 OFFSET ?"
             (self.height,) = execute(query, (END_EVENT.encode(), INTERVALS)).fetchone() or (0,)
             self._ended_height = self.height
@@ -71,13 +70,20 @@ class _Hub:
         self._purposes[exchange_nonce(*about)] = interval.start_s, "metered difference"
         self._purposes[shipments_nonce(interval)] = interval.start_s, "contracts"
         self._purposes |= {claim_nonce(*about, name): (interval.start_s, "repayment") for name in parameters.regions}
+        grid = self._grid(ledger, HubIntervals.of(ledger.state.view).grid_files(interval.start_s))
         self.intervals[interval] = {
             "coupled": ended.coupled,
             "excluded": [parameters.regions[number] for number in ended.excluded],
-            "borders": borders(ledger, self.grid, ended, self._ended_height) if ended.coupled and self.grid else [],
+            "borders": borders(ledger, grid, ended, self._ended_height) if ended.coupled and grid else [],
             "height": ended.height,
         }
         self._ended_height = ended.height
+
+    def _grid(self, ledger: OpenLedger, files: bytes) -> Interconnection | None:
+        if self.grids.get(files) is None:
+            file = terms_folder(ledger.path.parent, files) / INTERCONNECTION
+            self.grids[files] = read_interconnection(file) if file.exists() else None
+        return self.grids[files]
 
     def _settle(self, event: object, height: int) -> None:
         if isinstance(event, Opened) and event.opening.open.kind is Kind.NETTING:

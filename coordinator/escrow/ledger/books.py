@@ -3,6 +3,7 @@
 Hub                                       entry
 parameters                                HubParameters
 region/<name>                             the region's chain id, its status, and the submitters that it trusts
+forgiven/<name>                           the height up to which a thawed region's forks no longer count
 record/<sid>                              HubRecord; `sid` is the settlement's id
 position/<region> 0x00 <asset>            the net amount that the region has received, int64 micro-units
 limit/<region> 0x00 <asset>               how far the position may fall below zero, int64 micro-units
@@ -54,6 +55,7 @@ from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.view import Context, Records
 
 _RECORD, _LAST, _WATERMARK, _PARAMETERS, _NAME = b"record/", b"last", b"watermark", b"parameters", b"name"
+_FORGIVEN = b"forgiven/"
 _PENDING, _SUSPENSE, REGION = b"pending/", b"suspense/", b"region/"
 
 
@@ -145,6 +147,20 @@ class HubLedger:
         registered = _Registered(entry.chain_id, entry.active, entry.frozen, entry.openers)
         self.records.put(REGION + entry.name.encode(), registered.encode())
 
+    def forgiven_height(self, name: str) -> int:
+        """Return the height up to which a region's forks no longer freeze it."""
+        return int.from_bytes(self.records.get(_FORGIVEN + name.encode()) or b"")
+
+    def thaw(self, entry: RegionEntry, height: int) -> None:
+        """Let a frozen region take part again, and forgive its forks up to a height."""
+        self.records.put(_FORGIVEN + entry.name.encode(), max(height, self.forgiven_height(entry.name)).to_bytes(8))
+        self._set_frozen(entry, is_frozen=False)
+
+    def _set_frozen(self, entry: RegionEntry, *, is_frozen: bool) -> None:
+        self.put_region(replace(entry, frozen=is_frozen))
+        for sid in self.index.unclosed_of(entry.name):
+            self._index(self._existing(sid))
+
     def record(self, sid: SettlementId) -> HubRecord | None:
         data = self.records.get(_RECORD + sid.encode())
         return None if data is None else decode_hub_record(data)
@@ -230,9 +246,7 @@ class HubLedger:
         for name in transition.frozen:
             entry = self.region(name)
             assert entry is not None, "only registered regions are frozen"
-            self.put_region(replace(entry, frozen=True))
-            for sid in self.index.unclosed_of(name):
-                self._index(self._existing(sid))
+            self._set_frozen(entry, is_frozen=True)
         if transition.watermark is not None:
             self.records.put(_WATERMARK, transition.watermark.encode())
         for event in transition.events:

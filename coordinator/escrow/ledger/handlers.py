@@ -18,6 +18,7 @@ because that would be circular. The hub's genesis would need each region's chain
 genesis. But a region's genesis already contains the hub's chain id.
 
 A quorum can later change how much a region may owe, and who may submit payments from that region (see `RegionChange`).
+It can also thaw a frozen region, once that region's validators have agreed on one history (see `Thaw`).
 """
 
 from __future__ import annotations
@@ -43,6 +44,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.registry import CURRENT, add_participant, committee, participant_of
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 _VALIDATORS_MAX = 128
@@ -86,6 +88,14 @@ class RegionChange(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Thaw(Record):
+    """The content of a `thaw` signal: a frozen region takes part again, and its forks up to `height` are forgiven."""
+
+    name: RegionName
+    height: Height
+
+
+@dataclass(frozen=True, slots=True)
 class Claim(Record):
     """The content of `escrow_suspense`: an account with money in suspense, and the asset."""
 
@@ -114,7 +124,10 @@ def _receipt(books: HubLedger, content: bytes, height: int) -> HubTransition:
 
 def _fork(books: HubLedger, content: bytes, _height: int) -> HubTransition:
     fork = Fork.decode(content)
-    return freeze(books, books.chains.fork(fork), fork.region)
+    proven = books.chains.fork(fork)
+    if proven.height <= books.forgiven_height(fork.region):
+        raise Rejected("forgiven", f"a quorum has thawed {fork.region} after its fork at height {proven.height}")
+    return freeze(books, proven, fork.region)
 
 
 def _hub_boundary(context: Context, content: bytes) -> None:
@@ -180,6 +193,15 @@ def _change_region(context: Context, content: bytes) -> None:
         books.put_region(replace(entry, openers=change.openers))
 
 
+def _thaw(context: Context, content: bytes) -> None:
+    books = HubLedger(context)
+    thaw = Thaw.decode(content)
+    entry = books.region(thaw.name)
+    if entry is None or not entry.frozen:
+        raise Rejected("not_frozen", f"the hub has no frozen region {thaw.name!r}; `gridaccord status` names them")
+    books.thaw(entry, thaw.height)
+
+
 def _hub_end_of_block(context: Context) -> None:
     books = HubLedger(context)
     while (step := end_of_block(books, context.block.height)) is not None:
@@ -237,7 +259,8 @@ ESCROW_HUB = Module(
         "escrow_region": _register,
         "escrow_boundary": _hub_boundary,
     },
-    changes={"region": _change_region},
+    changes={"region": _change_region, "thaw": _thaw},
+    since={"thaw": Rule.NEW_TERMS.since},
     end_of_block=_hub_end_of_block,
     genesis=_hub_genesis,
 )

@@ -17,6 +17,7 @@ from coordinator.escrow.protocol.netting import (
     TieReading,
     exchange_settlement,
 )
+from coordinator.interval.statements.changes import TieLine
 from coordinator.interval.statements.decisions import Numbers, TieSchedule
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, Metered
@@ -25,20 +26,6 @@ from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.formats.codec import Int64, Record, Uint32
 from coordinator.ledger.machine.genesis_section import SMALL, choice_of, number_of, text_of
 from coordinator.market.fixed_point import PRICE_BITS
-
-
-@dataclass(frozen=True, slots=True)
-class TieLine(Record):
-    """A tie-line from the hub's genesis. Power is positive from `from_region` to `to_region`.
-
-    `limit_w` is the highest mean power that counts as a plausible reading. `gridaccord init` sets it to twice the
-    line's limit.
-    """
-
-    name: str
-    from_region: str
-    to_region: str
-    limit_w: Int64
 
 
 @dataclass(frozen=True, slots=True)

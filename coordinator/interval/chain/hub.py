@@ -6,9 +6,11 @@ statement     a message signed by the validators of a region or of the hub
 Events
 interval_end  Ended: the interval, and whether it was coupled
 tie_outage    BreakerChanged: a region's number, and the new state of its breaker
+new_terms     MarketTerms, with the time at which they really begin
 
-Change (it needs a quorum of the validators)
+Changes (they need a quorum of the validators)
 coupling_rules  `CouplingChange`; it applies at once, even to the protocol step in progress
+terms           `MarketTerms`: other regions or tie-lines, from an interval that has not begun
 
 In a tree of groups, each group's chain is a hub too, and `tree.steps` has the steps between COMMIT and SCHEDULE.
 
@@ -23,6 +25,7 @@ from dataclasses import dataclass, replace
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.chains import Chains
 from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments, hub_totals
+from coordinator.interval.chain.amending.terms import TERMS, change_terms
 from coordinator.interval.chain.hub_agreement import END_EVENT as END_EVENT
 from coordinator.interval.chain.hub_agreement import (
     check_agreement,
@@ -192,6 +195,11 @@ def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message
     if topic != Topic(topic.interval, Step.COMMIT) or topic.interval.start_s < earliest_s:
         expected = f"a COMMIT statement for an interval that starts at {earliest_s} s or later"
         raise Rejected("unexpected", f"{topic}: the hub is waiting for {expected}")
+    members = books.members(topic.interval.start_s)
+    if number not in members:
+        raise Rejected(
+            "unexpected", f"{topic}: {parameters.regions[number]} does not trade under this interval's terms"
+        )
     committed = Committed.decode(message)
     ready = Ready(topic.interval, digest_of(message), committed.topology)
     earlier = books.ready().get(number)
@@ -200,13 +208,16 @@ def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message
         raise Rejected("again", f"{name} has already sent its COMMIT statement for this interval or a later one")
     books.put_ready(number, ready)
     agreeing = {k: other for k, other in books.ready().items() if other.interval == topic.interval}
-    if len(agreeing) >= min(MEMBERS_TO_BEGIN, len(parameters.regions)):
+    if len(agreeing) >= min(MEMBERS_TO_BEGIN, len(members)):
         _begin(books, topic.interval, agreeing)
 
 
 def _begin(books: HubIntervals, interval: Interval, agreeing: Mapping[int, Ready]) -> None:
-    running = Running(interval, 0, 0, Step.COMMIT, books.now, 0, ())
+    running = Running(interval, 0, 0, Step.COMMIT, books.now, 0, books.departed(interval.start_s))
     books.put_market_rules()
+    if books.has_new_terms(interval):
+        books.end_session()
+        books.delete_held_injections(books.held_injections())
     for number in books.ready():
         books.put_ready(number, None)
     if any(ready.topology != books.topology(interval) for ready in agreeing.values()):
@@ -225,7 +236,7 @@ def _begin(books: HubIntervals, interval: Interval, agreeing: Mapping[int, Ready
 def _check_expected(books: HubIntervals, running: Running, topic: Topic, number: int) -> None:
     if topic != running.topic or not running.waits_for_regions:
         raise Rejected("unexpected", f"{topic}: the hub is waiting for {running.topic}")
-    if number in running.excluded:
+    if number not in books.taking_part(running):
         raise Rejected("excluded", f"{books.parameters.regions[number]} is excluded from this interval")
     if books.has_received(number):
         raise Rejected("again", f"{topic}: {books.parameters.regions[number]} has already made this statement")
@@ -391,7 +402,8 @@ def _change_rules(context: Context, content: bytes) -> None:
 INTERVAL_HUB = Module(
     name=NAME,
     handlers={STATEMENT: _on_statement},
-    changes={"coupling_rules": _change_rules},
+    changes={"coupling_rules": _change_rules, TERMS: change_terms},
+    since={TERMS: Rule.NEW_TERMS.since},
     listeners={END_EVENT: suspension.on_interval_end, hub_exchange.EXCHANGE_EVENT: suspension.on_metered_exchange},
     end_of_block=_end_of_block,
     genesis=initialize,

@@ -63,7 +63,7 @@ def raise_reservations(books: HubIntervals, running: Running, agreed: Agreed) ->
 def check_agreement(books: HubIntervals, running: Running, message: Agreed) -> None:
     """Raise Rejected or DecodeError unless the hub can settle the transfers of an agreement."""
     parameters, held = books.parameters, books.held_injections().keys() & set(running.excluded)
-    if tuple(item.name for item in message.regions) != parameters.regions:
+    if tuple(item.name for item in message.regions) != books.regions_in(running.interval.start_s):
         raise Rejected("malformed", "an agreement must have one transfer for each region, in the order of genesis")
     items = (*message.regions, *message.owners)
     # In a tree, the remainder grows with the tie-lines inside members, so only the validators can judge it.
@@ -75,7 +75,7 @@ def check_agreement(books: HubIntervals, running: Running, message: Agreed) -> N
         if (number not in running.excluded or number in held) and -item.amount > reserved + spare.get(number, 0):
             debit = f"{item.name} would owe {-item.amount}"
             raise Rejected("no_collateral", f"{debit}, but only {reserved} is reserved; exclude the region")
-    rules = Exchanges(books).rules
+    rules = Exchanges(books).rules_in(running.interval)
     if len(message.ties) != (0 if rules is None else len(rules.lines)):
         raise Rejected("malformed", "an agreement must have one schedule for each tie-line, in the order of genesis")
     if rules is not None and max_amount(rules, message.ties, parameters.duration_s) > AMOUNT_MAX:
@@ -132,7 +132,7 @@ def end_interval(books: HubIntervals, running: Running, *, coupled: bool, releas
         hub_exchange.release_collateral(books, running.interval)
         # The held exchanges balance each other only if no region has lost its own.
         held = books.held_injections()
-        if len(held) < len(books.parameters.regions) or not Rule.SUSPENSION.applies(books.context.view):
+        if len(held) < len(books.members(running.interval.start_s)) or not Rule.SUSPENSION.applies(books.context.view):
             books.delete_held_injections(held)
     _age_session(books, coupled)
     hub_shipments.net(books, running.interval)

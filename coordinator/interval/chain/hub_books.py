@@ -2,6 +2,7 @@
 
 Key                  entry
 parameters           Parameters
+terms/<start>        MarketTerms from this time on; absent until a quorum has changed those of genesis
 tree                 TreeRules; absent unless the regions form groups
 running              Running; absent between intervals
 received/<region>    present if the region with this number has made its statement in the current step
@@ -31,8 +32,9 @@ from coordinator.escrow.ledger.handlers import ESCROW_HUB
 from coordinator.interval.chain.hub_grids import HubGrids
 from coordinator.interval.chain.hub_outages import HubOutages
 from coordinator.interval.chain.hub_state import Member, Running, Session, TreeRules
+from coordinator.interval.statements.changes import MarketTerms
 from coordinator.interval.statements.decisions import Agreed, Numbers
-from coordinator.interval.statements.grids import topology_with
+from coordinator.interval.statements.grids import Summaries, topology_with
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.topics import Interval, Step, Topic, netting_nonce
@@ -50,6 +52,7 @@ PREFIX = NAME.encode() + b"/"
 _RESTARTS_MAX = 2
 """A region may restart an interval twice with a summary: one from before its gate closed may still be on its way."""
 _INJECTED, _HELD, _TREE, _SALES = b"injected/", b"held/", b"tree", b"sales/"
+_TERMS = b"terms/"
 _MARKET_RULES = {Rule.EXACT_CLEARING: b"exact", Rule.FEEDER_CONTROLS: b"apart"}
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
@@ -77,6 +80,8 @@ class Parameters(Record):
     that their results are repeatable.
 
     `suspension_price` is in micro-units per MWh. With 0, each region derives it from its own prices.
+
+    New terms append to `regions`. They leave `topology` as in genesis, because the nonces of all nettings contain it.
     """
 
     ADDED: ClassVar[int] = 1
@@ -152,6 +157,44 @@ class HubIntervals:
         """The hub's place in a tree of groups, or None. In a tree, `parameters.regions` are the hub's members."""
         return self.records.find(_TREE, TreeRules)
 
+    def all_terms(self) -> list[MarketTerms]:
+        """Return past, present and future terms in the order of time. The list is empty if they have never changed."""
+        return [MarketTerms.decode(value) for _, value in self.records.items(_TERMS)]
+
+    def terms(self, start_s: int) -> MarketTerms | None:
+        """Return the terms of the interval that starts at this time, or None if they have never changed."""
+        keys = [key for key, _ in self.records.items(_TERMS) if key <= _terms_key(start_s)]
+        return self.records.find(keys[-1], MarketTerms) if keys else None
+
+    def grid_files(self, start_s: int) -> bytes:
+        """Return the digest of the public grid files for an interval. It is empty for those of genesis."""
+        terms = self.terms(start_s)
+        return b"" if terms is None else terms.files
+
+    def regions_in(self, start_s: int) -> tuple[str, ...]:
+        """Return the regions of the interconnection in an interval, with those that have departed."""
+        return (self.terms(start_s) or self.parameters).regions
+
+    def members(self, start_s: int) -> tuple[int, ...]:
+        """Return the numbers of the regions that trade in an interval."""
+        terms = self.terms(start_s)
+        departed = () if terms is None else terms.departed
+        return tuple(number for number, name in enumerate(self.regions_in(start_s)) if name not in departed)
+
+    def departed(self, start_s: int) -> tuple[int, ...]:
+        """Return the numbers of the regions that have left. A coupling treats them as excluded islands."""
+        terms = self.terms(start_s)
+        return () if terms is None else tuple(sorted(map(terms.regions.index, terms.departed)))
+
+    def missing(self, running: Running) -> tuple[int, ...]:
+        """Return the numbers of the regions that are excluded, although they should trade."""
+        departed = self.departed(running.interval.start_s)
+        return tuple(number for number in running.excluded if number not in departed)
+
+    def has_new_terms(self, interval: Interval) -> bool:
+        """Return whether an interval has other terms than the last one that ended."""
+        return self.last is not None and self.terms(self.last.start_s) != self.terms(interval.start_s)
+
     def market_rules(self, rules: MarketRules) -> MarketRules:
         """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
         is_exact, keeps_apart = (
@@ -201,11 +244,25 @@ class HubIntervals:
 
     def ties_out(self, interval: Interval) -> tuple[str, ...]:
         """Return the tie-lines that are out of service in an interval. The result is final once the interval begins."""
-        return self.outages.ties_out(interval.start_s)
+        return self.existing(self.outages.ties_out(interval.start_s), interval)
+
+    def existing(self, ties: Iterable[str], interval: Interval) -> tuple[str, ...]:
+        """Return those of some tie-lines and links that exist under an interval's terms."""
+        terms = self.terms(interval.start_s)
+        if terms is None:
+            return tuple(ties)
+        names = {line.name for line in (*terms.ties, *terms.links)}
+        return tuple(name for name in ties if name in names)
+
+    def summaries(self, start_s: int) -> Summaries:
+        """Return the summaries of changed grids in an interval. New terms void all earlier ones."""
+        terms = self.terms(start_s)
+        return self.grids.summaries(start_s, 0 if terms is None else terms.from_s)
 
     def topology(self, interval: Interval) -> bytes:
         """Return the id of the topology in an interval."""
-        changed = topology_with(self.parameters.topology, self.grids.summaries(interval.start_s))
+        unchanged = (self.terms(interval.start_s) or self.parameters).topology
+        changed = topology_with(unchanged, self.summaries(interval.start_s))
         return topology_without(changed, self.ties_out(interval))
 
     @property
@@ -216,7 +273,7 @@ class HubIntervals:
     def takes_summary(self, number: int, interval: Interval) -> bool:
         """Return whether a region may state its grid for an interval. It may until the first COMMIT step is over."""
         running = self.running
-        if not Rule.GRID_CHANGES.applies(self.context.view):
+        if not Rule.GRID_CHANGES.applies(self.context.view) or number not in self.members(interval.start_s):
             return False
         if running is None or running.interval != interval:
             return interval.start_s >= self.first_open_s
@@ -287,7 +344,7 @@ class HubIntervals:
 
     def taking_part(self, running: Running) -> tuple[int, ...]:
         """Return the numbers of the regions that are not excluded."""
-        return tuple(k for k in range(len(self.parameters.regions)) if k not in running.excluded)
+        return tuple(k for k in self.members(running.interval.start_s) if k not in running.excluded)
 
     def nonce(self, interval: Interval) -> bytes:
         """Return the nonce of the interval's netting."""
@@ -310,6 +367,13 @@ class HubIntervals:
     def put_parameters(self, parameters: Parameters) -> None:
         """Store the parameters."""
         self.records.put(_PARAMETERS, parameters.encode())
+
+    def put_terms(self, terms: MarketTerms) -> None:
+        """Store terms, in place of those that begin at the same time or later."""
+        for key, _ in tuple(self.records.items(_TERMS)):
+            if key >= _terms_key(terms.from_s):
+                self.records.delete(key)
+        self.records.put(_terms_key(terms.from_s), terms.encode())
 
     def put_tree(self, tree: TreeRules) -> None:
         """Store the hub's place in a tree at genesis."""
@@ -341,7 +405,7 @@ class HubIntervals:
             if key > _SALES + running.interval.encode():
                 break
             self.records.delete(key)
-        ended = Ended(running.interval, coupled, running.excluded, self.context.block.height)
+        ended = Ended(running.interval, coupled, self.missing(running), self.context.block.height)
         self.records.put(_ENDED, ended.encode())
         return ended
 
@@ -368,6 +432,10 @@ class HubIntervals:
     def put_received(self, number: int) -> None:
         """Record that a region has made its statement in the current step."""
         self.records.put(_RECEIVED + number.to_bytes(4, "big"), b"\x01")
+
+
+def _terms_key(from_s: int) -> bytes:
+    return _TERMS + from_s.to_bytes(8, "big")
 
 
 def _opening_key(topic: Topic) -> bytes:

@@ -87,6 +87,12 @@ class Exchanges:
         """The rules from genesis. None if metered exchange is not settled."""
         return self.records.find(_RULES, TieRules)
 
+    def rules_in(self, interval: Interval) -> TieRules | None:
+        """Return the rules with the tie-lines of an interval's terms."""
+        rules = self.rules
+        terms = self.books.terms(interval.start_s)
+        return rules if rules is None or terms is None else replace(rules, lines=terms.ties)
+
     def find(self, interval: Interval) -> Exchange | None:
         """Return the exchange of an interval, or None if the interval was not coupled or is already settled."""
         return self.records.find(_EXCHANGE + interval.encode(), Exchange)
@@ -194,7 +200,7 @@ def on_statement(books: HubIntervals, topic: Topic, number: int, message: bytes)
 
 
 def _on_readings(exchanges: Exchanges, exchange: Exchange, number: int, message: bytes) -> None:
-    books, rules, interval = exchanges.books, exchanges.rules, exchange.interval
+    books, rules, interval = exchanges.books, exchanges.rules_in(exchange.interval), exchange.interval
     assert rules is not None, "an exchange exists only if there are tie rules"
     name = books.parameters.regions[number]
     earliest_s = interval.end_s - reading_rules(books.context.view).early_limit_s
@@ -218,7 +224,7 @@ def _on_readings(exchanges: Exchanges, exchange: Exchange, number: int, message:
 
 def _compute_amounts(exchanges: Exchanges, exchange: Exchange) -> None:
     """Compute the final amounts, reserve collateral for them, and wait until regions accept them."""
-    rules, regions = exchanges.rules, exchanges.books.parameters.regions
+    rules, regions = exchanges.rules_in(exchange.interval), exchanges.books.parameters.regions
     assert rules is not None, "an exchange exists only if there are tie rules"
     stated = {regions[number]: rows for number, rows in exchanges.stated(exchange.interval).items()}
     hub_totals.expect(exchanges.books, rules, exchange, stated)
@@ -267,7 +273,8 @@ def _settle(exchanges: Exchanges, exchange: Exchange) -> None:
     block.
     """
     books, parameters = exchanges.books, exchanges.books.parameters
-    escrow, asset, due = books.escrow, parameters.asset, zip(parameters.regions, exchange.amounts, strict=True)
+    escrow, asset = books.escrow, parameters.asset
+    due = zip(parameters.regions, exchange.amounts, strict=False)  # A region may have joined in the meantime.
     legs = tuple(sorted(Leg(name, NEUTRAL, asset, amount) for name, amount in due if amount))
     excluded = [parameters.regions[number] for number in exchange.pending]
     excluded += [leg.region for leg in legs if leg.amount < 0 and _is_overdrawn(books, leg.region)]

@@ -39,9 +39,12 @@ class HubGrids:
     def _stated(self) -> list[Stated]:
         return [Stated.decode(value) for _, value in self.records.items(_STATED)]
 
-    def summaries(self, start_s: int) -> Summaries:
-        """Return the summaries for the interval that starts at this time. The oldest known one has just ended."""
-        latest = {one.region: one.summary for one in self._stated() if one.from_s <= start_s}
+    def summaries(self, start_s: int, since_s: int = 0) -> Summaries:
+        """Return the summaries for the interval that starts at this time. The oldest known one has just ended.
+
+        Summaries for intervals before `since_s` do not count.
+        """
+        latest = {one.region: one.summary for one in self._stated() if since_s <= one.from_s <= start_s}
         return tuple((region, summary) for region, summary in latest.items() if summary != AS_AT_GENESIS)
 
     def restarts(self, start_s: int) -> dict[int, int]:
@@ -53,6 +56,12 @@ class HubGrids:
         return int.from_bytes(self.records.get(_LAST_STATEMENT + region.to_bytes(4, "big")) or b"", "big")
 
     # Writing.
+
+    def drop(self, from_s: int) -> None:
+        """Delete the summaries for the intervals from this time on."""
+        for one in self._stated():
+            if one.from_s >= from_s:
+                self.records.delete(one.key)
 
     def add(self, new: Stated, open_s: int, known_from_s: int) -> None:
         """Store a region's next summary, in place of those for `open_s` or later.

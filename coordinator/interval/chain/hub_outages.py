@@ -6,7 +6,7 @@ interval. The topology therefore never changes during an interval. Controllable 
 here.
 
 Key                     entry
-tie_line/<name>         numbers of the regions at the tie-line's ends, from genesis
+tie_line/<name>         numbers of the regions at the tie-line's ends; it stays if new terms drop the line
 breaker/<region><name>  Breaker at the region's end of the tie-line; absent if it is closed and no outage is planned
 outages/<region>        the sequence number of the region's last accepted OUTAGE statement
 """
@@ -96,8 +96,10 @@ class HubOutages:
             name, *ends = (text_of(tie, key, module) for key in ("name", "from", "to"))
             if len(set(ends)) != len(ends) or not set(ends) <= set(regions):
                 raise GenesisError(f"{module}: tie-line {name} must join two of the regions")
-            key = _LINE + name.encode()
-            if self.records.get(key) is not None:
+            if self.ends(name):
                 raise GenesisError(f"{module}: tie-line {name} is listed twice; remove one")
-            numbers = (regions.index(end) for end in ends)
-            self.records.put(key, b"".join(number.to_bytes(_NUMBER_BYTES, "big") for number in numbers))
+            self.put_ends(name, [regions.index(end) for end in ends])
+
+    def put_ends(self, tie: str, numbers: Sequence[int]) -> None:
+        """Store the regions that a tie-line joins."""
+        self.records.put(_LINE + tie.encode(), b"".join(number.to_bytes(_NUMBER_BYTES, "big") for number in numbers))

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from coordinator.interval.conduct.meter_names import FEEDER, parse_register_name
+from coordinator.interval.statements.changes import NewEnds
 from coordinator.interval.statements.schedules import TieMeters
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import GenesisError, Rejected
@@ -40,6 +41,13 @@ class RegionTies:
         """Return the participant that may disconnect this region's end of a tie-line or link, or None."""
         ends = (end for prefix in (_TIE, _LINK) for end in self.records.items(prefix))
         return next((owner.decode() for key, owner in ends if key.partition(b"/")[2] == name.encode()), None)
+
+    def add_ends(self, ends: NewEnds, owner: str) -> None:
+        """Give an owner the region's ends of some tie-lines and links, unless the region has them already."""
+        for prefix, names in ((_TIE, ends.ties), (_LINK, ends.links)):
+            for name in names:
+                if self.breaker_owner(name) is None:
+                    self.records.put(prefix + name.encode(), owner.encode())
 
     def hand_over(self, old: str, new: str) -> None:
         """Give the old grid operator's breakers, tie-line meters and feeder meters to the new operator.

@@ -31,11 +31,25 @@ class Witness:
         books = RegionIntervals.of(view)
         rules = books.suspects.rules
         self._check = None if rules is None else GridCheck(grid, public, rules)
+        self._public = public
+        self._from_s = 0
         self._ties = frozenset(books.ties.owners())
         self._tree: StateTree | None = None
         self._far_wh: dict[Interval, dict[str, int]] = {}
         self._reported: dict[Interval, set[tuple[str, str | None]]] = {}
         self._due: set[Interval] = set()
+
+    def follow_terms(self, view: View, grid: RegionGrid, public: Interconnection) -> None:
+        """Begin afresh at the last closed gate, if new terms have changed the interconnection."""
+        if public is not self._public:
+            books = RegionIntervals.of(view)
+            self._check = self._check and GridCheck(grid, public, self._check.rules)
+            self._public = public
+            self._from_s = books.first_open_s - books.parameters.duration_s
+            self._ties = frozenset(books.ties.owners())
+            self._tree = None
+            self._reported.clear()
+            self._due.clear()
 
     def on_ties(self, interval: Interval, rows: Sequence[Metered]) -> None:
         """Process the readings that another region has reported on the hub."""
@@ -46,7 +60,7 @@ class Witness:
 
     def on_first_bill(self, interval: Interval) -> None:
         """Schedule a comparison for an interval whose first bill is due."""
-        if interval not in self._reported:
+        if interval not in self._reported and interval.start_s >= self._from_s:
             self._reported[interval] = set()
             self._due.add(interval)
 

@@ -1,4 +1,4 @@
-"""Finds the intervals in which a region's computers were off: those without dispatch, and those without readings."""
+"""Finds the intervals in which a region was away: those before it joined or after it left, and those that it missed."""
 
 from __future__ import annotations
 
@@ -28,6 +28,16 @@ def prices_every_interval(on_hub: HubIntervals, here: RegionIntervals) -> bool:
 def can_price_without_offers(on_hub: HubIntervals, here: RegionIntervals) -> bool:
     """Return whether an interval without offers gets the suspension price."""
     return (can_suspend(on_hub, here) and here.has_prices()) or prices_every_interval(on_hub, here)
+
+
+def last_as_member(on_hub: HubIntervals, number: int, interval: Interval | None) -> Interval | None:
+    """Return the latest interval up to this one in which a region trades, or None if it has not joined by then."""
+    while interval is not None and number not in on_hub.members(interval.start_s):
+        terms = on_hub.terms(interval.start_s)
+        if terms is None or terms.from_s < interval.duration_s:
+            return None
+        interval = replace(interval, start_s=terms.from_s - interval.duration_s)
+    return interval
 
 
 def next_missed(on_hub: HubIntervals, here: RegionIntervals, target: Interval | None) -> Interval | None:

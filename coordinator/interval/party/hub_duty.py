@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from coordinator.interval.chain.hub_agreement import spare_collateral
@@ -18,13 +19,22 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.excluded_region import ExcludedRegion
+from coordinator.market.coupling.public import PublicNetwork
+from gridaccord_base.errors import GridAccordError
 
 
 class HubDuty:
     """One validator's part in the hub's decisions on intervals."""
 
-    def __init__(self, known: HubKnowledge, transcript: Transcript) -> None:
-        """`transcript` supplies the statements in the hub's final blocks since the last interval ended."""
+    def __init__(
+        self, known: HubKnowledge, transcript: Transcript, read_terms: Callable[[bytes], PublicNetwork] | None = None
+    ) -> None:
+        """`transcript` supplies the statements in the hub's final blocks since the last interval ended.
+
+        `known` has the grid of genesis. `read_terms` returns that of later terms, given the digest of their files.
+        """
+        self._read_terms = read_terms
+        self._files = b""
         self._transcript = transcript
         self._first = known
         self._summaries: Summaries = ()
@@ -56,14 +66,31 @@ class HubDuty:
             self._beacon.follow(books, running)
         attempt = follow_attempt(self._attempt, running)
         if attempt is not None and attempt != self._attempt and running is not None:
+            if not self._use_terms(books.grid_files(running.interval.start_s)):
+                return
             self._attempt, self._judged = attempt, {}
-            self._use(books.grids.summaries(running.interval.start_s))
+            self._use(books.summaries(running.interval.start_s))
             rules = books.market_rules(self._first.rules)
             self._party.begin(attempt, books.ties_out(running.interval), rules, books.sales(running.interval))
         if running is not None and running.waiting_for is Step.DECISION:
             self._party.follow_collateral(spare_collateral(books, running))
             self._judged = {}
         self._follow(books, running)
+
+    def _use_terms(self, files: bytes) -> bool:
+        """Compute with the grid of these files from now on. If they are missing, abstain and return False."""
+        if files == self._files:
+            return True
+        assert self._read_terms is not None, "this duty knows only the terms of genesis"
+        try:
+            self._first = replace(self._first, public=self._read_terms(files))
+        except GridAccordError as error:
+            self._party.abstain(str(error))
+            return False
+        self._files = files
+        self._summaries = ()
+        self._party = HubParty(self._first)
+        return True
 
     def _use(self, summaries: Summaries) -> None:
         """Compute with these summaries of changed grids from now on."""

@@ -37,10 +37,11 @@ class Version:
 
 
 class OwnGrid:
-    """The versions of one region's grid. `first` is the knowledge of genesis."""
+    """The versions of one region's grid. `first` is the knowledge of genesis, or of the terms with these `files`."""
 
-    def __init__(self, first: RegionKnowledge) -> None:
+    def __init__(self, first: RegionKnowledge, files: bytes = b"") -> None:
         self._first = first
+        self.files = files
         self._number = first.grid.index
         self._versions: LRUCache[tuple[GridChange, ...], Version] = LRUCache(4)
 
@@ -79,12 +80,12 @@ class OwnGrid:
 
     def summaries(self, on_hub: HubIntervals, version: Version, interval: Interval) -> Summaries:
         """Return the hub's summaries for an interval, as they will be once the hub has this version."""
-        merged = dict(on_hub.grids.summaries(interval.start_s)) | {self._number: version.summary}
+        merged = dict(on_hub.summaries(interval.start_s)) | {self._number: version.summary}
         return tuple(sorted((region, summary) for region, summary in merged.items() if summary != AS_AT_GENESIS))
 
     def is_on_hub(self, on_hub: HubIntervals, here: RegionIntervals, interval: Interval) -> bool:
         """Return whether the hub has the summary of the region's grid in an interval."""
-        stated = dict(on_hub.grids.summaries(interval.start_s)).get(self._number, AS_AT_GENESIS)
+        stated = dict(on_hub.summaries(interval.start_s)).get(self._number, AS_AT_GENESIS)
         return stated == self.version(here.grids.at(interval.start_s)).summary
 
     def due(self, on_hub: HubIntervals, here: RegionIntervals) -> dict[Topic, bytes]:
@@ -95,6 +96,8 @@ class OwnGrid:
         interval = Interval(start_s, here.parameters.duration_s)
         if running is not None and on_hub.takes_summary(self._number, running.interval):
             interval = running.interval
+        if on_hub.grid_files(interval.start_s) != self.files:
+            return {}
         if not on_hub.takes_summary(self._number, interval) or self.is_on_hub(on_hub, here, interval):
             return {}
         topic = summary_topic(interval, on_hub.grids.last_statement(self._number) + 1)

@@ -16,6 +16,7 @@ from coordinator.interval.chain.region.books import STATED_KEY
 from coordinator.interval.chain.region.silence import silent_power
 from coordinator.interval.party.absence import (
     can_price_without_offers,
+    last_as_member,
     next_missed,
     prices_every_interval,
     sits_out,
@@ -37,6 +38,7 @@ from coordinator.interval.statements.suspension import NOBODY_SILENT, Suspension
 from coordinator.interval.statements.topics import ALONE, MISSED, REGION_STEPS, Amount, Interval, Step, Topic
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
+from gridaccord_base.errors import GridAccordError
 from topology.regions import RegionGrid
 
 _AloneKey = tuple[Interval, bytes | None, tuple[str, ...], Suspension | None]
@@ -68,11 +70,22 @@ class Drafts:
 class RegionDuty:
     """Works out which statements one validator must sign for its region."""
 
-    def __init__(self, known: RegionKnowledge, transcript: Transcript, number: int | None = None) -> None:
+    def __init__(
+        self,
+        known: RegionKnowledge,
+        transcript: Transcript,
+        number: int | None = None,
+        read_terms: Callable[[bytes], RegionKnowledge] | None = None,
+    ) -> None:
         """`transcript` holds the statements that the hub has finalized since the last interval ended.
 
         `number` is the region's place among the hub's members. Without groups, that is its place in the grid.
+        `read_terms` returns the knowledge under later terms, given the digest of their files.
         """
+        self.known = known
+        """The knowledge under the terms of the last closed gate, without the operator's changes."""
+        self._read_terms = read_terms
+        self._terms_fault = ""
         self._number = known.grid.index if number is None else number
         self._transcript = transcript
         self._grid = OwnGrid(known)
@@ -95,7 +108,7 @@ class RegionDuty:
     @property
     def fault(self) -> str:
         """The reason why this validator abstains, or an empty string."""
-        return self._grid_fault or self._party.fault
+        return self._terms_fault or self._grid_fault or self._party.fault
 
     def drafts(self, messages: Mapping[Topic, bytes]) -> Drafts:
         """Return the result of `for_region` or `for_hub`, ready to be compared with other validators' messages."""
@@ -110,6 +123,8 @@ class RegionDuty:
     def advance(self, hub: View, region: View) -> None:
         """Process new statements in the transcript. `hub` and `region` are the latest final states of the chains."""
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
+        if not self._use_terms(on_hub, here):
+            return
         if here.gate is not None and not are_offers_final(region, here.gate):
             return
         if here.gate is not None:
@@ -124,6 +139,30 @@ class RegionDuty:
     def _follow_hub(self) -> None:
         while (topic := self._party.awaits) is not None and topic in self._transcript.hub_messages:
             self._party.on_hub_message(topic, self._transcript.hub_messages[topic])
+
+    def _use_terms(self, on_hub: HubIntervals, here: RegionIntervals) -> bool:
+        """Compute under the terms of the last closed gate. Return False if this validator lacks their files."""
+        gate = last_as_member(on_hub, self._number, here.gate)
+        files = self._grid.files if gate is None else on_hub.grid_files(gate.start_s)
+        self._terms_fault = ""
+        if files == self._grid.files:
+            return True
+        assert self._read_terms is not None, "this duty knows only the terms of genesis"
+        try:
+            self.known = self._read_terms(files)
+        except GridAccordError as error:
+            self._terms_fault = str(error)
+            return False
+        self._grid = OwnGrid(self.known, files)
+        self._party = self._party_with(self.known)
+        self._summaries = ()
+        self._feeder_changes = []
+        self._attempt = None
+        self._cleared_alone = None
+        return True
+
+    def _has_joined(self, on_hub: HubIntervals) -> bool:
+        return self._number < len(on_hub.parameters.regions)
 
     def _use_grid(self, on_hub: HubIntervals, here: RegionIntervals, interval: Interval) -> None:
         """Compute with the grids of this interval from now on. If they are new, the attempt begins afresh."""
@@ -185,6 +224,8 @@ class RegionDuty:
         return the topic of that interval's first attempt. Return None if there is no interval to couple.
         """
         running, gate, last = on_hub.running, here.gate, on_hub.last
+        if gate is not None and self._number not in on_hub.members(gate.start_s):
+            return None
         if running is not None:
             return follow_attempt(None, running)
         if gate is None or (last is not None and gate <= last):
@@ -208,13 +249,16 @@ class RegionDuty:
         the hub may still need. `time_ms` is the time of the region's last block.
         """
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
+        if not self._has_joined(on_hub):
+            return {}
+        target = last_as_member(on_hub, self._number, target)
         amounts = (self._unbooked_amounts(on_hub, here) | self._amounts_to_accept(on_hub)).items()
         drafts = {topic: Amount(amount).encode() for topic, amount in amounts if _can_accept(here, topic, amount)}
         drafts |= channel(on_hub, self._number).due(here.shipments)
         for interval, is_urgent in self._without_readings(on_hub, recent).items():
             rows = None if here.ties.stated(interval) else tie_rows(interval, is_urgent)
-            if rows is not None:
-                drafts[Topic(interval, Step.TIES)] = TieMeters(tuple(rows)).encode()
+            if rows := _of_existing_ties(on_hub, rows or (), interval):
+                drafts[Topic(interval, Step.TIES)] = TieMeters(rows).encode()
         if missed := next_missed(on_hub, here, target):
             return drafts | {Topic(missed, Step.SCHEDULE, ALONE, MISSED): self._only_prices(here, missed, on_hub)}
         if here.gate is not None and not are_offers_final(region, here.gate):
@@ -230,7 +274,8 @@ class RegionDuty:
         if gate is not None and (scheduled is None or scheduled.interval != gate):
             is_over = on_hub.last is not None and on_hub.last >= gate
             gives_up = is_late or is_over or self._patience.has_run_out(on_hub, here, gate, now_s)
-            alone = self._schedule_alone(here, gate, on_hub) if gives_up or sits_out(on_hub, here, gate) else None
+            is_alone = gives_up or sits_out(on_hub, here, gate) or self._number not in on_hub.members(gate.start_s)
+            alone = self._schedule_alone(here, gate, on_hub) if is_alone and not self._terms_fault else None
             if alone is not None:
                 return {Topic(gate, Step.SCHEDULE, ALONE): self._with_limits(alone, here, gate, on_hub)}
             topic = self._awaited_topic(on_hub, here)
@@ -243,7 +288,7 @@ class RegionDuty:
         """Return the agreed schedule. If a region is excluded, it says so, because that region's power may flow on."""
         message = self._party.message(topic)
         running = on_hub.running
-        if message is None or running is None or not running.excluded or not can_suspend(on_hub, here):
+        if message is None or running is None or not on_hub.missing(running) or not can_suspend(on_hub, here):
             return message
         return replace(Schedule.decode(message), suspension=Suspension()).encode()
 
@@ -262,7 +307,7 @@ class RegionDuty:
         offers = here.offers(interval)
         if not offers:
             return self._only_prices(here, interval, on_hub) if can_price_without_offers(on_hub, here) else None
-        held = on_hub.held_injections().get(self._number)
+        held = None if on_hub.has_new_terms(interval) else on_hub.held_injections().get(self._number)
         ties_out = on_hub.ties_out(interval)
         prices = None
         if can_suspend(on_hub, here):
@@ -295,7 +340,7 @@ class RegionDuty:
         # SCHEDULE statement. The region must still send it.
         is_current = running.interval == here.gate or running.topic == here.scheduled_topic
         waits = running.topic.step in REGION_STEPS and is_current
-        is_done = self._number in running.excluded or on_hub.has_received(self._number)
+        is_done = self._number not in on_hub.taking_part(running) or on_hub.has_received(self._number)
         return running.topic if waits and not is_done else None
 
     # Statements on the hub.
@@ -306,6 +351,8 @@ class RegionDuty:
         Some repeat a statement that is already final on the region's own chain.
         """
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
+        if not self._has_joined(on_hub):
+            return {}
         amounts = self._amounts_to_accept(on_hub).items()
         drafts = {topic: Amount(amount).encode() for topic, amount in amounts if here.accepted(topic) == amount}
         for interval in self._without_readings(on_hub, recent):
@@ -352,7 +399,7 @@ class RegionDuty:
         """
         exchanges = Exchanges(on_hub)
         rules, regions = exchanges.rules, exchanges.books.parameters.regions
-        if rules is None or not rules.ties_of(regions[self._number]):
+        if rules is None:
             return {}
         now, most_ms = self._transcript.now, 1000 * rules.patience_s
         waiting = [one for one in map(exchanges.find, recent) if one is not None and not one.amounts]
@@ -360,6 +407,7 @@ class RegionDuty:
             one.interval: one.since is not None and 2 * now.waited_ms(one.since) >= most_ms
             for one in waiting
             if self._number not in exchanges.stated(one.interval)
+            and (exchanges.rules_in(one.interval) or rules).ties_of(regions[self._number])
         }
 
     def _unbooked_amounts(self, on_hub: HubIntervals, here: RegionIntervals) -> dict[Topic, int]:
@@ -380,6 +428,12 @@ class RegionDuty:
         amounts = {Topic(one.interval, Step.ACCEPT): one.amounts[self._number] for one in pending}
         topic = due_repayment(on_hub, self._number)
         return amounts if topic is None else amounts | {topic: amount_to_repay(on_hub, self._number)}
+
+
+def _of_existing_ties(on_hub: HubIntervals, rows: Sequence[Metered], interval: Interval) -> tuple[Metered, ...]:
+    """Leave out the readings of tie-lines that an interval's terms lack. The hub would refuse them."""
+    names = on_hub.existing((row.resource for row in rows), interval)
+    return tuple(row for row in rows if row.resource in names)
 
 
 def _can_accept(here: RegionIntervals, topic: Topic, amount: int) -> bool:

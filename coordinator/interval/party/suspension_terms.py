@@ -70,7 +70,7 @@ def open_ties(on_hub: HubIntervals, here: RegionIntervals, number: int, interval
         sequence, outage = announced
         if outage.from_s <= interval.start_s:
             is_open[number, outage.tie] = outage.out
-    return tuple(sorted({tie for (_, tie), is_out in is_open.items() if is_out}))
+    return on_hub.existing(sorted({tie for (_, tie), is_out in is_open.items() if is_out}), interval)
 
 
 def boundary_exports(ties: Interconnection, region: int, held_w: IntArray | None) -> tuple[BoundaryExport, ...]:

@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, ClassVar, TypeVar
 
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Uint32
+from coordinator.ledger.formats.codec import INT64_MAX, Hash, Height, Int64, Record, Uint32
 from coordinator.ledger.machine.genesis_section import SMALL
 from coordinator.market.offers import MarketRules
 
@@ -62,6 +62,52 @@ class CouplingChange(Record):
     absent_s: Uint32 | None = None
     round_limit: Uint32 | None = None
     suspension_price: Int64 | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class TieLine(Record):
+    """A tie-line or link between two regions. Power is positive from `from_region` to `to_region`.
+
+    `limit_w` is the highest mean power that counts as a plausible reading. `gridaccord init` sets it to twice the
+    line's limit. A link has no meters, and no such limit.
+    """
+
+    name: str
+    from_region: str
+    to_region: str
+    limit_w: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class MarketTerms(Record):
+    """The change `terms`: the regions and their interconnection in the intervals from `from_s` on.
+
+    `regions` has all that have ever taken part, so each keeps its number. Those in `departed` no longer trade, but
+    still settle. `files` is the digest of the public grid files, or empty for those of genesis. `operators` names the
+    participant that plans the day for each new region.
+    """
+
+    from_s: Height
+    files: bytes
+    topology: Hash
+    regions: tuple[str, ...]
+    departed: tuple[str, ...] = ()
+    ties: tuple[TieLine, ...] = ()
+    links: tuple[TieLine, ...] = ()
+    operators: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        """The regions that trade."""
+        return tuple(name for name in self.regions if name not in self.departed)
+
+
+@dataclass(frozen=True, slots=True)
+class NewEnds(Record):
+    """The change `ties`: further tie-lines and links that end in a region. Its grid operator owns these ends."""
+
+    ties: tuple[str, ...] = ()
+    links: tuple[str, ...] = ()
 
 
 def changed(rules: _Rules, change: IntervalChange | SealingChange | CouplingChange) -> _Rules:

@@ -5,10 +5,12 @@ chains/<hub>/equivalents/<number>.bin  each region's boundary equivalent: public
 chains/<hub>/groups.json               in a tree, the members and the boundary equivalent of each group: public
 chains/<region>/grid.json              the region's own grid: only for its validators
 chains/<region>/region.secret          disguises the region's buses and offers in messages: only for its validators
+chains/<chain>/terms/<digest>/         the same grid files under later terms; the region's secret stays
 """
 
 from __future__ import annotations
 
+import hashlib
 import json
 import stat
 from pathlib import Path
@@ -20,6 +22,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.party.hub_party import HubKnowledge
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.registry import parameter
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
@@ -30,9 +33,12 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import EQUIVALENTS, GRID, GROUPS, INTERCONNECTION, SECRET
 from gridaccord_base.stamps import Format, FormatError
 from topology.errors import GridError
-from topology.region_files import check_same_cut, read_interconnection, read_region
+from topology.region_files import check_same_cut, encode_interconnection, read_interconnection, read_region
 
 SECRET_BYTES = 32
+LATER_TERMS = "terms"
+FIRST_TERMS = "first_terms"
+"""A parameter in the genesis of a region that joins later: the digest of the grid files with which it begins."""
 _GROUPS_FORMAT = Format("groups")
 
 
@@ -44,13 +50,7 @@ def has_intervals(genesis: Genesis) -> bool:
 
 def read_public(hub: Path, topology: bytes) -> PublicNetwork:
     """Read the public part of the grid from the hub's folder. Raises ConfigurationError."""
-    try:
-        interconnection = read_interconnection(hub / INTERCONNECTION)
-        count = interconnection.region_count
-        equivalents = [(hub / EQUIVALENTS / f"{number}.bin").read_bytes() for number in range(count)]
-        public = PublicNetwork(interconnection, equivalents)
-    except (GridError, ProtocolError, OSError) as error:
-        raise ConfigurationError(f"{hub}: {error}; copy the consortium's topology files there") from None
+    public = _public_in(hub)
     if public.topology_id != topology:
         expected = topology.hex()[:16]
         raise ConfigurationError(
@@ -58,6 +58,52 @@ def read_public(hub: Path, topology: bytes) -> PublicNetwork:
             f" but the genesis file expects {expected}; copy the files again"
         )
     return public
+
+
+def _public_in(folder: Path) -> PublicNetwork:
+    try:
+        interconnection = read_interconnection(folder / INTERCONNECTION)
+        count = interconnection.region_count
+        equivalents = [(folder / EQUIVALENTS / f"{number}.bin").read_bytes() for number in range(count)]
+        return PublicNetwork(interconnection, equivalents)
+    except (GridError, ProtocolError, OSError) as error:
+        raise ConfigurationError(f"{folder}: {error}; copy the consortium's topology files there") from None
+
+
+def files_digest(public: PublicNetwork) -> bytes:
+    """Return the digest by which terms name their grid files."""
+    return hashlib.sha256(public.topology_id + encode_interconnection(public.interconnection)).digest()
+
+
+def terms_folder(chain: Path, files: bytes) -> Path:
+    """Return the place of a chain's grid files under some terms. An empty digest stands for those of genesis."""
+    return chain / LATER_TERMS / files.hex()[:16] if files else chain
+
+
+def read_terms(hub: Path, view: View, files: bytes) -> PublicNetwork:
+    """Read the public grid of some terms, given the hub's folder and state. Raises ConfigurationError."""
+    if not files:
+        return read_public(hub, HubIntervals.of(view).parameters.topology)
+    folder = terms_folder(hub, files)
+    if not folder.is_dir():
+        raise ConfigurationError(f"{folder}: the grid of the new terms is missing; run `gridaccord amend`")
+    public = _public_in(folder)
+    if files_digest(public) != files:
+        raise ConfigurationError(f"{folder}: these are not the files of the new terms; run `gridaccord amend` again")
+    return public
+
+
+def first_files(region: View) -> bytes:
+    """Return the digest of the grid files with which a region began. It is empty for a founding region."""
+    return bytes.fromhex(parameter(region, FIRST_TERMS) or "")
+
+
+def region_files(hub: View, region: View, start_s: int) -> bytes:
+    """Return the digest of the grid files with which a region computes in an interval, or last did before it."""
+    on_hub = HubIntervals.of(hub)
+    name = RegionIntervals.of(region).escrow.region
+    own = [terms for terms in on_hub.all_terms() if terms.from_s <= start_s and name in terms.members]
+    return own[-1].files if own else first_files(region)
 
 
 def write_groups(tree: PublicTree, hub: Path) -> None:
@@ -113,16 +159,20 @@ def hub_knowledge(view: View, public: PublicNetwork) -> HubKnowledge:
     return HubKnowledge(public, MarketRules(), parameters.asset, parameters.collateral, rules is not None)
 
 
-def region_knowledge(view: View, public: PublicNetwork, folder: Path) -> RegionKnowledge:
-    """Return what a validator of a region knows of the grid, from the region's folder. Raises ConfigurationError."""
+def region_knowledge(view: View, public: PublicNetwork, folder: Path, files: bytes = b"") -> RegionKnowledge:
+    """Return what a validator of a region knows of the grid, from the region's folder. Raises ConfigurationError.
+
+    `files` is the digest of later terms, to which `public` belongs.
+    """
     parameters = RegionIntervals.of(view).parameters
-    if parameters.topology != public.topology_id:
+    file = terms_folder(folder, files) / GRID
+    if not files and parameters.topology != public.topology_id:
         raise ConfigurationError(
             f"{folder}: the region and the hub have different topologies in their genesis files; copy both files again"
         )
     try:
-        grid = read_region(folder / GRID)
-        check_same_cut(grid, public.interconnection, str(folder / GRID))
+        grid = read_region(file)
+        check_same_cut(grid, public.interconnection, str(file))
     except GridError as error:
         raise ConfigurationError(str(error)) from None
     return RegionKnowledge(grid, public, MarketRules(), _secret(folder / SECRET), parameters.asset, PublicationWindow())

@@ -13,7 +13,6 @@ import typer
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_books import NAME as HUB
-from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import GRID_CHANGE, RegionIntervals
 from coordinator.interval.party.changed_grid import ChangedGrid, changed_grid
 from coordinator.interval.party.own_grid import Version, without_secret
@@ -21,7 +20,7 @@ from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChan
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import GRID, Home, read_settings
-from coordinator.node.setup.interval_files import read_public
+from coordinator.node.setup.interval_files import read_terms, region_files, terms_folder
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
 from gridaccord.terminal import echo
@@ -118,8 +117,9 @@ class _Region:
             raise ConfigurationError(f"{home.path}: the node neither validates nor follows the hub; use another node")
         self._views = {name: view_of(home, name) for name in (self.name, hub)}
         self._books = books = RegionIntervals.of(self._views[self.name])
-        self._public = read_public(home.chain_folder(hub), HubIntervals.of(self._views[hub]).parameters.topology)
-        self._first = read_region(home.chain_folder(self.name) / GRID)
+        files = region_files(self._views[hub], self._views[self.name], books.first_open_s)
+        self._public = read_terms(home.chain_folder(hub), self._views[hub], files)
+        self._first = read_region(terms_folder(home.chain_folder(self.name), files) / GRID)
         self._own = without_secret(self._first, self._public, books.parameters.asset)
         self.open_s, self.planned = books.first_open_s, books.grids.planned()
         latest = {one.change.name: one.change for one in self.planned}

@@ -15,7 +15,7 @@ from coordinator.consensus.signing import VoteKind
 from coordinator.escrow.ledger import books as ledger_books
 from coordinator.escrow.ledger.books import HubLedger, RegionLedger
 from coordinator.escrow.ledger.chains import ESCROW_EVENT, Finalization, Fork
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, Claim, NewRegion, has_signalled
+from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, Claim, NewRegion, Thaw, has_signalled
 from coordinator.escrow.protocol.hub_record import open_payment
 from coordinator.escrow.protocol.records import (
     Change,
@@ -54,6 +54,7 @@ from coordinator.ledger.machine.boundary import Boundary
 from coordinator.ledger.machine.genesis import decode_genesis, encode_genesis, machine_of, start
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
+from coordinator.ledger.machine.state import Change as Signalled
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 from coordinator.ledger.storage.store import Finalized
@@ -422,7 +423,7 @@ def test_boundaries_carry_a_yes_over_epochs() -> None:
     assert record.votes[0] is not None
 
 
-def test_a_forked_region_is_frozen_by_its_two_certificates() -> None:
+def test_a_forked_region_is_frozen_by_its_two_certificates_until_a_quorum_thaws_it() -> None:
     ledgers = Ledgers()
     hub, region = ledgers.hub, ledgers.regions["A"]
     hub.block(("escrow_open", ledgers.opening().encoded))
@@ -445,6 +446,21 @@ def test_a_forked_region_is_frozen_by_its_two_certificates() -> None:
     record = ledgers.hub_books().record(SettlementId(7, 0))
     assert record is not None
     assert (record.outcome, record.reason) == (Outcome.ABORT, Reason.FROZEN)
+
+    def thaw(*validators: str) -> list[str]:
+        signal = "signal", Signalled("thaw", Thaw("A", header.height).encode()).encode()
+        return [code for name in validators for code in hub.block(signal, signer=name)]
+
+    assert thaw("v0", "v1") == ["", ""]
+    assert hub.block(("escrow_open", ledgers.opening(5).encoded)) == ["escrow_h1"], "a minority thaws nothing"
+    assert thaw("v2", "v3") == ["", "not_frozen"]
+    assert hub.block(("escrow_fork", fork.encode())) == ["forgiven"]
+    assert hub.block(("escrow_open", ledgers.opening(5).encoded)) == [""]
+    region.block()
+    later = region.blocks[-1].block.header
+    again = Fork("A", finalized(later), finalized(replace(later, time_ms=later.time_ms + 1)))
+    assert hub.block(("escrow_fork", again.encode())) == [""]
+    assert ledgers.hub_books().region("A").frozen
 
 
 def test_a_commit_waits_until_the_region_has_voted_yes() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from coordinator.economy.contracts import CONTRACTS
 from coordinator.economy.origin import ORIGIN
@@ -20,6 +20,7 @@ from coordinator.interval.party.hub_party import HubKnowledge
 from coordinator.interval.party.region_duty import Drafts, RegionDuty
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.party.transcript import FinalBlock, Transcript
+from coordinator.interval.statements.changes import MarketTerms, TieLine
 from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Metered, Offers
@@ -33,6 +34,8 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from coordinator.node.between.signature_exchange import Author
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.interval_files import files_digest
 from coordinator.treasury.module import TREASURY
 from tests.coordinator.interval.interval_chain import COLLATERAL, CREDIT, QUORUM, IntervalChain, Request
 from tests.coordinator.ledger.support import VALIDATORS, codes
@@ -83,9 +86,10 @@ class IntervalNet:
 
     def __post_init__(self) -> None:
         names = self.cut.interconnection.region_names
-        secrets = [hashlib.sha256(name.encode()).digest() for name in names]
-        agents = [RegionAgent(grid, RULES, secret) for grid, secret in zip(self.cut.regions, secrets, strict=True)]
-        self.public = PublicNetwork(self.cut.interconnection, [agent.boundary_equivalent() for agent in agents])
+        self.public = self._publish(self.cut)
+        self._first_grids = [(grid, self.public) for grid in self.cut.regions]
+        self.later_grids: dict[bytes, tuple[RegionCut, PublicNetwork]] = {}
+        """The grids of later terms that the validators have, by the digest of their files."""
         topology = self.public.topology_id.hex()
         section = {"asset": "EUR", "topology": topology, "opens_s": self.opens_s}
         windows = {"window_min": 1, "window_max": 60, "netting_window": 20}
@@ -106,8 +110,8 @@ class IntervalNet:
             parameters=self.parameters,
         )
         self.regions = [self._region(number, section) for number in range(len(names))]
-        self._register(names)
-        self.secrets = secrets
+        for name, region in zip(names, self.regions, strict=True):
+            self._register(name, region)
         self._transcripts: dict[tuple[int, str], Transcript] = {}
         self.restart_hub()
         self._seen = [0] * len(names)
@@ -115,6 +119,33 @@ class IntervalNet:
         self._escrow_done: set[bytes] = set()
         self.target: Interval | None = None
         self.intervals: list[Interval] = []
+
+    def _publish(self, cut: RegionCut) -> PublicNetwork:
+        self.secrets = [hashlib.sha256(name.encode()).digest() for name in cut.interconnection.region_names]
+        agents = [RegionAgent(grid, RULES, secret) for grid, secret in zip(cut.regions, self.secrets, strict=True)]
+        return PublicNetwork(cut.interconnection, [agent.boundary_equivalent() for agent in agents])
+
+    def prepare_terms(
+        self, cut: RegionCut, resources: Sequence[dict[str, str]], from_s: int, departed: tuple[str, ...] = ()
+    ) -> MarketTerms:
+        """Give all validators a new grid, start the chains of new regions, and return the terms to signal."""
+        self.cut, self.resources = cut, resources
+        public, names = self._publish(cut), cut.interconnection.region_names
+        self.later_grids[files_digest(public)] = cut, public
+        section = {"asset": "EUR", "topology": self.public.topology_id.hex(), "opens_s": from_s}
+        for number in range(len(self.regions), len(names)):
+            self.regions.append(self._region(number, section))
+            self._register(names[number], self.regions[number])
+            self._first_grids.append((cut.regions[number], public))
+            self._seen.append(0)
+            self.region_duties.append(self._duties(number))
+        ties = tuple(TieLine(name, names[near], names[far], 10**9) for name, near, far in self.tie_ends())
+        return MarketTerms(from_s, files_digest(public), public.topology_id, names, departed, ties)
+
+    def _later_grid(self, files: bytes) -> tuple[RegionCut, PublicNetwork]:
+        if files not in self.later_grids:
+            raise ConfigurationError("the grid of the new terms is missing")
+        return self.later_grids[files]
 
     def _region(self, number: int, section: dict[str, object]) -> IntervalChain:
         resources = [
@@ -166,12 +197,11 @@ class IntervalNet:
         ends = (public.boundary_region[end].tolist() for end in (public.tie_from, public.tie_to))
         return list(zip(public.tie_names, *ends, strict=True))
 
-    def _register(self, names: Sequence[str]) -> None:
-        for name, region in zip(names, self.regions, strict=True):
-            keys = tuple(map(region.key, VALIDATORS))
-            content = NewRegion(name, region.chain_id, region.epoch_length, keys, (("EUR", self.limit),)).encode()
-            for validator in VALIDATORS[:3]:
-                assert self.hub.block(("escrow_region", content), signer=validator) == [""]
+    def _register(self, name: str, region: IntervalChain) -> None:
+        keys = tuple(map(region.key, VALIDATORS))
+        content = NewRegion(name, region.chain_id, region.epoch_length, keys, (("EUR", self.limit),)).encode()
+        for validator in VALIDATORS[:3]:
+            assert self.hub.block(("escrow_region", content), signer=validator) == [""]
 
     def restart_hub(self) -> None:
         """Restart all hub validators."""
@@ -182,7 +212,7 @@ class IntervalNet:
         known = HubKnowledge(self.public, RULES, "EUR", self.collateral, meters_ties=self.tie_meters is not None)
         transcript = Transcript()
         transcript.add(self._hub_blocks(len(self.hub.blocks)))
-        duty = HubDuty(known, transcript)
+        duty = HubDuty(known, transcript, lambda files: self._later_grid(files)[1])
         duty.follow(self.hub.state.view)
         self._transcripts[-1, name] = transcript
         return duty
@@ -203,10 +233,15 @@ class IntervalNet:
     def new_region_duty(self, number: int, name: str) -> RegionDuty:
         """Return the duty of a region's validator that starts now."""
         secret = self.secrets[number]
-        known = RegionKnowledge(self.cut.regions[number], self.public, RULES, secret, "EUR", PublicationWindow())
+        known = RegionKnowledge(*self._first_grids[number], RULES, secret, "EUR", PublicationWindow())
         transcript = self._transcripts[number, name] = Transcript()
         transcript.add(self._hub_blocks(self._seen[number]))
-        return RegionDuty(known, transcript)
+
+        def read_terms(files: bytes) -> RegionKnowledge:
+            cut, public = self._later_grid(files)
+            return replace(known, grid=cut.regions[number], public=public)
+
+        return RegionDuty(known, transcript, read_terms=read_terms)
 
     def offer(self, number: int, interval: Interval, curves: dict[str, Curve]) -> None:
         """Submit all offers of a region in one block."""

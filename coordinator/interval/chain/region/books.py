@@ -72,6 +72,7 @@ RULES, RESOURCE, CONNECTION = "interval_rules", "resource", "connection"
 DISPATCH_EVENT, BILLED_EVENT, EXCHANGED_EVENT, NEW_OWNER_EVENT = "dispatch", "billed", "exchanged", "new_owner"
 DELIVERED_EVENT, NEW_RULES_EVENT = "delivered", "new_rules"
 GRID_CHANGE, GRID_EVENT = "grid_change", "grid_changed"
+NEW_ENDS = "ties"
 FOR_POSITIONS_KEY = b"for_positions"
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.

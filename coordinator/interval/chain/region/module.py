@@ -25,6 +25,7 @@ Changes (they need a quorum of the validators)
 interval_rules  `IntervalChange`, such as a new time of gate closure or a new grid operator
 connection_limits  `LimitRules`: from now on, schedules give limits to the connections in feeders
 resource        `NamedResource`: a new resource, or changed data of an existing one
+ties            `NewEnds`: the region's ends of the tie-lines and links that new terms add
 
 Agreement
 connection      like `resource`, but approved by the grid operator and the old and new owners, not by the validators
@@ -52,6 +53,7 @@ from coordinator.interval.chain.region.books import (
     LIMITS_KEY,
     MANDATE,
     NAME,
+    NEW_ENDS,
     NEW_RULES_EVENT,
     OFFER_KEY,
     OFFERS,
@@ -83,7 +85,7 @@ from coordinator.interval.chain.region_records import (
     read_resources,
 )
 from coordinator.interval.chain.region_ties import TIED_KEY
-from coordinator.interval.statements.changes import IntervalChange, changed
+from coordinator.interval.statements.changes import IntervalChange, NewEnds, changed
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
@@ -160,6 +162,18 @@ def _change_limit_rules(context: Context, content: bytes) -> None:
     RegionIntervals(context).records.put(LIMIT_RULES_KEY, LimitRules.decode(content).encode())
 
 
+def _add_ends(context: Context, content: bytes) -> None:
+    books = RegionIntervals(context)
+    ends = NewEnds.decode(content)
+    _check_changeable(context)
+    if not books.parameters.operator:
+        raise Rejected("no_operator", f"the region has no grid operator; name one with the change `{RULES}`")
+    for name in (*ends.ties, *ends.links):
+        if books.resource(name) is not None:
+            raise Rejected("name_taken", f"the region has a resource {name[:60]!r}; give the tie-line another id")
+    books.ties.add_ends(ends, books.parameters.operator)
+
+
 def _on_new_rules(context: Context, payload: bytes) -> None:
     """Hand the grid operator's breakers and meters over to a new operator, and delete offers beyond the new horizon.
 
@@ -210,11 +224,20 @@ INTERVAL_REGION = Module(
         STATEMENT: on_statement,
     },
     guards={"register_device": guard_device},
-    changes={RULES: _change_rules, RESOURCE: change_resource, CONNECTION_LIMITS: _change_limit_rules},
+    changes={
+        RULES: _change_rules,
+        RESOURCE: change_resource,
+        CONNECTION_LIMITS: _change_limit_rules,
+        NEW_ENDS: _add_ends,
+    },
     agreements={CONNECTION: connect},
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
-    since={GRID_CHANGE: Rule.GRID_CHANGES.since, CONNECTION_LIMITS: Rule.CONNECTION_LIMITS.since},
+    since={
+        GRID_CHANGE: Rule.GRID_CHANGES.since,
+        CONNECTION_LIMITS: Rule.CONNECTION_LIMITS.since,
+        NEW_ENDS: Rule.NEW_TERMS.since,
+    },
     dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, TIED_KEY, EXCHANGED_KEY),
 )
 """The ledger module. It needs the escrow module of a region."""

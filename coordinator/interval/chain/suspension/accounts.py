@@ -37,19 +37,22 @@ class Account(Record):
 
 
 def find_account(books: HubIntervals, interval: Interval) -> Account | None:
-    """Return the account of an interval, or None."""
-    return books.records.find(_ACCOUNT + interval.encode(), Account)
+    """Return the account of an interval, or None. It has a stake for each region, also if that joined later."""
+    stored = books.records.find(_ACCOUNT + interval.encode(), Account)
+    if stored is None:
+        return None
+    later = len(books.parameters.regions) - len(stored.stakes)
+    return replace(stored, stakes=stored.stakes + (Stake(is_outside=True),) * later)
 
 
 def add_transfers(books: HubIntervals, interval: Interval, agreed: Agreed, coupled: Collection[int]) -> None:
     """Note the transfers of a coupling, unless all regions are `coupled` and have confirmed their schedules."""
-    if len(coupled) == len(agreed.regions) or not Rule.SUSPENSION.applies(books.context.view):
+    if len(coupled) == len(books.members(interval.start_s)) or not Rule.SUSPENSION.applies(books.context.view):
         return
-    account = _account(books, interval)
-    stakes = [
-        replace(stake, was_coupled=number in coupled, prepaid=stake.prepaid + agreed.regions[number].amount)
-        for number, stake in enumerate(account.stakes)
-    ]
+    stakes = list(_account(books, interval).stakes)
+    for number, transfer in enumerate(agreed.regions):
+        stake = stakes[number]
+        stakes[number] = replace(stake, was_coupled=number in coupled, prepaid=stake.prepaid + transfer.amount)
     _update(books, {interval: stakes})
 
 
@@ -68,7 +71,7 @@ def add_billed(books: HubIntervals, number: int, batch: Batch) -> None:
     _forget_old(books)
     changed: dict[Interval, list[Stake]] = {}
     for shipment in batch.shipments:
-        if shipment.cargo.is_of_bill:
+        if shipment.cargo.is_of_bill and number in books.members(shipment.interval.start_s):
             stakes = changed.setdefault(shipment.interval, list(_account(books, shipment.interval).stakes))
             stakes[number] = _with_shipment(stakes[number], shipment)
     _update(books, changed)
@@ -107,8 +110,11 @@ def _forget_old(books: HubIntervals) -> None:
 
 
 def _account(books: HubIntervals, interval: Interval) -> Account:
-    stored = find_account(books, interval)
-    return stored or Account(books.now.time_ms // 1000, (Stake(),) * len(books.parameters.regions))
+    if stored := find_account(books, interval):
+        return stored
+    members = books.members(interval.start_s)
+    stakes = (Stake(is_outside=number not in members) for number in range(len(books.parameters.regions)))
+    return Account(books.now.time_ms // 1000, tuple(stakes))
 
 
 def _update(books: HubIntervals, changed: Mapping[Interval, Sequence[Stake]]) -> None:

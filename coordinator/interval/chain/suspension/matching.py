@@ -32,6 +32,8 @@ class Stake(Record):
     adjustment: Int128 = 0
     """The sum that its owners get beyond their bills."""
     has_gap: bool = False
+    is_outside: bool = False
+    """Whether it had not joined yet, or had left."""
 
     @property
     def claim(self) -> int:
@@ -49,7 +51,8 @@ Stakes = tuple[Stake, ...]
 
 def is_complete(stakes: Stakes) -> bool:
     """Return whether all uncoupled regions have stated their sums, so that none would pay for another's imports."""
-    return _is_only_gap(stakes) or all(stake.was_coupled or stake.stated is not None for stake in stakes)
+    members = (stake for stake in stakes if not stake.is_outside)
+    return _is_only_gap(stakes) or all(stake.was_coupled or stake.stated is not None for stake in members)
 
 
 def matched(spell: Sequence[Stakes], *, adjusts: bool = True) -> list[Stakes]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +11,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.suspension import open_micro
 from coordinator.interval.party.absence import fills_gap
+from coordinator.interval.statements.changes import MarketTerms, NewEnds
 from coordinator.interval.statements.schedules import Bill, Curve, Metered
 from coordinator.interval.statements.topics import FILLS_GAP, Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
@@ -26,7 +27,7 @@ from tests.coordinator.ledger.support import TIME_MS, codes
 from tests.gridaccord.results.run_folders import RunMaker
 from topology.case_files import read_case
 from topology.dc import build_dc_network
-from topology.regions import cut_network
+from topology.regions import RegionCut, cut_network
 
 REGION_OF = {"hydro": "upland", "mill": "upland", "square": "town", "engine": "town", "green": "village"}
 LINE_KW = 2000
@@ -57,24 +58,9 @@ class Valley:
 
     def __init__(self, folder: Path, *, has_village: bool = False, **settings: Any) -> None:
         buses = ["upland", "town", "village"][: 2 + has_village]
-        lines = [f"{bus},upland,{bus},0,0.01,{LINE_KW / 1000}" for bus in buses[1:]]
-        files = {
-            "buses": ["id,area,demand_mw", *(f"{bus},{bus},0.4" for bus in buses)],
-            "branches": ["id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw", *lines],
-            "units": ["id,bus,kind,min_mw,max_mw", "hydro,upland,hydro,0,3"],
-            "cost_polynomials": ["unit,c0,c1", "hydro,0,50"],
-            "system": ["key,value", "base_mva,1"],
-        }
-        (folder / "grid").mkdir()
-        for name, rows in files.items():
-            (folder / "grid" / f"{name}.csv").write_text("\n".join(rows) + "\n")
-        cut = cut_network(build_dc_network(read_case(folder / "grid").grid), buses)
         self.folder = folder
-        self.names = cut.interconnection.region_names
-        resources = [{name: bus for name, bus in REGION_OF.items() if bus == region} for region in self.names]
         self.net = IntervalNet(
-            cut,
-            resources,
+            *self._grid(buses, dict.fromkeys(buses[1:], LINE_KW)),
             _OPENS_S,
             HUB_NUMBERS | {"step_s": 4},
             real=True,
@@ -83,6 +69,34 @@ class Valley:
             **settings,
         )
         self.offers = {"hydro": sells(3000, 50), "square": takes(400), "green": takes(100)}
+
+    def _grid(self, buses: Sequence[str], lines_kw: Mapping[str, int]) -> tuple[RegionCut, list[dict[str, str]]]:
+        lines = [f"{bus},upland,{bus},0,0.01,{rating_kw / 1000}" for bus, rating_kw in lines_kw.items()]
+        files = {
+            "buses": ["id,area,demand_mw", *(f"{bus},{bus},0.4" for bus in buses)],
+            "branches": ["id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw", *lines],
+            "units": ["id,bus,kind,min_mw,max_mw", "hydro,upland,hydro,0,3"],
+            "cost_polynomials": ["unit,c0,c1", "hydro,0,50"],
+            "system": ["key,value", "base_mva,1"],
+        }
+        (self.folder / "grid").mkdir(exist_ok=True)
+        for name, rows in files.items():
+            (self.folder / "grid" / f"{name}.csv").write_text("\n".join(rows) + "\n")
+        cut = cut_network(build_dc_network(read_case(self.folder / "grid").grid), buses)
+        self.names = cut.interconnection.region_names
+        return cut, [{name: bus for name, bus in REGION_OF.items() if bus == region} for region in self.names]
+
+    def terms(self, number: int, departed: tuple[str, ...] = (), **lines_kw: int) -> MarketTerms:
+        """Prepare terms from an hour on, with tie-lines of these ratings. The regions' chains learn their new ends."""
+        terms = self.net.prepare_terms(
+            *self._grid([*dict.fromkeys((*self.names, *lines_kw))], lines_kw), hour(number).start_s, departed
+        )
+        assert signal(self.chain("upland"), "ties", NewEnds(tuple(tie.name for tie in terms.ties)).encode()) == [""] * 3
+        return terms
+
+    def amend(self, number: int, departed: tuple[str, ...] = (), **lines_kw: int) -> None:
+        """Prepare new terms, and let a quorum of the hub signal them."""
+        assert signal(self.net.hub, "terms", self.terms(number, departed, **lines_kw).encode()) == [""] * 3
 
     def chain(self, region: str) -> IntervalChain:
         return self.net.regions[self.names.index(region)]
@@ -101,7 +115,8 @@ class Valley:
         self.net.silent = set(map(self.names.index, off))
         self.net.unrelayed = set(map(self.names.index, cut_off))
         for interval in map(hour, numbers):
-            running = [region for region in self.names if region not in off]
+            members = (self.names[number] for number in self.hub.members(interval.start_s))
+            running = [region for region in members if region not in off]
             for region in running:
                 offers = {**self.offers, **changed}.items()
                 curves = {name: curve for name, curve in offers if curve and REGION_OF[name] == region}
