@@ -452,7 +452,6 @@ NAMES = {
     "gridaccord.cli.consortium.serve": {
         "ConsortiumFile": "gridaccord.cli.consortium.creation",
         "ConsortiumFolder": "gridaccord.cli.consortium.certificates",
-        "Output": "gridaccord.cli.consortium.creation",
         "encode_content": "gridaccord.cli.consortium.contents",
         "encode_interval_content": "gridaccord.cli.consortium.contents:encode_content",
         "init": "gridaccord.cli.consortium.creation",

@@ -1,8 +1,8 @@
 """Commands that create and operate a consortium.
 
 contents      encodes the JSON that users give to `submit` and `signal`
-creation      `gridaccord init`
 serve         `gridaccord serve`, `status`, `submit`
+creation      `gridaccord init`
 members       `gridaccord member`, `signal`
 certificates  `gridaccord tls`
 grid_file     the file with a change of a region's grid

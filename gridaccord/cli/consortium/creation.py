@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from gridaccord.cli.consortium.serve import Output
 from gridaccord.terminal import echo
 from gridaccord_base.text import printable
 
@@ -15,7 +16,6 @@ if TYPE_CHECKING:
     from coordinator.node.setup.interval_genesis import IntervalSettings
 
 ConsortiumFile = Annotated[Path, typer.Argument(metavar="CONSORTIUM", help="The YAML file of the consortium.")]
-Output = Annotated[Path, typer.Option("-o", "--output", metavar="DIR", help="A new folder.")]
 
 
 def init(consortium: ConsortiumFile, output: Output) -> None:

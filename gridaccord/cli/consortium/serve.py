@@ -39,6 +39,7 @@ _BY_VALIDATORS = ("signal", "register_participant")
 """Only validators may submit these kinds of transactions. The participant `<organization>-validator` signs them."""
 
 HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node.")]
+Output = Annotated[Path, typer.Option("-o", "--output", metavar="DIR", help="A new folder.")]
 ChainName = Annotated[str, typer.Option("--chain", help="Name of the chain. Default: the first chain of the node.")]
 Address = Annotated[str, typer.Option(help="HOST:PORT of the node to call. Default: the node of the folder.")]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
