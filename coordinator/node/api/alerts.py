@@ -21,7 +21,7 @@ from coordinator.market.offers import MarketRules
 from coordinator.node.api.money import money_of
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
-from coordinator.node.setup.identity import Credentials
+from coordinator.node.setup.identity import Credentials, issuer_of, scope_of
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
 
@@ -105,11 +105,16 @@ def certificate_alerts(own: Credentials, now: datetime.datetime) -> Iterator[Ale
     """Yield alerts if the certificate of the node or of the authority expires soon."""
     request = "run `gridaccord tls request`, and send the file to the certificate authority"
     extend = "ask the holder of its key to run `gridaccord tls extend`; then copy authority.pem to the tls folder"
+    mine = x509.load_pem_x509_certificate(own.certificate)
+    authority = issuer_of(mine, own.authority)
+    if scope_of(authority):
+        request = "run `gridaccord tls renew HOME`"
+        extend = "run `gridaccord tls extend HOME`, and send the file to the other members"
     for name, certificate, early, urgent, remedy in (
-        ("the certificate", own.certificate, Kind.CERTIFICATE, Kind.CERTIFICATE_URGENT, request),
-        ("the certificate authority", own.authority, Kind.AUTHORITY, Kind.AUTHORITY_URGENT, extend),
+        ("the certificate", mine, Kind.CERTIFICATE, Kind.CERTIFICATE_URGENT, request),
+        ("the certificate authority", authority, Kind.AUTHORITY, Kind.AUTHORITY_URGENT, extend),
     ):
-        end = x509.load_pem_x509_certificate(certificate).not_valid_after_utc
+        end = certificate.not_valid_after_utc
         days = (end - now).days
         if days < _CERTIFICATE_DAYS:
             when = f"expired on {end:%Y-%m-%d}" if days < 0 else f"expires on {end:%Y-%m-%d}, in {days} days"

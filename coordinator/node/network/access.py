@@ -11,15 +11,25 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
 from contextlib import ExitStack
+from dataclasses import replace
 from typing import Any
 
 import grpc
+from cryptography import x509
 from google.protobuf.message import DecodeError
 
 from coordinator.node.network.frames import TRANSACTIONS_BYTES, Assembly
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.identity import Credentials, Identity, Role, check_current, read_identity
+from coordinator.node.setup.identity import (
+    Credentials,
+    Identity,
+    Role,
+    authorities_for,
+    check_current,
+    issuer_id,
+    read_identity,
+)
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -67,6 +77,7 @@ class Trust:
         self._stamp = self._files()
         self.credentials = home.credentials(holder)
         self.revoked = home.revoked(self.credentials.authority)
+        self._issuers = _issuers(self.credentials)
 
     def refresh(self) -> bool:
         """Reload changed files and return whether there were any.
@@ -79,6 +90,7 @@ class Trust:
         credentials = self._home.credentials(self._holder)
         read_identity(credentials.certificate, credentials.authority)
         self.revoked = self._home.revoked(credentials.authority)
+        self._issuers = _issuers(credentials)
         self.credentials = credentials
         self._stamp = stamp
         return True
@@ -90,7 +102,13 @@ class Trust:
 
     def check(self, identity: Identity) -> None:
         """Raise PeerRefused unless a certificate is valid now."""
+        if identity.issuer not in self._issuers:
+            raise PeerRefused(f"the authority that certified {identity.name} is not trusted any more")
         check_current(identity, self.revoked, datetime.datetime.now(datetime.UTC))
+
+    def credentials_for(self, organization: str) -> Credentials:
+        """Return credentials for a call to one organization. No other member's authority can then pose as it."""
+        return replace(self.credentials, authority=authorities_for(self.credentials.authority, organization))
 
     def server_credentials(self, needs_certificate: bool = True) -> grpc.ServerCredentials:
         """Return server credentials. Each handshake uses the current certificate. By default, clients need one too."""
@@ -111,6 +129,10 @@ class Trust:
         """Return credentials for a client."""
         mine = self.credentials
         return grpc.ssl_channel_credentials(mine.authority, mine.key, mine.certificate)
+
+
+def _issuers(mine: Credentials) -> set[bytes]:
+    return {issuer_id(one) for one in x509.load_pem_x509_certificates(mine.authority)}
 
 
 def _configuration(mine: Credentials) -> grpc.ServerCertificateConfiguration:

@@ -10,6 +10,7 @@ modules           the modules of the state machine
 setting_errors    explains errors in settings files
 identity          certificates, each bound to one key and its roles
 home              the folder of a node
+authorities       the certificate authorities that a node trusts, and their revocation lists
 certificates      issues, renews and revokes the certificates in a node's folder
 interval_files    reads the grid files in a node's folder
 contract_file     contracts in YAML files

@@ -6,13 +6,14 @@ stores them.
 
 The authority keeps a copy of each certificate in `issued/<organization>.pem`. It can therefore revoke a certificate
 even if the holder has lost the file.
+
+A common authority is in the folder that `init` wrote. An organization's own authority is in the folder of its node.
 """
 
 from __future__ import annotations
 
 import datetime
 import os
-import re
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -21,6 +22,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 
 from coordinator.ledger.storage.files import replace_file, sync_file
 from coordinator.ledger.storage.keys import load_key
+from coordinator.node.setup.authorities import accept_extension, add_revocations, serials_in, trust, trusted_in
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import NODE, Home
 from coordinator.node.setup.identity import (
@@ -32,22 +34,45 @@ from coordinator.node.setup.identity import (
     certify,
     check_current,
     extend_authority,
+    is_own_authority,
     issue,
+    issuer_id,
+    key_pem,
     load_authority,
+    make_authority,
     make_revocations,
+    pem_blocks,
     read_identity,
     request_certificate,
+    revocation_number,
+    scope_of,
 )
 
 AUTHORITY = "authority"
 AUTHORITY_DAYS = 3650
+CERTIFICATE_DAYS = 398
+REVOCATIONS = "revocations"
+"""The name that `install` returns for a revocation list."""
 HOLDERS: Mapping[str, tuple[str, tuple[Role, ...]]] = {
     NODE: ("validator", (Role.VALIDATOR, Role.COORDINATOR)),
     "gateway": ("participant", (Role.GATEWAY,)),
     "auditor": ("participant", (Role.AUDITOR,)),
 }
 """For each holder of a certificate: (name of its Ed25519 key file, its roles)."""
-_PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----\n?", re.DOTALL)
+
+
+def create_authority(output: Path, name: str, now: datetime.datetime, *, is_own: bool = False) -> Authority:
+    """Create an authority in a folder, unless an earlier call has done so. Raises ConfigurationError."""
+    folder = output / AUTHORITY
+    if not (folder / "authority.pem").exists():
+        new = make_authority(name, now, AUTHORITY_DAYS, is_own=is_own)
+        folder.mkdir(mode=0o700, exist_ok=True)
+        write_private(folder / "authority.key", key_pem(new.key))
+        replace_file(folder / "authority.pem", certificate_pem(new.certificate))
+    authority = authority_in(output)
+    if is_own and not is_own_authority(authority.certificate, name):
+        raise ConfigurationError(f"{folder}: is not the own authority of {name}; move it to another place")
+    return authority
 
 
 def record_issued(output: Path, organization: str, certificates: bytes) -> None:
@@ -69,7 +94,7 @@ def certificate_name(organization: str, holder: str) -> str:
 def store_credentials(home: Path, holder: str, credentials: Credentials) -> None:
     """Write the key and certificate of `holder` (node, gateway or auditor) into a node's folder."""
     folder = home / "tls"
-    (folder / "authority.pem").write_bytes(credentials.authority)
+    trust(home, x509.load_pem_x509_certificates(credentials.authority))
     write_private(folder / f"{holder}.key.new", credentials.key)
     (folder / f"{holder}.pem.new").write_bytes(credentials.certificate)
     (folder / f"{holder}.key.new").replace(folder / f"{holder}.key")
@@ -87,7 +112,24 @@ def write_private(path: Path, content: bytes) -> None:
 
 def renew(output: Path, organization: str, now: datetime.datetime, days: int) -> None:
     """Issue new TLS keys and certificates for one organization. Raises ConfigurationError."""
-    home, authority = Home(output / organization).path, authority_in(output)
+    _issue_all(output, Home(output / organization).path, organization, now, days)
+
+
+def renew_own(home: Path, now: datetime.datetime, days: int) -> None:
+    """Issue new TLS keys and certificates with the organization's own authority. Raises ConfigurationError."""
+    authority = authority_in(home).certificate
+    if not _is_trusted_own(home, authority):
+        remedy = "give the folder of the common authority, and the name of the organization"
+        raise ConfigurationError(f"{home}: the members do not trust an own authority of this folder; {remedy}")
+    _issue_all(home, home, scope_of(authority), now, days)
+
+
+def _is_trusted_own(home: Path, authority: x509.Certificate) -> bool:
+    return bool(scope_of(authority)) and issuer_id(authority) in map(issuer_id, trusted_in(home).values())
+
+
+def _issue_all(output: Path, home: Path, organization: str, now: datetime.datetime, days: int) -> None:
+    authority = authority_in(output)
     for holder, (key, roles) in HOLDERS.items():
         signer = load_key(home / "keys" / f"{key}.key")
         credentials = issue(authority, signer, certificate_name(organization, holder), organization, roles, now, days)
@@ -99,17 +141,24 @@ def revoke(output: Path, file: Path, now: datetime.datetime) -> Path:
     """Revoke all certificates in a file. Return the path of the revocation list, which every node needs."""
     authority = authority_in(output)
     path, trusted = output / AUTHORITY / "revoked.pem", certificate_pem(authority.certificate)
-    serials = {read_identity(match[0], trusted).serial for match in _PEM.finditer(file.read_bytes())}
+    serials = {read_identity(block, trusted).serial for block in pem_blocks(file.read_bytes())}
     if not serials:
         raise ConfigurationError(f"{file}: has no certificates; give a .pem file from tls/ or {AUTHORITY}/issued/")
-    replace_file(path, make_revocations(authority, sorted(serials | Home.read_revoked(path, trusted)), now))
+    if Home.read_revoked(path, trusted):
+        serials |= serials_in(x509.load_pem_x509_crl(path.read_bytes()))
+    replace_file(path, make_revocations(authority, sorted(serials), now))
+    if _is_trusted_own(output, authority.certificate):
+        add_revocations(output, path.read_bytes())
     return path
 
 
 def extend(output: Path, now: datetime.datetime, days: int) -> Path:
     """Renew the authority's own certificate. Return the path of this certificate, which every node needs."""
     path = output / AUTHORITY / "authority.pem"
-    replace_file(path, certificate_pem(extend_authority(authority_in(output), now, days).certificate))
+    extended = extend_authority(authority_in(output), now, days).certificate
+    replace_file(path, certificate_pem(extended))
+    if _is_trusted_own(output, extended):
+        trust(output, [extended])
     return path
 
 
@@ -149,7 +198,7 @@ def certify_all(
     authority = authority_in(output)
     trusted = certificate_pem(authority.certificate)
     revoked = Home.read_revoked(output / AUTHORITY / "revoked.pem", trusted)
-    blocks = [match[0] for match in _PEM.finditer(requests)]
+    blocks = pem_blocks(requests)
     if not blocks or len(blocks) % 2:
         raise ConfigurationError("the file has no requests; write it with `gridaccord tls request`")
     certificates, identities = [], []
@@ -180,11 +229,13 @@ def check_tls_keys(output: Path, organization: str, certificates: bytes, now: da
     The holder's current certificate is no secret. The holder's Ed25519 signature, which approves the TLS key, can be
     copied from the old certificate.
     """
-    issued, trusted = _issued_file(output, organization), certificate_pem(authority_in(output).certificate)
-    revoked = Home.read_revoked(output / AUTHORITY / "revoked.pem", trusted)
+    issued = _issued_file(output, organization)
+    authority = authority_in(output).certificate
+    revoked = Home.read_revoked(output / AUTHORITY / "revoked.pem", certificate_pem(authority))
     keys = [one.public_key() for one in x509.load_pem_x509_certificates(certificates)]
     for old in x509.load_pem_x509_certificates(issued.read_bytes()) if issued.exists() else ():
-        if old.public_key() in keys and (old.serial_number in revoked or now > old.not_valid_after_utc):
+        is_revoked = revocation_number(issuer_id(authority), old.serial_number) in revoked
+        if old.public_key() in keys and (is_revoked or now > old.not_valid_after_utc):
             raise PeerRefused("a request reuses the key of a revoked or expired certificate; ask for a new request")
 
 
@@ -193,22 +244,37 @@ def _claims(identity: Identity) -> tuple[object, ...]:
 
 
 def install(home: Home, certificates: bytes) -> list[str]:
-    """Store the certificates that `request_all` asked for. Return their holders. Raises ConfigurationError."""
-    folder, installed = home.path / "tls", []
-    for match in _PEM.finditer(certificates):
-        certificate = match[0]
-        keys = [folder / f"{one}.key{end}" for one in HOLDERS for end in (".new", "")]
-        key = next((key for key in keys if _fits(key, certificate)), None)
-        if key is None:
-            raise ConfigurationError(f"{folder}: a certificate matches none of the keys here; request new certificates")
-        authority = (folder / "authority.pem").read_bytes()
-        read_identity(certificate, authority)
-        holder = key.name.partition(".")[0]
-        store_credentials(home.path, holder, Credentials(key.read_bytes(), certificate, authority))
-        installed.append(holder)
+    """Store the certificates that `request_all` asked for, revocation lists, or the extensions of trusted authorities.
+
+    Return the holders of the certificates, or a name for each other thing. Raises ConfigurationError and PeerRefused.
+    """
+    try:
+        installed = [_install(home.path, block) for block in pem_blocks(certificates)]
+    except ValueError:
+        raise ConfigurationError("the file is damaged, or holds no certificates; ask for it again") from None
     if not installed:
         raise ConfigurationError("the file has no certificates; write it with `gridaccord tls certify`")
     return installed
+
+
+def _install(home: Path, block: bytes) -> str:
+    if block.startswith(b"-----BEGIN X509 CRL"):
+        add_revocations(home, block)
+        return REVOCATIONS
+    parsed = x509.load_pem_x509_certificate(block)
+    if parsed.subject == parsed.issuer:
+        accept_extension(home, parsed)
+        return f"the authority of {scope_of(parsed) or 'the consortium'}"
+    folder = home / "tls"
+    keys = [folder / f"{one}.key{end}" for one in HOLDERS for end in (".new", "")]
+    key = next((key for key in keys if _fits(key, block)), None)
+    if key is None:
+        raise ConfigurationError(f"{folder}: a certificate matches none of the keys here; request new certificates")
+    authority = (folder / "authority.pem").read_bytes()
+    read_identity(block, authority)
+    holder = key.name.partition(".")[0]
+    store_credentials(home, holder, Credentials(key.read_bytes(), block, authority))
+    return holder
 
 
 def _fits(key: Path, certificate: bytes) -> bool:

@@ -299,7 +299,7 @@ def _write(
 def _member(home: Path, organization: Organization) -> Member:
     """Return an organization with its keys. If it has no keys yet, create them in its folder."""
     if not isinstance(organization, Member):
-        return create_member(home, organization)
+        return create_member(home, organization, has_authority=False)
     (home / "tls").mkdir(parents=True, mode=0o700)
     return organization
 

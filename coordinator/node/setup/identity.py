@@ -1,6 +1,6 @@
 """Identifies nodes and clients by X.509 certificates. Each certificate is bound to one Ed25519 key and has roles.
 
-TLS proves that the peer holds a certificate of the consortium's authority. The certificate's subject alternative names
+TLS proves that the peer holds a certificate of a trusted authority. The certificate's subject alternative names
 identify the holder:
 
     DNS  <base32 of the Ed25519 key>.gridaccord, node.gridaccord         a dialer asks for one of these two names
@@ -10,6 +10,10 @@ identify the holder:
 
 Only the holder of an Ed25519 key can create the binding. Even the authority therefore cannot issue a valid certificate
 for that key without the holder's help.
+
+A node trusts a set of authorities. An organization's own authority has that organization in its subject, and is valid
+for this name only. A common authority, as `init` makes it, has none, and is valid for all names. Each authority can
+revoke only the certificates that it has issued.
 """
 
 from __future__ import annotations
@@ -17,6 +21,8 @@ from __future__ import annotations
 import base64
 import datetime
 import enum
+import hashlib
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
@@ -43,6 +49,8 @@ _BINDING_DOMAIN = b"gridaccord/service/v1/binding"
 _ANSWER_DOMAIN = b"gridaccord/service/v1/answer"
 _CLOCK_SKEW = datetime.timedelta(minutes=5)
 _SCHEME = Ed25519Scheme()
+_SERIAL_BITS = 160
+_PEM = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----\n?", re.DOTALL)
 
 
 class Role(enum.StrEnum):
@@ -65,11 +73,13 @@ class Identity:
     serial: int
     not_before: datetime.datetime
     not_after: datetime.datetime
+    issuer: bytes = b""
+    """The `issuer_id` of the authority that has issued the certificate."""
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """A private TLS key, its certificate, and the authority's certificate, in PEM."""
+    """A private TLS key, its certificate, and the certificates of the trusted authorities, in PEM."""
 
     key: bytes
     certificate: bytes
@@ -78,7 +88,7 @@ class Credentials:
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """The consortium's certificate authority."""
+    """A certificate authority."""
 
     key: ec.EllipticCurvePrivateKey
     certificate: x509.Certificate
@@ -89,11 +99,61 @@ def server_name(public_key: bytes) -> str:
     return base64.b32encode(public_key).decode().rstrip("=").lower() + ".gridaccord"
 
 
-def make_authority(name: str, now: datetime.datetime, days: int) -> Authority:
-    """Create a certificate authority."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"{name} authority")])
-    return _self_signed(key, subject, now, days)
+def pem_blocks(data: bytes) -> list[bytes]:
+    """Return the certificates, requests or revocation lists in a PEM file."""
+    return [match[0] for match in _PEM.finditer(data)]
+
+
+def make_authority(name: str, now: datetime.datetime, days: int, *, is_own: bool = False) -> Authority:
+    """Create a common authority. With `is_own`, it is valid only for the organization `name`."""
+    return _self_signed(ec.generate_private_key(ec.SECP256R1()), _authority_name(name, is_own), now, days)
+
+
+def _authority_name(name: str, is_own: bool) -> x509.Name:
+    scope = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, name)] if is_own else []
+    return x509.Name([*scope, x509.NameAttribute(NameOID.COMMON_NAME, f"{name} authority")])
+
+
+def scope_of(authority: x509.Certificate) -> str:
+    """Return the only organization for which an authority is valid, or an empty string for a common authority."""
+    return " ".join(str(one.value) for one in authority.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME))
+
+
+def is_own_authority(authority: x509.Certificate, organization: str) -> bool:
+    """Return whether a certificate is that of an authority which is valid for this organization only."""
+    is_named = authority.subject == _authority_name(organization, True)
+    is_usable = isinstance(authority.public_key(), ec.EllipticCurvePublicKey)
+    return is_named and is_usable and _has_issued(authority, authority)
+
+
+def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(authority)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
+def issuer_id(authority: x509.Certificate) -> bytes:
+    """Return the public key of an organization's own authority. The id of the common authority is empty."""
+    key = authority.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    return key if scope_of(authority) else b""
+
+
+def issuer_of(certificate: x509.Certificate, authorities: bytes) -> x509.Certificate:
+    """Return the one of these PEM authorities that has issued a certificate. Raises PeerRefused and ValueError."""
+    named = [one for one in x509.load_pem_x509_certificates(authorities) if one.subject == certificate.issuer]
+    for authority in named:
+        if _has_issued(authority, certificate):
+            return authority
+    reason = "bad signature" if named else "its authority is unknown"
+    raise PeerRefused(f"the consortium did not issue this certificate: {reason}")
+
+
+def authorities_for(authorities: bytes, organization: str) -> bytes:
+    """Return those PEM authorities that are valid for an organization. A client trusts only them when it calls it."""
+    known = x509.load_pem_x509_certificates(authorities)
+    return b"".join(certificate_pem(one) for one in known if scope_of(one) in ("", organization))
 
 
 def extend_authority(authority: Authority, now: datetime.datetime, days: int) -> Authority:
@@ -220,24 +280,44 @@ def make_revocations(authority: Authority, serials: Sequence[int], now: datetime
     return builder.sign(authority.key, hashes.SHA256()).public_bytes(Encoding.PEM)
 
 
+def signer_of(revoked: x509.CertificateRevocationList, authorities: Sequence[x509.Certificate]) -> x509.Certificate:
+    """Return the authority that has signed a revocation list. Raises PeerRefused."""
+    for authority in authorities:
+        key = authority.public_key()
+        is_named = authority.subject == revoked.issuer
+        if is_named and isinstance(key, ec.EllipticCurvePublicKey) and revoked.is_signature_valid(key):
+            return authority
+    raise PeerRefused("the list of revoked certificates is not signed by the consortium's authority")
+
+
 def read_revocations(data: bytes, authority: bytes) -> frozenset[int]:
-    """Return the serial numbers in a revocation list. Raises PeerRefused unless the authority has signed it."""
-    revoked = x509.load_pem_x509_crl(data)
-    key = x509.load_pem_x509_certificate(authority).public_key()
-    if not isinstance(key, ec.EllipticCurvePublicKey) or not revoked.is_signature_valid(key):
-        raise PeerRefused("the list of revoked certificates is not signed by the consortium's authority")
-    return frozenset(entry.serial_number for entry in revoked)
+    """Return the `revocation_number` of each entry of PEM revocation lists. Raises PeerRefused and ValueError."""
+    authorities = x509.load_pem_x509_certificates(authority)
+    numbers: set[int] = set()
+    for revoked in map(x509.load_pem_x509_crl, pem_blocks(data) or [data]):
+        issuer = issuer_id(signer_of(revoked, authorities))
+        serials = (entry.serial_number for entry in revoked)
+        numbers.update(revocation_number(issuer, one) for one in serials if one.bit_length() <= _SERIAL_BITS)
+    return frozenset(numbers)
+
+
+def revocation_number(issuer: bytes, serial: int) -> int:
+    """Return a number for a certificate that no other authority can put on its list.
+
+    For the common authority, this is the serial number. For the others, it is longer than any serial number.
+    """
+    return (int.from_bytes(hashlib.sha256(issuer).digest()) << _SERIAL_BITS) + serial if issuer else serial
 
 
 @lru_cache(maxsize=1024)
 def read_identity(certificate: bytes, authority: bytes) -> Identity:
     """Return the identity in a PEM certificate. Raises PeerRefused. `check_current` checks expiry and revocation."""
     try:
-        parsed, root = x509.load_pem_x509_certificate(certificate), x509.load_pem_x509_certificate(authority)
-        parsed.verify_directly_issued_by(root)
+        parsed = x509.load_pem_x509_certificate(certificate)
+        root = issuer_of(parsed, authority)
         names = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound) as error:
-        raise PeerRefused(f"the consortium did not issue this certificate: {str(error) or 'bad signature'}") from None
+    except (ValueError, x509.ExtensionNotFound) as error:
+        raise PeerRefused(f"the consortium did not issue this certificate: {error}") from None
     found: dict[str, list[str]] = {}
     for uri in names.get_values_for_type(x509.UniformResourceIdentifier):
         kind, _, value = uri.removeprefix(_URI).partition(":")
@@ -249,12 +329,15 @@ def read_identity(certificate: bytes, authority: bytes) -> Identity:
         roles = tuple(Role(role) for role in found.get("role", ()))
     except (KeyError, ValueError):
         raise PeerRefused("the certificate lacks a name, key, binding or known role") from None
+    scope = scope_of(root)
+    if scope and not (organization == scope and f"{name}-".startswith(f"{scope}-")):
+        raise PeerRefused(f"the authority of {scope} cannot issue a certificate for {name} of {organization}")
     if not _SCHEME.verify(key, _BINDING_DOMAIN + spki, binding):
         raise PeerRefused(f"the certificate of {name} is not bound to its consensus key")
     if sorted(names.get_values_for_type(x509.DNSName)) != sorted((server_name(key), ANY_NODE)):
         raise PeerRefused(f"the certificate of {name} has DNS names that do not match its consensus key")
     times = parsed.not_valid_before_utc, parsed.not_valid_after_utc
-    return Identity(name, organization, key, roles, parsed.serial_number, *times)
+    return Identity(name, organization, key, roles, parsed.serial_number, *times, issuer_id(root))
 
 
 def check_current(identity: Identity, revoked: frozenset[int], now: datetime.datetime) -> None:
@@ -265,7 +348,7 @@ def check_current(identity: Identity, revoked: frozenset[int], now: datetime.dat
         raise PeerRefused(
             f"the certificate of {identity.name} is not valid before {identity.not_before:%Y-%m-%d %H:%M}"
         )
-    if identity.serial in revoked:
+    if revocation_number(identity.issuer, identity.serial) in revoked:
         raise PeerRefused(f"the certificate {identity.serial:x} of {identity.name} is revoked")
 
 

@@ -7,6 +7,7 @@ An organization makes its keys itself. The file `member.yaml` in its folder cont
     validator_key, participant_key       public keys: one for voting, one for the organization's transactions
     validator_proof, participant_proof   signatures, which prove that the organization has both keys
     requests                             requests for TLS certificates
+    authority                            the certificate of the organization's own certificate authority
 
 A consortium file lists such files under `members`, and `gridaccord member admit` adds a member to a running consortium.
 """
@@ -17,6 +18,7 @@ import base64
 import datetime
 import shutil
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from itertools import product
 from pathlib import Path
 from typing import Annotated, TypeVar
@@ -24,7 +26,7 @@ from typing import Annotated, TypeVar
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
-from pydantic import Field, field_validator
+from pydantic import Field, SerializerFunctionWrapHandler, field_validator, model_serializer
 
 from coordinator.consensus.signing import Signer
 from coordinator.escrow.ledger.registration import region_section
@@ -32,7 +34,16 @@ from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, pro
 from coordinator.ledger.formats.records import VALIDATOR
 from coordinator.ledger.storage.files import create_private, replace_file, sync_folder
 from coordinator.ledger.storage.keys import create_key, load_key
-from coordinator.node.setup.certificates import HOLDERS, certificate_name, write_private
+from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations, trust, trusted_in
+from coordinator.node.setup.certificates import (
+    AUTHORITY,
+    CERTIFICATE_DAYS,
+    HOLDERS,
+    certificate_name,
+    create_authority,
+    renew_own,
+    write_private,
+)
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import (
     EQUIVALENTS,
@@ -50,7 +61,15 @@ from coordinator.node.setup.home import (
     is_address,
     read_settings,
 )
-from coordinator.node.setup.identity import Authority, certificate_pem, certify, read_identity, request_certificate
+from coordinator.node.setup.identity import (
+    Authority,
+    certificate_pem,
+    certify,
+    check_current,
+    is_own_authority,
+    read_identity,
+    request_certificate,
+)
 from coordinator.node.setup.setting_errors import PROOF_FORM
 
 MEMBER = "member.yaml"
@@ -102,6 +121,23 @@ class Member(Organization):
     validator_proof: Proof
     participant_proof: Proof
     requests: Annotated[tuple[str, ...], Field(min_length=len(HOLDERS), max_length=len(HOLDERS))]
+    authority: str = ""
+    """The organization's own certificate authority, or empty if it has none."""
+
+    @model_serializer(mode="wrap")
+    def _without_unused_key(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
+        """Leave out the key that earlier releases refuse, unless it is in use."""
+        return {key: value for key, value in dump(self).items() if value or key != "authority"}
+
+    def own_authority(self) -> x509.Certificate:
+        """Return the member's authority. Raises PeerRefused unless it is valid for this member's name only."""
+        if not self.authority:
+            raise PeerRefused(f"{self.name} has no own certificate authority; it must make new keys with this release")
+        with suppress(ValueError):
+            authority = x509.load_der_x509_certificate(base64.b64decode(self.authority))
+            if is_own_authority(authority, self.name):
+                return authority
+        raise PeerRefused(f"the authority of {self.name} is damaged, or claims other names; ask for its file again")
 
     @property
     def keys(self) -> Mapping[str, tuple[bytes, bytes]]:
@@ -117,14 +153,37 @@ class Member(Organization):
         return PeerSettings(name=self.name, organization=self.name, public_key=self.validator_key, address=self.address)
 
 
-def create_member(home: Path, organization: Organization) -> Member:
+def create_member(home: Path, organization: Organization, *, has_authority: bool = True) -> Member:
     """Create an organization's keys in its folder, and `member.yaml`. Raises KeyFileError if there are keys already."""
     (home / "keys").mkdir(parents=True, mode=0o700, exist_ok=True)
     (home / "tls").mkdir(mode=0o700, exist_ok=True)
     signers = {key: create_key(home / "keys" / f"{key}.key") for key in ("validator", "participant")}
     member = _new_member(home, organization, signers, ".key")
     write_settings(home / MEMBER, member)
-    return member
+    return with_authority(home, member, datetime.datetime.now(datetime.UTC)) if has_authority else member
+
+
+def with_authority(home: Path, member: Member, now: datetime.datetime) -> Member:
+    """Return a folder's member with its own authority. If it has none, create one, and add it to `member.yaml`."""
+    if member.authority and not (home / AUTHORITY).exists():
+        return member  # The organization keeps the authority's key on another machine.
+    certificate = create_authority(home, member.name, now, is_own=True).certificate
+    changed = member.model_copy(update={"authority": base64.b64encode(certificate.public_bytes(Encoding.DER)).decode()})
+    if changed != member:
+        write_settings(home / MEMBER, changed)
+    return changed
+
+
+def certify_self(home: Path, name: str, now: datetime.datetime, days: int = CERTIFICATE_DAYS) -> None:
+    """Issue a member's first certificates, if the members trust its own authority. Valid certificates stay."""
+    if name not in trusted_in(home):
+        return
+    try:
+        for holder in HOLDERS:
+            certificate = (home / "tls" / f"{holder}.pem").read_bytes()
+            check_current(read_identity(certificate, (home / TRUSTED).read_bytes()), frozenset(), now)
+    except (FileNotFoundError, PeerRefused):
+        renew_own(home, now, days)
 
 
 def describe_member(home: Home, address: str) -> None:
@@ -166,6 +225,7 @@ def _new_member(home: Path, organization: Organization, signers: Mapping[str, Si
         validator_proof=prove_possession(signers["validator"], ANY_CHAIN, claims["validator"]).hex(),
         participant_proof=prove_possession(signers["participant"], ANY_CHAIN, claims["participant"]).hex(),
         requests=tuple(requests),
+        authority=organization.authority if isinstance(organization, Member) else "",
     )
 
 
@@ -194,8 +254,14 @@ def write_settings(path: Path, settings: Strict) -> None:
 
 
 def add_peer(home: Home, member: Member) -> bool:
-    """Add a member to a node's peers, replacing any older entry. Return whether this changed `node.yaml`."""
+    """Add a member to a node's peers, replacing any older entry. Return whether this changed `node.yaml`.
+
+    If the members are their own certificate authorities, the node also trusts that of this member. Raises PeerRefused.
+    """
     settings = home.settings
+    scopes = trusted_in(home.path).keys()
+    if any(scopes) and (member.authority or "" not in scopes) and member.name != settings.organization:
+        trust(home.path, [member.own_authority()])
     others = tuple(peer for peer in settings.peers if peer.organization != member.name)
     changed = settings.model_copy(update={"peers": (*others, member.peer)})
     if member.peer in settings.peers or member.name == settings.organization:
@@ -226,8 +292,9 @@ def write_first_files(home: Home, member: Member, seats: Collection[str], output
     )
     (output / "tls").mkdir(parents=True, mode=0o700)
     write_settings(output / "node.yaml", first)
-    for name in ("authority.pem", "revoked.pem"):
-        shutil.copy(home.path / "tls" / name, output / "tls" / name)
+    for name in (TRUSTED, REVOKED):
+        if (home.path / name).exists():
+            shutil.copy(home.path / name, output / name)
     for chain in (*chains, *follows):
         folder = output / "chains" / chain.name
         folder.mkdir(parents=True, mode=0o700)
@@ -254,6 +321,9 @@ def merge_first_files(home: Path, folders: Sequence[Path]) -> NodeSettings:
     for target, source in _missing_files(home, folders).items():
         target.parent.mkdir(parents=True, mode=0o700, exist_ok=True)
         create_private(target, source.read_bytes())
+    for revoked in filter(Path.exists, (folder / REVOKED for folder in folders)):
+        add_revocations(home, revoked.read_bytes())
+    certify_self(home, name, datetime.datetime.now(datetime.UTC))
     chains = _first_by_name(chain for part in parts for chain in part.chains)
     seats = {chain.name for chain in chains}
     follows = _first_by_name(chain for part in parts for chain in part.follows if chain.name not in seats)
@@ -267,7 +337,7 @@ def _missing_files(home: Path, folders: Sequence[Path]) -> dict[Path, Path]:
     """Return the source of each file that a member lacks. Raises ConfigurationError if two copies of a file differ."""
     in_chains = [f"chains/*/{name}" for name in (*_SETUP_FILES, f"{EQUIVALENTS}/*")]
     sources: dict[Path, Path] = {}
-    for folder, pattern in product(folders, ("tls/authority.pem", "tls/revoked.pem", *in_chains)):
+    for folder, pattern in product(folders, (TRUSTED, *in_chains)):
         for file in filter(Path.is_file, folder.glob(pattern)):
             target = home / file.relative_to(folder)
             first = target if target.exists() else sources.setdefault(target, file)

@@ -9,14 +9,20 @@ from typing import Annotated
 import typer
 
 from coordinator.ledger.storage.files import replace_file
-from coordinator.node.setup import certificates
+from coordinator.node.setup import authorities, certificates
+from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.identity import scope_of
 from coordinator.node.setup.members import Member, certify_member
 from gridaccord.cli.consortium.serve import HomePath
 from gridaccord.terminal import echo
 
 ConsortiumFolder = Annotated[
-    Path, typer.Argument(metavar="DIR", help="The folder that `gridaccord init` created. It contains `authority`.")
+    Path,
+    typer.Argument(
+        metavar="DIR",
+        help="The folder that contains `authority`: your node's own, or the one that `gridaccord init` created.",
+    ),
 ]
 Days = Annotated[int, typer.Option(min=1, max=3650, help="Days for which the new certificates are valid.")]
 Output = Annotated[Path, typer.Option("-o", "--output", metavar="FILE", help="The file to write.")]
@@ -32,11 +38,18 @@ commands = typer.Typer(callback=tls, no_args_is_help=True, add_completion=False)
 @commands.command()
 def renew(
     folder: ConsortiumFolder,
-    organization: Annotated[str, typer.Argument(help="The organization that needs new certificates.")],
+    organization: Annotated[
+        str,
+        typer.Argument(help="The organization that needs new certificates. Leave it out if DIR is your node's own."),
+    ] = "",
     days: Days = 398,
 ) -> None:
     """Create new TLS keys and certificates for an organization. A running node loads them automatically."""
-    certificates.renew(folder, organization, datetime.datetime.now(datetime.UTC), days)
+    now = datetime.datetime.now(datetime.UTC)
+    if organization:
+        certificates.renew(folder, organization, now, days)
+    else:
+        certificates.renew_own(folder, now, days)
     echo(f"{folder / organization / 'tls'}: renewed for {days} days")
 
 
@@ -51,16 +64,37 @@ def revoke(
         ),
     ],
 ) -> None:
-    """Revoke certificates. Then copy the revocation list, `revoked.pem`, to every node's `tls` folder."""
+    """Revoke certificates. Every node then needs the revocation list, `revoked.pem`."""
     revoked = certificates.revoke(folder, file, datetime.datetime.now(datetime.UTC))
-    echo(f"{revoked}: copy it to the folder tls of every node")
+    echo(f"{revoked}: {_way_to_nodes(folder)}")
 
 
 @commands.command()
 def extend(folder: ConsortiumFolder, days: Days = certificates.AUTHORITY_DAYS) -> None:
-    """Renew the certificate authority's own certificate. Then copy `authority.pem` to every node's `tls` folder."""
+    """Renew the certificate authority's own certificate. Every node then needs the new `authority.pem`."""
     path = certificates.extend(folder, datetime.datetime.now(datetime.UTC), days)
-    echo(f"{path}: valid for {days} days; copy it to the folder tls of every node")
+    echo(f"{path}: valid for {days} days; {_way_to_nodes(folder)}")
+
+
+def _way_to_nodes(folder: Path) -> str:
+    # A plain copy would overwrite the entries of the other authorities.
+    if scope_of(certificates.authority_in(folder).certificate):
+        return "send it to every other member, who runs `gridaccord tls install HOME FILE`"
+    return "copy it to the folder tls of every node"
+
+
+@commands.command()
+def distrust(
+    home: HomePath, organization: Annotated[str, typer.Argument(help="A former member, or one whose keys are stolen.")]
+) -> None:
+    """Stop trusting an organization's own certificate authority. Your node then refuses all its certificates.
+
+    Each member decides this for its own node. `gridaccord member admit` makes the node trust an organization again.
+    """
+    if organization == Home(home).settings.organization:
+        raise ConfigurationError(f"{organization} is this node's own organization; name another one")
+    authorities.distrust(home, organization)
+    echo(f"{home / authorities.TRUSTED}: no longer trusts the authority of {organization}")
 
 
 @commands.command()
@@ -110,8 +144,13 @@ def certify(
 @commands.command()
 def install(
     home: HomePath,
-    file: Annotated[Path, typer.Argument(metavar="CERTIFICATES", help="The file that `gridaccord tls certify` wrote.")],
+    file: Annotated[
+        Path, typer.Argument(metavar="CERTIFICATES", help="A file from `tls certify`, `revoke` or `extend`.")
+    ],
 ) -> None:
-    """Install new certificates in a node's folder. A running node loads them automatically."""
+    """Install new certificates or a revocation list in a node's folder. A running node loads them automatically."""
     holders = certificates.install(Home(home), file.read_bytes())
-    echo(f"{home / 'tls'}: new certificates for {', '.join(holders)}")
+    if certificates.REVOCATIONS in holders:
+        echo(f"{home / authorities.REVOKED}: has the revoked certificates")
+    if renewed := [holder for holder in holders if holder != certificates.REVOCATIONS]:
+        echo(f"{home / 'tls'}: new certificates for {', '.join(renewed)}")
