@@ -18,6 +18,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.home import GRID
 from coordinator.node.setup.interval_files import PublicFiles
+from gridaccord.results.errors import RunError
 from gridaccord.results.ledger_blocks import read_blocks
 from gridaccord.results.run_ledgers import ChainFile, chains_folder, complete_chains, open_view
 from topology.region_files import check_same_cut, read_region
@@ -68,6 +69,10 @@ class RunLedgers:
 def open_run(run: Path) -> RunLedgers:
     """Return the ledgers and the grid of a run. Raises RunError if no organization has every chain."""
     found = complete_chains(run)
+    with open_view(found.hub.path) as last:
+        if HubIntervals.of(last).all_terms():
+            remedy = "use `gridaccord audit`, `gridaccord bills` and `gridaccord trace`"
+            raise RunError(f"{run}: a report cannot span new terms of a market; {remedy}")
     folder = chains_folder(run, found.organization)
     view, files = found.hub.view(), PublicFiles()
     parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(folder / found.hub.name, view)
