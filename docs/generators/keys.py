@@ -110,15 +110,15 @@ SCENARIO_SECTIONS = {
     "fault-keys": ("faults",),
 }
 """Keys of a scenario that have a table of their own, as do its stores and series. All others are in the first table."""
-_ENDLESS = 2**31
-"""Larger limits are not shown, because no usual value reaches them."""
+_ENDLESS = 2**62
+"""Larger limits are not shown, because no value can reach them."""
 _MOST_CHOICES = 8
 """A key with more values needs a table that explains them."""
 
 
 @dataclass(frozen=True)
 class Key:
-    """A key of a YAML file. `inner` has the keys of a section, and `is_list` says that the section repeats."""
+    """A key of a YAML file. `inner` has the keys of a section. `is_list` marks a list that shows no default."""
 
     name: str
     default: str
@@ -203,8 +203,10 @@ def keys_of(kind: type[BaseModel], given: Any = None) -> tuple[Key, ...]:
         meaning = _meaning(kind, name)
         inner, is_list = model_in(field.annotation)
         if inner is None:
-            values = _values(_schema(kind)["properties"][name], _schema(kind).get("$defs", {}), meaning)
-            keys.append(Key(field.alias or name, _yaml(default), is_required, f"{meaning} {values}".strip()))
+            schema = _schema(kind)["properties"][name]
+            meaning = f"{meaning} {_values(schema, _schema(kind).get('$defs', {}), meaning)}".strip()
+            is_list = is_required and schema.get("type") == "array"
+            keys.append(Key(field.alias or name, _yaml(default), is_required, meaning, is_list=is_list))
             continue
         inner_keys = keys_of(inner, default if isinstance(default, BaseModel) else None)
         by_name = ".NAME" * (typing.get_origin(field.annotation) is dict)
@@ -242,6 +244,8 @@ def _values(schema: dict[str, Any], groups: dict[str, Any], meaning: str) -> str
     """Return the range of a key, or its choices unless the meaning names them."""
     if "$ref" in schema:
         return _values(groups[schema["$ref"].rpartition("/")[2]], groups, meaning)
+    if schema.get("minItems", 0) > 1:
+        return f"(at least {schema['minItems']})"
     choices = schema.get("enum", ())
     if len(choices) <= _MOST_CHOICES and any(f"`{choice}`" not in meaning for choice in choices):
         return f"({code_list(choices)})"
