@@ -29,49 +29,37 @@ from tests.support.programs import PACKAGES, program
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-_FILES = [*DOCS.rglob("*.md"), *ROOT.glob("examples/*/README.md"), ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
+_WITH_READMES = ("actors", "coordinator", "examples", "gridaccord", "tests", "topology")
+_READMES = [file for folder in _WITH_READMES for file in (ROOT / folder).rglob("README.md")]
+_FILES = [*DOCS.rglob("*.md"), *_READMES, ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
 PAGES = {file.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/"): file for file in sorted(_FILES)}
 
 QUICK_WALKS = [
     ["README"],
-    ["guides/own-devices"],
     ["guides/flexibility"],
     ["guides/secure-dispatch"],
+    ["guides/zones"],
 ]
 LONG_WALKS = [
-    ["tutorial", "guides/compare-variants", "guides/python", "guides/repeat"],
+    ["tutorial", "guides/compare-variants", "guides/python"],
     ["guides/own-grid"],
-    ["guides/saved-point"],
-    ["guides/zones"],
-    ["guides/adequacy"],
-    ["guides/forecasts"],
-    ["guides/carriers"],
-    ["guides/ac-check"],
     ["guides/village"],
+    ["guides/carriers"],
+    ["guides/adequacy"],
+    ["guides/day-ahead"],
+    ["guides/several-machines"],
     ["guides/faults"],
-    ["examples/carriers/README", "examples/five_carriers/README", "examples/rts_gmlc/README"],
-    ["guides/consortium", "guides/pay", "guides/operate"],
-    ["guides/members"],
-    ["guides/sell-ahead"],
-    ["guides/contracts"],
-    ["guides/community"],
-    ["guides/pay-between-regions"],
-    [
-        "guides/market-interval",
-        "guides/openadr",
-        "guides/readings",
-        "guides/origin",
-        "guides/meters",
-        "guides/change-grid",
-    ],
-    ["guides/gateway"],
-    ["guides/unattended"],
-    ["guides/connection-limits"],
-    ["guides/web"],
     ["guides/invoices"],
     ["guides/customers"],
-    ["guides/day-ahead"],
-    ["guides/groups"],
+    ["guides/consortium"],
+    ["guides/market-interval", "guides/openadr", "guides/meters", "guides/contracts"],
+    ["guides/pay"],
+    ["guides/gateway"],
+    ["guides/operate"],
+    ["examples/carriers/README", "examples/five_carriers/README", "examples/rts_gmlc/README"],
+    ["examples/community/README"],
+    ["examples/consortium/README"],
+    ["examples/unattended/README"],
 ]
 """Pages that are read one after another, in the same folder."""
 

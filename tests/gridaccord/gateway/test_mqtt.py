@@ -23,7 +23,8 @@ from tests.gridaccord.gateway.mqtt_broker import broker, publish
 from tests.gridaccord.gateway.test_adapters import soon
 from tests.support.programs import needs, program
 
-MANUAL = yaml.safe_load(blocks("guides/devices")[1].text)["devices"]["load-town"]["meters"]
+(MAKERS,) = (block.text for block in blocks("guides/gateway") if "withdrawn.tasmota" in block.text)
+MANUAL = yaml.safe_load(MAKERS)["devices"]["load-town"]["meters"]
 TASMOTA = '{"Time":"2026-03-01T10:00:07","ENERGY":{"Total":1.005,"Today":0.2,"Power":31}}'
 
 

@@ -73,7 +73,7 @@ def test_outages_and_islanding_stop_pipelines_and_mains(tmp_path: Path) -> None:
 
 
 def test_the_own_store_of_the_guide_acts_on_ray_as_in_memory_and_reports_run_none_of_its_code(tmp_path: Path) -> None:
-    page = (ROOT / "docs/guides/own-devices.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/guides/python.md").read_text(encoding="utf-8")
     for name in ("freezer.py", "bidding.py", "cold.yaml"):
         (tmp_path / name).write_text(page.split(f"# {name}\n")[1].split("```")[0], encoding="utf-8")
     with (tmp_path / "freezer.py").open("a", encoding="utf-8") as code:
