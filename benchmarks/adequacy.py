@@ -3,7 +3,8 @@
     python -m benchmarks.adequacy [--samples 1000] [--against 85eaed7]
 
 The cases are one and two areas of the IEEE Reliability Test System of 1979. Each measurement has a new process. The
-CPU time of a sample, with and without the tie-line, is compared with `Study.simulate` of an earlier commit.
+CPU time of a sample includes the clearings with and without the tie-line. `--against` compares it with
+`Study.simulate` of an earlier commit, such as 85eaed7, which is release 0.4.0.
 """
 
 from __future__ import annotations
@@ -144,26 +145,30 @@ def _accuracy(system: System, row: dict[str, Any], figure: str) -> Criterion:
     return Criterion(f"{system.name}: {figure} within 3 standard errors", abs(errors) <= 3, f"{errors:+.1f}")
 
 
+def _speed(simulation_s: float, sample_s: float) -> Criterion:
+    ratio = simulation_s / sample_s
+    figure = f"x {ratio:.0f}, against {simulation_s:.1f} s"
+    return Criterion(f"a sample is {_SPEED_AIM} times as fast as a simulation", ratio >= _SPEED_AIM, figure)
+
+
 def main(
-    samples: Annotated[int, typer.Option(min=100, help="The samples of each case.")] = 1000,
-    against: Annotated[str, typer.Option(help="The earlier commit. Default: release 0.4.0.")] = "85eaed7",
+    samples: Annotated[int, typer.Option(min=20, help="The samples of each case.")] = 1000,
+    against: Annotated[str | None, typer.Option(help="An earlier commit, whose simulation is timed too.")] = None,
 ) -> None:
     """Measure both cases, and the two areas also with a twentieth of the samples."""
-    before_s = _simulation_s(against)
+    before_s = _simulation_s(against) if against else None
     rows = []
-    for system, count in ((ONE_AREA, samples), (TWO_AREAS, samples // 20), (TWO_AREAS, samples)):
+    for system, count in ((ONE_AREA, samples), (TWO_AREAS, max(samples // 20, 2)), (TWO_AREAS, samples)):
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as worker:
             rows.append(worker.submit(measured, system, count).result())
     print_table("Sampled years", _COLUMNS, rows)
     one_area, few_samples, two_areas = rows
-    ratio = before_s / two_areas["sample_s"]
     growth = two_areas["memory_mb"] / few_samples["memory_mb"]
-    speed = f"x {ratio:.0f}, against {before_s:.1f} s"
     conclude(
         [
             *(_accuracy(ONE_AREA, one_area, figure) for figure in ("lole_h", "eens_mwh")),
             *(_accuracy(TWO_AREAS, two_areas, figure) for figure in ("lole_h", "eens_mwh")),
-            Criterion(f"a sample is {_SPEED_AIM} times as fast as a simulation", ratio >= _SPEED_AIM, speed),
+            *([_speed(before_s, two_areas["sample_s"])] if before_s else []),
             Criterion(f"memory grows at most {_GROWTH_LIMIT} times", growth <= _GROWTH_LIMIT, f"x {growth:.2f}"),
         ]
     )

@@ -1,19 +1,28 @@
 """Compare eight committed weeks of RTS-GMLC in four parts, on two workers, with the undivided study.
 
-    python -m benchmarks.parts RTS-GMLC [--undivided FILE.json] [--weeks 8] [--parts 4] [--workers 2]
+    python -m benchmarks.parts RTS-GMLC [--weeks 8] [--parts 4] [--workers 2] [--figures FILE.json]
 
-RTS-GMLC is a copy of its repository. Neither side counts reading it. The parts count their wall time, with the coarse
-pass, the start of Ray and the writing of the tables, so they need idle cores. The undivided study counts its CPU time.
-It takes over twenty minutes, so `--undivided` keeps its figures in a file, and uses them again.
+RTS-GMLC is a copy of its repository. Neither side counts reading it, and both write their tables.
+
+Both sides run at the same time, so they meet the same machine. They then need more cores than it may have, so the
+verdict uses CPU seconds. It divides those of the undivided study by the critical path of the parts: the start of Ray,
+the coarse pass and the joining, plus the busiest worker. On idle cores, that path is the wall time.
+`--figures` keeps the CPU seconds of every day.
 """
 
 from __future__ import annotations
 
 import argparse
 import json
+import os
 import sys
 import time
+from collections import Counter
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from pathlib import Path
+from statistics import fmean
+from tempfile import TemporaryDirectory
 from typing import TypedDict
 
 import numpy as np
@@ -21,67 +30,168 @@ from threadpoolctl import threadpool_limits
 
 from benchmarks.stages import is_met
 from gridaccord import Study
+from gridaccord.parts.inputs import Inputs, SentScenario, sent_case
+from gridaccord.parts.jobs import Job, JobRunner
+from gridaccord.simulation.simulation import ClearedOutcome, Simulation
+from gridaccord.study_folder.folder import StudyFolder
+from gridaccord.study_folder.part import Part
+from gridaccord.tasks.pool import TaskPool
 
 START = "2020-10-05T00:00:00Z"
 MOST_DIFFERENCE = 0.005
 LEAST_SPEED_UP_PER_WORKER = 0.8
+HOURS_PER_DAY = 24
+
+
+class Clock(TypedDict):
+    """The CPU time of a part's process after the warm-up and after each day, and that of a fixed loop on each day."""
+
+    worker: int
+    cpu_s: list[float]
+    loop_s: list[float]
 
 
 class Figures(TypedDict):
-    cpu_s: float
+    """`rounds` has the clock of each part in the order of their ends. Parts that run again form a later round."""
+
+    own_cpu_s: float
+    ray_start_s: float
     wall_s: float
+    rounds: list[list[tuple[int, Clock]]]
     totals: dict[str, float]
     cost_by_day: list[float]
 
 
-def measured(repository: Path, days: int, part_days: int | None = None, workers: int | None = None) -> Figures:
-    study = Study(repository, commitment=True, start=START, intervals=24 * days, part_days=part_days)
-    started_cpu_s = time.process_time()
-    started_s = time.monotonic()
-    with threadpool_limits(1):
-        result = study.simulate(workers=workers)
+class Timekeeper:
+    """Reads the clock of a worker."""
+
+    def __init__(self, _: Simulation) -> None:
+        self._clock = Clock(worker=os.getpid(), cpu_s=[time.process_time()], loop_s=[])
+        self._hours = 0
+
+    def add(self, outcome: ClearedOutcome) -> None:
+        self._hours += 1
+        if self._hours % HOURS_PER_DAY == 0:
+            started_s = time.process_time()
+            sum(number * number % 7 for number in range(200_000))
+            self._clock["loop_s"].append(time.process_time() - started_s)
+            self._clock["cpu_s"].append(time.process_time())
+
+    def figures(self, totals: dict[str, float]) -> Clock:
+        self._clock["cpu_s"][-1] = time.process_time()
+        return self._clock
+
+
+class TimedFolder(StudyFolder):
+    """Keeps the clock of every part, also of one that runs again."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path)
+        self.rounds: list[list[tuple[int, Clock]]] = [[]]
+
+    def keep(self, number: int, part: Part) -> None:
+        super().keep(number, part)
+        self.rounds[-1].append((number, self.notes(number)["figures"]))
+
+
+def measured(repository: Path, days: int, part_days: int | None = None, workers: int = 1) -> Figures:
+    study = Study(repository, commitment=True, start=START, intervals=HOURS_PER_DAY * days, part_days=part_days)
+    name = "in parts" if part_days else "undivided"
+    with TemporaryDirectory() as path, threadpool_limits(1):
+        folder = TimedFolder(Path(path))
+
+        def say(line: str) -> None:
+            print(f"{name}: {line}", file=sys.stderr, flush=True)
+            if "run again" in line:
+                folder.rounds.append([])
+
+        started_s = time.monotonic()
+        with TaskPool(workers=workers) as pool:
+            pool.shared(None)
+            ray_start_s = time.monotonic() - started_s
+            started_cpu_s = time.process_time()
+            inputs = Inputs(SentScenario(study.scenario))
+            job = Job(name, inputs, sent_case(study.scenario, study.case), folder, {}, observe=Timekeeper)
+            for finished in JobRunner([job], pool, say).finished():
+                if finished.error:
+                    raise finished.error
+        result = folder.result()
     return Figures(
-        cpu_s=time.process_time() - started_cpu_s,
+        own_cpu_s=time.process_time() - started_cpu_s,
+        ray_start_s=ray_start_s,
         wall_s=time.monotonic() - started_s,
+        rounds=folder.rounds,
         totals=dict(result.totals),
         cost_by_day=result.costs.to_numpy().reshape(days, -1).sum(axis=1).tolist(),
     )
 
 
-def _undivided(repository: Path, days: int, file: Path | None) -> Figures:
-    if file and file.exists():
-        figures: Figures = json.loads(file.read_text(encoding="utf-8"))
-        if len(figures["cost_by_day"]) != days:
-            sys.exit(f"{file} has another number of days; give a new file")
-        return figures
-    figures = measured(repository, days)
-    if file:
-        file.write_text(json.dumps(figures), encoding="utf-8")
-    return figures
+def busiest_cpu_s(rounds: list[list[tuple[int, Clock]]]) -> float:
+    """Return the CPU time of the busiest worker of each round, added up. It includes the start of the worker."""
+    before_s = Counter[int]()
+    total_s = 0.0
+    for clocks in rounds:
+        after_s = {clock["worker"]: clock["cpu_s"][-1] for _, clock in clocks}
+        total_s += max(cpu_s - before_s[worker] for worker, cpu_s in after_s.items())
+        before_s |= Counter(after_s)
+    return total_s
+
+
+def print_parts(whole: Figures, divided: Figures, part_days: int) -> None:
+    """Print a row for each part that has run, beside the same days of the undivided study."""
+    undivided_s = np.diff(whole["rounds"][0][0][1]["cpu_s"])
+    print("CPU seconds. Set-up has the warm-up day. The undivided study plans its first day in its set-up too.")
+    print(f"{'part':>4} {'worker':>8} {'set-up':>7} {'its days':>9} {'undivided':>10} {'cost':>12} {'undivided':>12}")
+    before_s: dict[int, float] = {}
+    for number, clock in (entry for clocks in divided["rounds"] for entry in clocks):
+        first_s, *_, last_s = clock["cpu_s"]
+        own = slice(number * part_days, (number + 1) * part_days)
+        set_up_s = first_s - before_s.get(clock["worker"], 0.0)
+        before_s[clock["worker"]] = last_s
+        seconds = f"{set_up_s:7.0f} {last_s - first_s:9.0f} {undivided_s[own].sum():10.0f}"
+        costs = " ".join(f"{sum(side['cost_by_day'][own]):12,.0f}" for side in (divided, whole))
+        print(f"{number:4} {clock['worker']:8} {seconds} {costs}")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("repository", type=Path, metavar="RTS-GMLC")
-    parser.add_argument("--undivided", type=Path, metavar="FILE.json")
     parser.add_argument("--weeks", type=int, default=8)
     parser.add_argument("--parts", type=int, default=4)
     parser.add_argument("--workers", type=int, default=2)
+    parser.add_argument("--figures", type=Path, metavar="FILE.json")
     arguments = parser.parse_args()
+    if arguments.workers < 2:
+        parser.error("--workers: give 2 or more")
     days = 7 * arguments.weeks
     part_days = -(-days // arguments.parts)
-    whole = _undivided(arguments.repository, days, arguments.undivided)
-    divided = measured(arguments.repository, days, part_days, arguments.workers)
-    print(f"{'':10}{'net cost':>14} {'shed MWh':>9} {'seconds':>8}  cost of each part's days")
-    for name, figures, seconds in (("undivided", whole, whole["cpu_s"]), ("in parts", divided, divided["wall_s"])):
-        totals = figures["totals"]
-        costs = " ".join(f"{cost:,.0f}" for cost in np.add.reduceat(figures["cost_by_day"], range(0, days, part_days)))
-        print(f"{name:10}{totals['net_cost']:14,.0f} {totals['shed_mwh']:9,.1f} {seconds:8.0f}  {costs}")
+    with ProcessPoolExecutor(1, get_context("spawn")) as beside:
+        undivided = beside.submit(measured, arguments.repository, days)
+        divided = measured(arguments.repository, days, part_days, arguments.workers)
+        whole = undivided.result()
+    if arguments.figures:
+        arguments.figures.write_text(json.dumps({"undivided": whole, "in parts": divided}), encoding="utf-8")
+    print_parts(whole, divided, part_days)
+    steps_s = {
+        "wall seconds to start Ray": divided["ray_start_s"],
+        "CPU seconds to divide and join": divided["own_cpu_s"],
+        "CPU seconds of the busiest worker": busiest_cpu_s(divided["rounds"]),
+    }
+    path_s = sum(steps_s.values())
+    print("critical path of the parts:", " + ".join(f"{seconds:.0f} {step}" for step, seconds in steps_s.items()))
+    print(f"{'':10}{'net cost':>14} {'shed MWh':>9} {'critical path in s':>19} {'wall s':>7} {'fixed loop in ms':>17}")
+    for name, side, seconds in (("undivided", whole, whole["own_cpu_s"]), ("in parts", divided, path_s)):
+        totals = side["totals"]
+        loop_ms = 1000 * fmean(loop_s for _, clock in side["rounds"][0] for loop_s in clock["loop_s"])
+        times = f"{seconds:19.0f} {side['wall_s']:7.0f} {loop_ms:17.1f}"
+        print(f"{name:10}{totals['net_cost']:14,.0f} {totals['shed_mwh']:9,.1f} {times}")
+    print("Wall seconds include the waiting for a core. The fixed loop shows how fast the cores were for each side.")
     difference = divided["totals"]["net_cost"] / whole["totals"]["net_cost"] - 1
-    speed_up = whole["cpu_s"] / divided["wall_s"]
+    speed_up = whole["own_cpu_s"] / path_s
+    is_fast = speed_up >= LEAST_SPEED_UP_PER_WORKER * arguments.workers
     met = [
         is_met(f"the cost differs by {difference:+.2%}", abs(difference) <= MOST_DIFFERENCE),
-        is_met(f"parts are {speed_up:.2f} times as fast", speed_up >= LEAST_SPEED_UP_PER_WORKER * arguments.workers),
+        is_met(f"by their critical path, parts are {speed_up:.2f} times as fast", is_fast),
     ]
     sys.exit(not all(met))
 

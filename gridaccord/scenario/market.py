@@ -92,6 +92,9 @@ from topology.validation import counted
 from topology.varying import Emissions, Values, varied_grid, with_feeder_values
 
 MOST_UNDATED_HOURS = 87_840
+_BRIEF_EFFORT = Effort(gap=0.02, nodes=1)
+_BRIEF_FROM = 600
+"""With fewer choices, a full search is quick. A large day needs its nodes to find any good plan."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +152,8 @@ class ScenarioMarket:
     effort: Effort = USUAL_EFFORT
     levels_wh: Levels = field(default_factory=dict)
     """In a part of a study: the levels of all stores at its seams."""
+    warm_up_until_s: int | None = None
+    """In a part of a study: the time at which its results begin."""
     _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -165,10 +170,19 @@ class ScenarioMarket:
     @property
     def has_long_plans(self) -> bool:
         """Whether a day to plan is large, or the user has chosen the effort."""
-        if not self.is_committed:
-            return False
-        choices = len(committed_units(self.case)) * max(map(len, (self.ahead or self).days))
-        return choices > LARGE_FROM or self.effort != USUAL_EFFORT
+        return self.is_committed and (self._choices > LARGE_FROM or self.effort != USUAL_EFFORT)
+
+    @property
+    def _choices(self) -> int:
+        """The committed units times the intervals of a day."""
+        return len(committed_units(self.case)) * max(map(len, (self.ahead or self).days))
+
+    def _effort_in(self, number: int) -> Effort:
+        """Return the effort for the plan of an interval. A warm-up only has to show which units run as it ends."""
+        is_warm_up = self.warm_up_until_s is not None and self.intervals[number].start_s < self.warm_up_until_s
+        if is_warm_up and self.effort == USUAL_EFFORT and _BRIEF_FROM < self._choices <= LARGE_FROM:
+            return _BRIEF_EFFORT
+        return self.effort
 
     @property
     def parts(self) -> int:
@@ -266,7 +280,7 @@ class ScenarioMarket:
             self.parameters.segments,
             day_ahead=self.is_priced,
             stores=outlook.records(numbers) if outlook else None,
-            effort=self.effort,
+            effort=self._effort_in(first),
         )
 
     def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
