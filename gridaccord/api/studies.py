@@ -9,7 +9,7 @@ import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from math import gcd, isclose
 from os import PathLike
 from pathlib import Path
@@ -28,7 +28,7 @@ from gridaccord.api.examples import EXAMPLES, example_folder
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
 from gridaccord.api.running import RunListener, RunResult, run
 from gridaccord.api.sources import case_of
-from gridaccord.parts.inputs import Inputs, SentScenario, sent_case
+from gridaccord.parts.inputs import Inputs, SentScenario
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.market import MOST_UNDATED_HOURS
 from gridaccord.scenario.packing import plain
@@ -92,11 +92,9 @@ class Study:
             key, entry = _store_entry(store)
             document[key] = [*document.get(key, ()), entry]
         scenario = resolved_paths(_validated(document), Path(), keys).holding(held)
-        self.case = scenario.completed(case)
+        self.case = scenario.completed(case, hours)
         self.scenario = _for_hours(scenario, self.case, hours)
-        # A file may change before a simulation, which still uses the case as it was read.
-        identity = {} if held and not scenario.series else scenario.identity
-        self._hashes_as_read = {key: identity[key] for key in ("case", "series") if key in identity}
+        self._files_as_read = scenario.file_states
         self._latest: Mapping[str, object] = {}
 
     def __repr__(self) -> str:
@@ -257,14 +255,31 @@ class Study:
         resume: bool,
     ) -> tuple[StudyResult, list[str]]:
         """Return the result and its warnings."""
-        from gridaccord.parts.jobs import Job, run_job  # Ray takes a second to import.
+        from gridaccord.parts.jobs import run_study  # Ray takes a second to import.
 
-        made_from = {} if output is None else inputs.identity(scenario) | self._hashes_as_read
+        made_from = {} if output is None else inputs.identity(scenario) | self._case_as_read
         with TemporaryDirectory() if output is None else nullcontext(output) as path:
             folder = StudyFolder(Path(path))
-            job = Job(scenario.name, inputs, sent_case(scenario, self.case), folder, made_from, resume)
-            run_job(job, address, workers if scenario.part_days else 1, _say_in_terminal)
+            run_study(
+                scenario,
+                self.case,
+                folder,
+                inputs,
+                made_from,
+                resume=resume,
+                address=address,
+                workers=workers,
+                say=_say_in_terminal,
+            )
             return folder.result(), folder.warnings()
+
+    @cached_property
+    def _case_as_read(self) -> dict[str, Any]:
+        """The entries of an identity that stand for `case`. A file may have changed since it was read."""
+        identity = self.scenario.identity
+        if self.scenario.file_states != self._files_as_read:
+            identity["case"] = self._files_as_read
+        return {key: identity[key] for key in ("case", "series") if key in identity}
 
     def _rule(self, pricing: str | PricingRule | None) -> PricingRule:
         return pricing_rule(self.scenario.pricing if pricing is None else pricing, self.scenario.min_margin)

@@ -35,8 +35,8 @@ def study(
         raise typer.BadParameter("--resume needs --output, the folder of the study to continue")
     from gridaccord.api.files import new_results_folder
     from gridaccord.api.studies import Study
-    from gridaccord.parts.inputs import Inputs, SentScenario, sent_case
-    from gridaccord.parts.jobs import Job, run_job
+    from gridaccord.parts.inputs import Inputs, SentScenario
+    from gridaccord.parts.jobs import run_study
     from gridaccord.study_folder.folder import StudyFolder
 
     def say(line: str) -> None:
@@ -48,18 +48,20 @@ def study(
     settings = source.scenario
     folder = StudyFolder(output or new_results_folder(settings.name))
     inputs = Inputs(SentScenario(settings))
-    job = Job(settings.name, inputs, sent_case(settings, source.case), folder, inputs.identity(settings), resume)
+    made_from = inputs.identity(settings)
     say(f"writing to {folder.path}")
     try:
-        run_job(job, address, workers if settings.part_days else 1, say)
+        spans = run_study(
+            settings, source.case, folder, inputs, made_from, resume=resume, address=address, workers=workers, say=say
+        )
     except KeyboardInterrupt:
         echo(f"interrupted; repeat the command with: --resume -o {shlex.quote(str(folder.path))}", err=True)
         raise typer.Exit(INTERRUPTED) from None
     totals = folder.totals()
     summary = {
         "study": settings.name,
-        "days": sum(span.days for span in job.spans),
-        "parts": len(job.spans),
+        "days": sum(span.days for span in spans),
+        "parts": len(spans),
         "seconds": round(time.monotonic() - started_s, 1),
         "folder": str(folder.path),
     }

@@ -13,12 +13,13 @@ from typing import Any, cast
 
 from coordinator.commitment.stage import Say, quiet
 from coordinator.node.setup.errors import ServiceError
-from gridaccord.parts.inputs import Inputs
+from gridaccord.parts.inputs import Inputs, sent_case
 from gridaccord.parts.notices import study_warnings
 from gridaccord.parts.seams import differences
 from gridaccord.parts.spans import Span, divide
 from gridaccord.parts.worker import Notes, Observe, run_part
 from gridaccord.runner.locking import locked_folder
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.study_folder.folder import StudyFolder
 from gridaccord.study_folder.part import Part
 from gridaccord.tasks.pool import Crash, TaskPool
@@ -174,12 +175,25 @@ class JobRunner:
         return self._cases[id(case)]
 
 
-def run_job(job: Job, address: str | None, workers: int | None, say: Say = quiet) -> None:
-    """Complete the folder of a single study. Raises its `error`, and the errors of `JobRunner.finished`."""
-    with locked_folder(job.folder.path, create=True), TaskPool(address, workers, say) as pool:
+def run_study(
+    scenario: Scenario,
+    case: Case,
+    folder: StudyFolder,
+    inputs: Inputs,
+    made_from: Mapping[str, Any],
+    *,
+    resume: bool,
+    address: str | None,
+    workers: int | None,
+    say: Say = quiet,
+) -> Sequence[Span]:
+    """Complete the folder of a single study, and return its parts. Raises the errors of these and of `JobRunner`."""
+    job = Job(scenario.name, inputs, sent_case(scenario, case), folder, made_from, resume)
+    with locked_folder(folder.path, create=True), TaskPool(address, workers if scenario.part_days else 1, say) as pool:
         for finished in JobRunner([job], pool, say).finished():
             if finished.error:
                 raise finished.error
+    return job.spans
 
 
 def _as_error(failure: GridAccordError | Crash, task: str) -> GridAccordError:

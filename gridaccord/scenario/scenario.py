@@ -49,7 +49,7 @@ from gridaccord.scenario.stores import (
     Vehicle,
     WaterPump,
 )
-from gridaccord.series_files.cases import with_series_files
+from gridaccord.series_files.cases import Period, with_series_files
 from gridaccord.series_files.keys import SeriesFile
 from gridaccord.variants.cases import with_changes
 from gridaccord.variants.keys import Change
@@ -476,15 +476,26 @@ class Scenario(Strict):
         """Return the case with the scenario's `series` and `changes`. Raises ConfigurationError, GridError."""
         return self.completed(self.held_case or read_case(self.case, plan=self.plan, allow_unread=self.allow_unread))
 
-    def completed(self, case: Case) -> Case:
-        """Return the content of `case` with the `series` and `changes`. Raises ConfigurationError, GridError."""
+    def completed(self, case: Case, hours: float | None = None) -> Case:
+        """Return the content of `case` with the `series` and `changes`. Raises ConfigurationError, GridError.
+
+        The files must cover the `intervals` from `start` on, or these `hours`.
+        """
         if self.series and not self._held:
             case = with_files_used(case, self.case, self._series_names)
         # A new element must exist before a file gives it a series. Other changes copy or scale such series.
         named = {entry.id for entry in self.series}
         early = {number: change for number, change in enumerate(self.changes) if change.add and change.id in named}
         late = {number: change for number, change in enumerate(self.changes) if number not in early}
-        return with_changes(with_series_files(with_changes(case, early), self.series), late)
+        period = Period(self.start, self.intervals, hours)
+        return with_changes(with_series_files(with_changes(case, early), self.series, period), late)
+
+    @property
+    def file_states(self) -> dict[str, JsonValue]:
+        """The size and the time of change of each file of the case and of the `series`. This reads none of them."""
+        files = {} if self._held else _case_files(self.case, self.commitment, self.day_ahead)
+        states = {path: path.stat() for path in (*files.values(), *(one.file for one in self.series)) if path.is_file()}
+        return {str(path): [state.st_size, state.st_mtime_ns] for path, state in states.items()}
 
     @property
     def _series_names(self) -> set[str]:
@@ -543,9 +554,12 @@ _Dumper.add_representer(
 
 
 def _case_hashes(case: Path, with_commitment: bool, with_actual: bool = False) -> dict[str, JsonValue]:
+    return {name: _file_hash(path) for name, path in _case_files(case, with_commitment, with_actual).items()}
+
+
+def _case_files(case: Path, with_commitment: bool, with_actual: bool) -> dict[str, Path]:
     files = {path.name: path for path in case_files(case)} | (commitment_files(case) if with_commitment else {})
-    files |= actual_files(case) if with_actual else {}
-    return {name: _file_hash(path) for name, path in files.items()}
+    return files | (actual_files(case) if with_actual else {})
 
 
 def _file_hash(path: Path) -> str | None:

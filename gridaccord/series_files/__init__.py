@@ -6,6 +6,6 @@ times     finds the times of the rows, and the period of each
 column    reads one column with its periods
 units     turns powers, energies and prices into MW, MWh and prices per MWh
 forecast  the forecast of a gateway's device
-curves    values over an unbroken time, and their means in other intervals
+curves    values over time, and their means in other intervals
 cases     gives a case the series that a scenario takes from files
 """

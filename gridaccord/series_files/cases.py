@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -42,6 +43,26 @@ _TINY_SHARE = 0.01
 """A unit that never has this share of its power probably got the profile of one kW."""
 
 
+class Period(NamedTuple):
+    """The time that a study needs: from `start` on, so many `intervals` or `hours`. By default, it needs all."""
+
+    start: datetime | None = None
+    intervals: int | None = None
+    hours: float | None = None
+
+    def edges_s(self, series: Series) -> tuple[int, int]:
+        """Return its start and its end among the intervals of these series."""
+        starts_s = np.array(series.starts_s)
+        first = min(np.searchsorted(starts_s, self.start.timestamp()), len(starts_s) - 1) if self.start else 0
+        ends_s = (starts_s + series.durations_s)[first:]
+        if self.hours is not None:
+            ends_s = ends_s[: 1 + np.searchsorted(ends_s, starts_s[first] + self.hours * SECONDS_PER_HOUR)]
+        return int(starts_s[first]), int(ends_s[: self.intervals if self.hours is None else None][-1])
+
+
+_WHOLE_TIME = Period()
+
+
 class _Source(NamedTuple):
     """The values of an entry, and the share of them that each series gets."""
 
@@ -51,8 +72,11 @@ class _Source(NamedTuple):
     warnings: Sequence[str]
 
 
-def with_series_files(case: Case, entries: Sequence[SeriesFile]) -> Case:
-    """Return the case with these series, for the time that all cover. Raises ConfigurationError, GridError."""
+def with_series_files(case: Case, entries: Sequence[SeriesFile], period: Period = _WHOLE_TIME) -> Case:
+    """Return the case with these series, for the time that all cover. Raises ConfigurationError, GridError.
+
+    A file may have gaps outside the `period`. The case then ends at the nearest ones.
+    """
     if not entries:
         return case
     sources: list[_Source] = []
@@ -65,6 +89,9 @@ def with_series_files(case: Case, entries: Sequence[SeriesFile]) -> Case:
         curve, warnings = _read(entry)
         sources.append(_Source(entry.file.name, curve, shares, warnings))
     timed = _in_common_time(case, sources, taken)
+    if any(source.curve.gaps for source in sources):
+        sources = [_unbroken(source, *period.edges_s(timed.table)) for source in sources]
+        timed = _in_common_time(case, sources, taken)
     from_s = np.array(timed.table.starts_s, dtype=np.int64)
     until_s = from_s + np.array(timed.table.durations_s, dtype=np.int64)
     columns = dict(timed.table.columns)
@@ -88,9 +115,18 @@ def described(entry: SeriesFile) -> str:
     """Return a line with which a user can check how a file was read. Raises GridError."""
     curve, _ = _read(entry)
     owner = entry.id if entry.area is None else f"area {entry.area}"
-    line = f"{entry.element} of {owner}: {curve.span}, {curve.values.min():,g} to {curve.values.max():,g}"
-    energy_mwh = float(curve.values @ np.diff(curve.edges_s)) / SECONDS_PER_HOUR
+    span = f"{curve.span} with gaps" if curve.gaps else curve.span
+    line = f"{entry.element} of {owner}: {span}, {np.nanmin(curve.values):,g} to {np.nanmax(curve.values):,g}"
+    energy_mwh = float(np.nan_to_num(curve.values) @ np.diff(curve.edges_s)) / SECONDS_PER_HOUR
     return f"{line} MW, {energy_mwh:,.10g} MWh" if is_power(entry.element) else line
+
+
+def _unbroken(source: _Source, from_s: int, until_s: int) -> _Source:
+    if not source.curve.gaps:
+        return source
+    curve = source.curve.unbroken_around(from_s, until_s)
+    warning = f"{source.name}: it has gaps outside the period of the study, so only {curve.span} is read"
+    return source._replace(curve=curve, warnings=(*source.warnings, warning))
 
 
 def _shares(case: Case, entry: SeriesFile, place: str) -> dict[Key, float]:
@@ -124,7 +160,8 @@ def _parsed(content: bytes, keys: str) -> tuple[Curve, Sequence[str]]:
     """A sweep and a report ask for the same column many times."""
     entry = SeriesFile.model_validate_json(keys)
     download = open_download(content, str(entry.file), entry, _HOW_TO_SET)
-    column = read_column(download, entry, likely_prices if entry.element == _PRICE else likely_powers)
+    prefer = likely_prices if entry.element == _PRICE else likely_powers
+    column = read_column(download, entry, prefer, allow_ambiguous=True)
     curve, notes = curve_of(column, _converted(column, entry), entry.fill_h)
     if entry.minutes:
         stated = curve

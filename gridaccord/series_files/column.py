@@ -65,8 +65,18 @@ def _chosen_rows(table: Table, where: Mapping[str, str]) -> Table:
     return table
 
 
-def read_column(download: Download, form: ColumnFormat, prefer: Preference, usual_zone: str | None = None) -> Column:
-    """Read a column. `usual_zone` applies if neither the user nor the file states one. Raises GridError."""
+def read_column(
+    download: Download,
+    form: ColumnFormat,
+    prefer: Preference,
+    usual_zone: str | None = None,
+    *,
+    allow_ambiguous: bool = False,
+) -> Column:
+    """Read a column. `usual_zone` applies if neither the user nor the file states one. Raises GridError.
+
+    With `allow_ambiguous`, a row that may belong to either of two hours has no value.
+    """
     table = download.table
     if not len(table):
         raise table.error(None, "has no values", "add rows with a time and a value")
@@ -81,8 +91,12 @@ def read_column(download: Download, form: ColumnFormat, prefer: Preference, usua
     if is_blank.any() and (kept := ~(is_blank & in_skipped_hour(table, time_cells(table, times)[0]))).any():
         table = table.only(kept)
         values = values[kept]
-    periods = periods_of(table, times, form)
+    periods = periods_of(table, times, form, allow_ambiguous=allow_ambiguous)
     doubts = list(periods.warnings)
+    if periods.is_ambiguous is not None and periods.is_ambiguous.any():
+        values[periods.is_ambiguous] = math.nan
+        count = np.count_nonzero(periods.is_ambiguous)
+        doubts.append(f"rows that were left out, because their time occurs twice as the clocks go back: {count:,}")
     if form.time_zone and zone and not _has_offsets(_in_zone(table, zone), periods):
         doubts.append(f"it states the zone {zone}, but was read with `time_zone: {form.time_zone}`")
     warnings = (*table.warnings, *(f"{Path(table.source).name}: {doubt}" for doubt in doubts))

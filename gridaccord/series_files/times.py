@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
@@ -15,8 +16,10 @@ from gridaccord.meter_files.units import unit_in
 from gridaccord.meter_files.words import END, START, TIME, ZONE, words_of
 from gridaccord.series_files.keys import ColumnFormat
 from gridaccord.series_files.layout import RANGE, Download, is_date
+from topology.arrays import BoolArray
+from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
-from topology.tables.clock import Seconds, read_instants, zone_of
+from topology.tables.clock import Instants, Seconds, read_instants, zone_of
 from topology.tables.table import Cells, Table, is_notes
 from topology.tables.times import END_OF_DAY, TimeReader, is_time
 
@@ -27,6 +30,7 @@ _UTC = re.compile(r"(?:UTC|GMT|(?<![a-z])(?:[Uu]tc|[Gg]mt))(?![A-Za-z/])(?: ?([-
 _ZONE_NAME = re.compile(r"\b(?:Africa|America|Asia|Atlantic|Australia|Europe|Indian|Pacific|Etc)/[-+\w/]+")
 _EUROPEAN_ZONES = {"WET/WEST": "Europe/Lisbon", "CET/CEST": "Europe/Brussels", "EET/EEST": "Europe/Athens"}
 _LONGEST_STEP_S = 12 * SECONDS_PER_HOUR
+_AROUND_CHANGE_S = 3 * SECONDS_PER_HOUR
 
 
 class Periods(NamedTuple):
@@ -40,6 +44,8 @@ class Periods(NamedTuple):
     warnings: tuple[str, ...] = ()
     are_stated: bool = False
     """Whether each row has both its start and its end."""
+    is_ambiguous: BoolArray | None = None
+    """Marks the rows that may belong to either of two hours, if there are any. They have the earlier one."""
 
 
 def time_columns(download: Download, form: ColumnFormat) -> TimeColumns:
@@ -104,13 +110,20 @@ def time_cells(table: Table, columns: TimeColumns) -> tuple[Cells, Cells | None]
     return times, end_cells(table, columns) if columns.end else None
 
 
-def periods_of(table: Table, columns: TimeColumns, form: ColumnFormat) -> Periods:
+def periods_of(table: Table, columns: TimeColumns, form: ColumnFormat, *, allow_ambiguous: bool = False) -> Periods:
     """Return the period of each row. Raises GridError."""
     times, ends = time_cells(table, columns)
     if ends is not None and form.stamp == "end":
         raise table.error(None, "states the start and the end of each period", "leave out `stamp`")
     stamp = "start" if ends is not None else form.stamp or _stated_stamp(table, columns, times)
-    times_s = read_instants(table, times, closing=stamp == "end").of(np.arange(len(table)))
+    instants = read_instants(table, times, closing=stamp == "end")
+    is_ambiguous = None
+    try:
+        times_s = instants.of(np.arange(len(table)))
+    except GridError:
+        if not allow_ambiguous:
+            raise
+        times_s, is_ambiguous = _by_each_change(instants)
     distinct_s, rows, of_row = np.unique(times_s, return_index=True, return_inverse=True)
     zone = zone_of(table)
     read = TimeReader(times.texts, table.notation)
@@ -120,12 +133,28 @@ def periods_of(table: Table, columns: TimeColumns, form: ColumnFormat) -> Period
     ]
     offsets_s = np.array([(moment.utcoffset() or timedelta()) // timedelta(seconds=1) for moment in moments])[of_row]
     if ends is not None:
-        return Periods(times_s, _stated_ends_s(table, ends, times_s), offsets_s, are_certain=True, are_stated=True)
+        until_s = _stated_ends_s(table, ends, times_s)
+        return Periods(times_s, until_s, offsets_s, are_certain=True, are_stated=True, is_ambiguous=is_ambiguous)
     direction = -1 if stamp == "end" else 1
     lengths_s, are_certain = _lengths_s(moments[::direction], direction)
     others_s = times_s + direction * lengths_s[::direction][of_row]
     warnings = () if stamp else tuple(_stamp_warnings(table, moments))
-    return Periods(np.minimum(times_s, others_s), np.maximum(times_s, others_s), offsets_s, are_certain, warnings)
+    edges_s = np.minimum(times_s, others_s), np.maximum(times_s, others_s)
+    return Periods(*edges_s, offsets_s, are_certain, warnings, is_ambiguous=is_ambiguous)
+
+
+def _by_each_change(instants: Instants) -> tuple[Seconds, BoolArray]:
+    """Decide each change of the clocks by the rows around it. Return the times, and the rows that stay ambiguous."""
+    times_s = instants.earliest_s.copy()
+    is_ambiguous = instants.earliest_s != instants.latest_s
+    is_left = is_ambiguous.copy()
+    while is_left.any():
+        rows = np.flatnonzero(np.abs(instants.earliest_s - instants.earliest_s[is_left].min()) <= _AROUND_CHANGE_S)
+        is_left[rows] = False
+        with suppress(GridError):
+            times_s[rows] = instants.of(rows)
+            is_ambiguous[rows] = False
+    return times_s, is_ambiguous
 
 
 def _stated_stamp(table: Table, columns: TimeColumns, times: Cells) -> str | None:

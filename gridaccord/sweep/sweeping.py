@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,6 +21,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.parts.inputs import SentScenario, sent_case
 from gridaccord.parts.jobs import Job, JobRunner
 from gridaccord.runner.locking import locked_folder
+from gridaccord.scenario.scenario import Scenario
 from gridaccord.study_folder.folder import StudyFolder, StudyFolderError
 from gridaccord.sweep.columns import FOLDER, row_of, table_of
 from gridaccord.sweep.combinations import Combination, Sweep
@@ -213,10 +215,19 @@ def _with_cases(
     combinations: Mapping[int, Combination], share: Callable[[Case], Case]
 ) -> Iterator[tuple[int, Combination, Case]]:
     """Yield each combination with its case. Each case is read and shared once."""
+
+    def read(scenario: Scenario) -> Case:
+        return share(sent_case(scenario, scenario.read_case()))
+
     cases: dict[str, Case] = {}
     for number, combination in combinations.items():
         scenario = combination.scenario
         key = repr([getattr(scenario, name) for name in _OF_CASE])
+        if key not in cases and scenario.series:
+            with suppress(GridError):
+                cases[key] = read(scenario.model_copy(update={"start": None, "intervals": None}))
         if key not in cases:
-            cases[key] = share(sent_case(scenario, scenario.read_case()))
+            # Files with gaps give each period a case of its own.
+            key += repr((scenario.start, scenario.intervals)) if scenario.series else ""
+            cases[key] = cases[key] if key in cases else read(scenario)
         yield number, combination, cases[key]

@@ -28,7 +28,7 @@ from topology.grid import (
     Measure,
     StoreRow,
 )
-from topology.series import WHOLE_CASE, Actual, Key, Series
+from topology.series import SECONDS_PER_HOUR, WHOLE_CASE, Actual, Key, Series
 from topology.tables.clock import Instants, Seconds, read_instants, rows_by_group, zone_of
 from topology.tables.numbers import CellError, NumberReader
 from topology.tables.table import Table, is_notes
@@ -104,7 +104,22 @@ def series_of(folder: Folder, ids: _Ids, measures: Sequence[Measure], file: str 
         layout = LAYOUTS[SERIES]
         folder.columns(table, layout._replace(columns=(*layout.columns, *(table.keys[place] for place in times))))
         return _aligned(instants, _long(instants, ids, measures))
-    return _aligned(instants, _wide(instants, times, ids, measures))
+    columns = _wide(instants, times, ids, measures)
+    if any(is_power(element) for element, _ in columns) and _has_ends_as_notes(instants):
+        problem = f"{file} has the end of each period, like a download in MWh, but its values were read as MW"
+        remedy = f"convert them{f', or {_AS_DOWNLOAD}' if file == SERIES else ''}"
+        folder.warnings.append(f"{problem}; if they are energies, {remedy}. Otherwise remove the column of ends")
+    return _aligned(instants, columns)
+
+
+def _has_ends_as_notes(instants: Instants) -> bool:
+    """Return whether the notes of the first row have the time of the second, in periods other than an hour."""
+    table = instants.table
+    if len(table) < 2 or abs(instants.earliest_s[1] - instants.earliest_s[0]) == SECONDS_PER_HOUR:
+        return False
+    first, second = instants.text(0), instants.text(1)
+    notes = (place for place, name in enumerate(table.names) if is_notes(name))
+    return any(table.row(0)[place] == second or table.row(1)[place] == first for place in notes)
 
 
 def _with_usual_names(table: Table) -> Table:

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
 
 import gridaccord as ga
@@ -130,3 +131,51 @@ def test_a_sweep_sends_each_variant_its_own_series():
     plan = ga.make_sweep("growth", ga.Study("study.yaml"), {"series.0.scale": [1, 2]})
     costs = ga.sweep(plan, Path("sweep"), address="local").column("production_cost").to_pylist()
     assert costs == pytest.approx([50 * sum(GAS_MW), 50 * (sum(GAS_MW) + 300)])
+
+
+def autumn(header: str = "time,MW", hours: str = "00 01 02 03 04 05") -> dict[str, str]:
+    """Return the entry of a file for the night in which Berlin's clocks go back. The powers are 1, 2, 3 and so on."""
+    rows = (f"2025-10-26 {hour}:00,{power_mw}" for power_mw, hour in enumerate(hours.split(), start=1))
+    Path("autumn.csv").write_text("\n".join([header, *rows]))
+    return {"file": "autumn.csv", "element": "demand", "id": "b", "time_zone": "Europe/Berlin"}
+
+
+@pytest.mark.parametrize("hours", ["00 01 02 03 04 05", "00 01 04 05 06 07"], ids=["ambiguous", "missing"])
+def test_only_the_period_of_the_study_needs_values(hours):
+    entry = autumn(hours=hours)
+    late = "2025-10-26T04:00+01:00" if "02" in hours else "2025-10-26T06:00+01:00"
+    for keys, powers_mw in (({"hours": 2}, [1, 2]), ({"intervals": 1}, [1]), ({"start": late}, [5, 6])):
+        study = ga.Study(CASE, series=[entry], **keys)
+        with pytest.warns(UserWarning, match="has gaps outside the period of the study"):
+            assert (-study.simulate().dispatch["load-b"]).tolist() == powers_mw
+    for keys in ({}, {"hours": 3}, {"intervals": 3}, {"start": "2025-10-26T01:00+02:00"}):
+        with pytest.raises(
+            ga.GridAccordError, match=r"line 4: .*no value for \d h from 2025-10-26T02:00:00\+02.*fill_h"
+        ):
+            ga.Study(CASE, series=[entry], **keys)
+
+
+def test_an_ambiguous_hour_is_filled_on_request_and_spoils_no_other_year():
+    study = ga.Study(CASE, series=[autumn() | {"fill_h": 2}])
+    assert study.case.table.columns["demand", "b"] == pytest.approx([1, 2, 8 / 3, 10 / 3, 4, 5, 6])
+    assert any("their time occurs twice as the clocks go back: 1" in text for text in study.case.warnings)
+    entry = autumn(hours="01 02 02 03")
+    Path("autumn.csv").write_text(Path("autumn.csv").read_text() + "\n2026-10-25 02:00,9")
+    assert ga.Study(CASE, series=[entry]).case.table.columns["demand", "b"].tolist() == [1, 2, 3, 4]
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:sweep sides")
+def test_a_sweep_reads_each_side_of_a_gap():
+    study = ga.Study(CASE, series=[autumn()], intervals=2)
+    sweep = ga.make_sweep("sides", study, {"start": ["2025-10-26T00:00+02:00", "2025-10-26T04:00+01:00"]})
+    rows = pa.array(ga.sweep(sweep, "sides", workers=1)["demand_mwh"]).to_pylist()
+    assert rows == pytest.approx([2 * 10 + 1 + 2, 2 * 10 + 5 + 6])
+
+
+def test_a_download_that_is_renamed_to_series_gets_a_warning():
+    rows = "01.06.2024 00:00;01.06.2024 00:15;10,25\n01.06.2024 00:15;01.06.2024 00:30;11,5\n13.06.2024 00:30;;12,5\n"
+    Path("grid/series.csv").write_text("time;notes;demand:b\n" + rows)
+    assert any(
+        "like a download in MWh, but its values were read as MW" in text for text in ga.read_case("grid").warnings
+    )
