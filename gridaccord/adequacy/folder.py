@@ -21,6 +21,7 @@ from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.adequacy.inputs import USED_KEYS
 from gridaccord.adequacy.result import FIGURES, Adequacy, Records, empty_records
+from gridaccord.study_folder.folder import StudyFolder
 from gridaccord_base.stamps import Format
 
 SUBFOLDER = "adequacy"
@@ -104,14 +105,21 @@ def read_adequacy(output: Path) -> Adequacy | None:
     return folder.read() if folder.path.is_dir() else None
 
 
-def other_inputs(output: Path, of_study: Mapping[str, Any]) -> list[str]:
-    """Return a warning if the samples in a study's folder have other inputs than the study. Raises GridAccordError."""
-    folder = AdequacyFolder(output)
-    if not folder.path.is_dir():
-        return []
-    of_samples = folder.made_from()
+def adequacy_with_warnings(output: Path) -> tuple[Adequacy | None, list[str]]:
+    """Return the result of `read_adequacy`, and the warnings to show beside it. Raises GridAccordError."""
+    adequacy = read_adequacy(output)
+    if adequacy is None:
+        return None, []
+    warnings = [f"adequacy: {text}" for text in adequacy.warnings]
+    study = StudyFolder(output)
+    if study.exists() and (changed := _other_inputs(AdequacyFolder(output).made_from(), study.manifest()["made_from"])):
+        warnings.append(f"its costs and its adequacy have different inputs: {', '.join(changed)}")
+    return adequacy, warnings
+
+
+def _other_inputs(of_samples: Mapping[str, Any], of_study: Mapping[str, Any]) -> list[str]:
     keys = [key for key in USED_KEYS if key not in ("name", "seed", "case")]
     changed = [key for key in keys if of_samples.get(key) != of_study.get(key)]
     # A study may read more files, such as those for commitment.
     changed += [file for file, digest in of_samples["case"].items() if of_study.get("case", {}).get(file) != digest]
-    return [f"its costs and its adequacy have different inputs: {', '.join(changed)}"] if changed else []
+    return changed

@@ -117,8 +117,16 @@ class Adequacy:
         return Estimate.of(self.values(figure, region))
 
     def change_from(self, base: Adequacy, figure: str, region: str | None = None) -> Estimate:
-        """Return this variant's figure minus that of `base`, with the error of the paired samples."""
-        return difference(base, self, figure, region)
+        """Return this variant's figure minus that of `base`, over the samples that both have.
+
+        With the same seed, both have the same outages, which makes the error small. It is also valid with different
+        seeds. Raises ConfigurationError.
+        """
+        if not math.isclose(base.hours, self.hours, rel_tol=_SAME_LENGTH):
+            problem = f"the samples of {base.name} have {base.hours:,g} hours, but those of {self.name} {self.hours:,g}"
+            raise ConfigurationError(f"{problem}; compare periods of the same length")
+        count = min(base.sample_count, self.sample_count)
+        return Estimate.of(self.values(figure, region)[:count] - base.values(figure, region)[:count])
 
     def summary(self) -> dict[str, Any]:
         """Return the object that `gridaccord adequacy --json` prints."""
@@ -167,17 +175,3 @@ class Adequacy:
         if overloaded := np.count_nonzero(self.records["is_overloaded"]):
             problem = f"in {overloaded:,} samples, not even shedding keeps all flows within their limits"
             yield f"{problem}; check phase shifts, and the minimums of interfaces"
-
-
-def difference(base: Adequacy, variant: Adequacy, figure: str, region: str | None = None) -> Estimate:
-    """Return the variant's figure minus the base's, over the samples that both have. Raises ConfigurationError.
-
-    With the same seed, both have the same outages, which makes the error small. It is also valid with different seeds.
-    """
-    if not math.isclose(base.hours, variant.hours, rel_tol=_SAME_LENGTH):
-        problem = (
-            f"the samples of {base.name} have {base.hours:,g} hours, but those of {variant.name} {variant.hours:,g}"
-        )
-        raise ConfigurationError(f"{problem}; compare periods of the same length")
-    count = min(base.sample_count, variant.sample_count)
-    return Estimate.of(variant.values(figure, region)[:count] - base.values(figure, region)[:count])

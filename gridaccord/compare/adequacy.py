@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.adequacy.result import Adequacy, Estimate, difference
+from gridaccord.adequacy.result import Adequacy, Estimate
 
 _FIGURES = (("lole_h", "LOLE", "h"), ("eens_mwh", "EENS", "MWh"))
 
@@ -45,7 +45,7 @@ def adequacy_changes(base: Adequacy | None, variant: Adequacy | None) -> dict[st
     of_variant = indices(variant)
     common = {key: index for key, index in indices(base).items() if key in of_variant}
     try:
-        return _flat({key: difference(base, variant, index.figure, index.region) for key, index in common.items()})
+        return _flat({key: variant.change_from(base, index.figure, index.region) for key, index in common.items()})
     except ConfigurationError:
         return {}
 

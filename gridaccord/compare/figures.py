@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
-from gridaccord.adequacy.folder import other_inputs, read_adequacy
+from gridaccord.adequacy.folder import adequacy_with_warnings
 from gridaccord.adequacy.result import Adequacy
 from gridaccord.compare.adequacy import adequacy_changes, adequacy_values, indices
 from gridaccord.compare.gains import Gains, RegionTotals, gains, regions_with_other_loads
@@ -183,6 +183,9 @@ def _other_method(first: RunFigures, run: RunFigures) -> Iterator[str]:
     """Yield the ways in which a study was made differently from the first one."""
     if run.regions and first.regions and run.regions.keys() != first.regions.keys():
         yield f"{run.name} has other regions than {first.name}, so its gains are left out"
+    study = run if run.is_study else first
+    if run.is_study != first.is_study and any(totals["storage_charging_mwh"] for totals in study.regions.values()):
+        yield f"served demand includes the charging of the case's stores in a run, but not in the study {study.name}"
     if run.parts and first.parts and run.parts != first.parts:
         yield f"{run.name} is divided into other parts than {first.name}; this alone can change figures"
     if run.adequacy and first.adequacy:
@@ -224,24 +227,25 @@ def _variants(folder: Path) -> list[tuple[Path, Path]]:
 
 
 def _read(folder: Path, name: str) -> RunFigures:
-    adequacy = read_adequacy(folder)
+    adequacy, warnings = adequacy_with_warnings(folder)
     if StudyFolder(folder).exists():
-        return _with_adequacy(_study_figures(Overview.read(folder), name), adequacy)
+        return _with_adequacy(_study_figures(Overview.read(folder), name), adequacy, warnings)
     if adequacy and not (folder / FOLDER).exists():
         intervals = pd.DataFrame(columns=["hours", "price", "cost"], dtype=float)
-        return _with_adequacy(RunFigures(name, False, {}, intervals, is_study=True, title=adequacy.name), adequacy)
+        figures = RunFigures(name, False, {}, intervals, is_study=True, title=adequacy.name)
+        return _with_adequacy(figures, adequacy, warnings)
     try:
-        return _with_adequacy(_figures(folder, name), adequacy)
+        return _with_adequacy(_figures(folder, name), adequacy, warnings)
     except (OSError, KeyError, pa.ArrowException):
         remedy = "give the folder of a study, or write the tables of a run with `gridaccord report`"
         raise RunError(f"{folder}: tables are missing, damaged or of an earlier release; {remedy}") from None
 
 
-def _with_adequacy(run: RunFigures, adequacy: Adequacy | None) -> RunFigures:
+def _with_adequacy(run: RunFigures, adequacy: Adequacy | None, warnings: Sequence[str]) -> RunFigures:
     if adequacy is None:
         return run
-    warnings = [*run.warnings, *(f"adequacy: {text}" for text in adequacy.warnings)]
-    return replace(run, values={**run.values, **adequacy_values(adequacy)}, adequacy=adequacy, warnings=tuple(warnings))
+    values = {**run.values, **adequacy_values(adequacy)}
+    return replace(run, values=values, adequacy=adequacy, warnings=(*run.warnings, *warnings))
 
 
 def _study_figures(study: Overview, name: str) -> RunFigures:
@@ -260,7 +264,7 @@ def _study_figures(study: Overview, name: str) -> RunFigures:
         title=manifest["name"],
         parts=manifest["parts"],
         regions=study.regions,
-        warnings=(*study.folder.warnings(), *other_inputs(study.folder.path, manifest["made_from"])),
+        warnings=tuple(study.folder.warnings()),
     )
 
 

@@ -18,7 +18,7 @@ function showTotals() {
     total("Production cost", "production_cost_eur", worded(TOTALS.production_cost_eur), "the true costs of all units"),
     total("Price", "lmp_weighted", [number(TOTALS.lmp_weighted, 2), "EUR/MWh"], "weighted by demand"),
     total("CO2", "co2_t", [number(TOTALS.co2_t), "t"], "from units with an emission rate"),
-    total("Served demand", "demand_mwh", inWords(TOTALS.demand_mwh), "loads, and the charging of a case's stores"),
+    total("Served demand", "demand_mwh", inWords(TOTALS.demand_mwh), "without the charging of stores"),
     total("Shed demand", "shed_mwh", inWords(TOTALS.shed_mwh), "without random outages", TOTALS.shed_mwh > 0),
     total("Curtailed", "curtailed_mwh", inWords(TOTALS.curtailed_mwh), "offered at no cost, and not used"),
     total("Congestion", "congested_hours", [number(TOTALS.congested_hours), "h"], `of ${number(TOTALS.hours)} hours`),

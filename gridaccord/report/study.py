@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from gridaccord.adequacy.folder import other_inputs, read_adequacy
+from gridaccord.adequacy.folder import adequacy_with_warnings
 from gridaccord.report.page import filled
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
 from gridaccord.study_folder.overview import LEAST_SHADOW_PRICE_PER_MWH, Overview
@@ -31,13 +31,10 @@ def study_summary(study: Overview) -> dict[str, Any]:
     """Return the results as `report --json` prints them."""
     warnings = [f"{study.progress}; all figures cover only these"] if study.progress else []
     try:
-        adequacy = read_adequacy(study.folder.path)
+        adequacy, doubts = adequacy_with_warnings(study.folder.path)
     except GridAccordError as error:
         adequacy = None
-        warnings.append(f"adequacy is left out: {error}")
-    if adequacy:
-        warnings += [f"adequacy: {text}" for text in adequacy.warnings]
-        warnings += other_inputs(study.folder.path, study.folder.manifest()["made_from"])
+        doubts = [f"adequacy is left out: {error}"]
     return {
         "verified": False,
         "complete": not study.progress,
@@ -46,7 +43,7 @@ def study_summary(study: Overview) -> dict[str, Any]:
         "regions": study.regions,
         "seams": [seam._asdict() for seam in study.folder.seams()],
         "adequacy": adequacy.summary() if adequacy else None,
-        "warnings": [*warnings, *study.folder.warnings()],
+        "warnings": [*warnings, *doubts, *study.folder.warnings()],
     }
 
 

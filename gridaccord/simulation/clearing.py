@@ -33,6 +33,7 @@ class Dispatch:
 
     `limits` are those that bind or are exceeded. `coupling` is None if the interval was cleared directly.
     `rows` has at least the solved rows for losses and voltages, on the lines of `network`.
+    `line_price` is as in `Direct`.
     """
 
     power_w: FloatArray
@@ -43,6 +44,7 @@ class Dispatch:
     coupling: Outcome | None = None
     network: DcNetwork | None = None
     rows: Sequence[Limits] = ()
+    line_price: IntArray | None = None
 
     @property
     def voltages(self) -> Voltages | None:
@@ -89,7 +91,8 @@ class DirectClearing:
         if found is None or not (found.is_unique or any_prices):
             return None
         power_w = np.rint(columns.power_w(found.accepted_w))
-        return Dispatch(power_w, found.lmp, found.flow_w, found.link_w, found.limits, None, self._network, found.rows)
+        flows_w = found.flow_w, found.link_w
+        return Dispatch(power_w, found.lmp, *flows_w, found.limits, None, self._network, found.rows, found.line_price)
 
 
 class CoupledClearing:
@@ -119,4 +122,6 @@ class CoupledClearing:
         whole = combined_clearing(cut, outcome, steps)[1]
         flow_w, link_w = (one.astype(np.float64) for one in (whole.flow_w(cut.network), whole.link_w))
         lmp = from_fixed(whole.price, PRICE_BITS) / MICRO
-        return Dispatch(power_w, lmp, flow_w, link_w, limits_of(cut.network, whole), outcome, cut.network, whole.limits)
+        limits = limits_of(cut.network, whole)
+        line_price = whole.shadow_price + whole.added_price()
+        return Dispatch(power_w, lmp, flow_w, link_w, limits, outcome, cut.network, whole.limits, line_price)

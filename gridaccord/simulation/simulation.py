@@ -108,6 +108,7 @@ class ClearedOutcome(Outcome):
     sold: Sold | None
     spilled_mwh: FloatArray
     energy_value_per_mwh: FloatArray
+    curtailed_w: FloatArray
 
 
 class _Network:
@@ -332,6 +333,7 @@ class Simulation:
             sold=sold,
             spilled_mwh=np.array([store.spilled_wh / W_PER_MW for store in stores]),
             energy_value_per_mwh=np.array([store.value_micro_per_mwh(self.number - 1) / MICRO for store in stores]),
+            curtailed_w=honest.curtailed_w(power_w) * self._can_be_curtailed,
         )
         if stores:
             self._sums["spilled_mwh"] += float(outcome.spilled_mwh.sum()) * hours * SECONDS_PER_HOUR / timed.duration_s
@@ -427,8 +429,7 @@ class Simulation:
         sums = self._sums
         sums["flexed_cost"] += outcome.flexed_cost
         sums["shed_mwh"] += outcome.shed_mwh
-        curtailed_w = outcome.honest.curtailed_w(outcome.cleared.power_w)[self._can_be_curtailed]
-        sums["curtailed_mwh"] += float(curtailed_w.sum()) * hours / W_PER_MW
+        sums["curtailed_mwh"] += float(outcome.curtailed_w.sum()) * hours / W_PER_MW
         sums["co2_t"] += float(outcome.co2_t.sum())
         sums["extra_payments"] += outcome.extra
         sums["redispatch_mwh"] += float(np.abs(outcome.redispatch_mw).sum()) * hours

@@ -52,11 +52,15 @@ class Overview:
         return pd.DataFrame(self._regions[quantity])
 
     @cached_property
+    def _priced_mwh(self) -> pd.DataFrame:
+        """The weights of the prices. As in a run, they include the charging of the case's stores."""
+        return self.by_region("demand_mwh") + self.by_region("storage_charging_mwh")
+
+    @cached_property
     def prices(self) -> pd.Series[float]:
         """The demand-weighted LMP of all regions in each interval."""
         prices = self.by_region("lmp_weighted")
-        demand_mwh = self.by_region("demand_mwh")
-        return ((prices * demand_mwh).sum(axis=1) / demand_mwh.sum(axis=1)).fillna(prices.mean(axis=1))
+        return ((prices * self._priced_mwh).sum(axis=1) / self._priced_mwh.sum(axis=1)).fillna(prices.mean(axis=1))
 
     @cached_property
     def regions(self) -> dict[str, dict[str, float | None]]:
@@ -64,11 +68,10 @@ class Overview:
         sums = self._regions.sum()
         quantities = self._regions.columns.unique("quantity")
         prices = self.by_region("lmp_weighted")
-        demand_mwh = self.by_region("demand_mwh")
         return {
             region: {
                 **{quantity: float(sums[quantity][region]) for quantity in quantities},
-                "lmp_weighted": _price(prices[region], demand_mwh[region]),
+                "lmp_weighted": _price(prices[region], self._priced_mwh[region]),
             }
             for region in prices.columns
         }
@@ -80,16 +83,15 @@ class Overview:
         totals["shed_cost"] = float(self.by_region("shed_cost").sum().sum())
         totals["total_cost"] = totals["net_cost"] + totals["shed_cost"]
         hours = self.intervals["hours"]
-        demand_mwh = self.by_region("demand_mwh").sum(axis=1)
         is_congested = (self.shadow_prices >= LEAST_SHADOW_PRICE_PER_MWH).any(axis=1)
         money = ("production_cost", "flexed_cost", "stored_value", "withdrawal_value", "shed_cost", "total_cost")
         return {
             "hours": float(hours.sum()),
             **{f"{name}_eur": totals[name] for name in (*money, "unit_profits")},
-            "demand_mwh": float(demand_mwh.sum()),
+            "demand_mwh": float(self.by_region("demand_mwh").sum().sum()),
             **{name: totals[name] for name in ("shed_mwh", "curtailed_mwh", "co2_t")},
             "congested_hours": float(hours[is_congested].sum()),
-            "lmp_weighted": _price(self.prices, demand_mwh),
+            "lmp_weighted": _price(self.prices, self._priced_mwh.sum(axis=1)),
         }
 
 

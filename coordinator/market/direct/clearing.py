@@ -63,6 +63,8 @@ class Direct:
     limits: tuple[LimitResult, ...]
     rows: tuple[Limits, ...] = ()
     """The solved rows of the kinds that follow the dispatch, as a `Clearing` states them."""
+    line_price: IntArray | None = None
+    """The shadow price that all limits together put on the flow of each branch, as in a `Clearing`. None means 0."""
 
 
 class DirectClearing:
@@ -329,11 +331,13 @@ class DirectClearing:
         self._factors = self._factors[np.concatenate([np.arange(self._balances), self._balances + kept])]
         self._kind, self._row = self._kind[kept], self._row[kept]
 
-    def _results(self, optimum: Optimum, flow_w: FloatArray) -> tuple[tuple[LimitResult, ...], tuple[Limits, ...]]:
+    def _results(
+        self, optimum: Optimum, flow_w: FloatArray
+    ) -> tuple[tuple[LimitResult, ...], tuple[Limits, ...], IntArray | None]:
         duals = optimum.duals[self._balances :]
         is_priced = np.abs(duals) >= _SAME_PRICE_PER_MWH
         if not (is_priced.any() or self._following):
-            return (), ()
+            return (), (), None
         outcome = np.rint([duals * is_priced * (MICRO << PRICE_BITS), optimum.overload_w]).astype(np.int64)
 
         def of_kind(kind: int, count: int) -> IntArray:
@@ -344,7 +348,8 @@ class DirectClearing:
         limits = [one.solved(*of_kind(kind, len(one))) for kind, one in enumerate(self._limits)]
         shadow_price, violation_w = of_kind(_LINES, len(flow_w))
         found = results_of_limits(self._network, _whole(flow_w), shadow_price, violation_w, limits)
-        return found, tuple(limits[kind].stated() for kind in self._following)
+        added = (one.line_price(len(flow_w)) for one in limits if one.shadow_price.any())
+        return found, tuple(limits[kind].stated() for kind in self._following), sum(added, shadow_price)
 
 
 def _whole(values: FloatArray) -> IntArray:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 import gridaccord as ga
+from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 
 
 @pytest.mark.slow
@@ -33,3 +34,25 @@ def test_regions_add_up_to_the_totals(example: str, keys: dict[str, Any]) -> Non
     assert sums["congestion_rent"] == pytest.approx(totals["operator_surplus"], abs=1e-4)
     surplus = sums[["consumer_surplus", "producer_surplus", "store_surplus", "congestion_rent"]].sum()
     assert surplus == pytest.approx(-totals["net_cost"] - sums["shed_cost"], rel=1e-9)
+
+
+@pytest.mark.parametrize(
+    ("areas", "keys", "rents"),
+    [
+        ("xyx", {}, {"x": 3600, "y": 0}),
+        ("xyz", {}, {"x": 1800, "y": 0, "z": 1800}),
+        pytest.param("xyz", {"day_ahead": True}, {"x": 1200, "y": 1200, "z": 1200}, marks=pytest.mark.slow),
+    ],
+)
+@pytest.mark.parametrize("coupled", [False, True])
+def test_the_rent_goes_where_it_goes_on_chains(
+    areas: str, keys: dict[str, Any], rents: dict[str, float], coupled: bool
+) -> None:
+    """Only a-c is full, at 60 MW and a shadow price of 60. The LMPs are 10, 30 and 50."""
+    buses = tuple(Bus(bus, mw, area=area) for bus, mw, area in zip("abc", (0, 0, 150), areas, strict=True))
+    limits_mw = {"ab": 100, "bc": 100, "ac": 60}
+    lines = tuple(Branch(line, *line, 0, 0.1, ratings=Ratings(mw)) for line, mw in limits_mw.items())
+    grid = Grid("triangle", 100, buses, lines, (Resource("coal", "a", 0, 200), Resource("gas", "c", 0, 200)))
+    study = ga.Study(Case(grid, (CostRow("coal", (0, 10)), CostRow("gas", (0, 50)))), hours=1, **keys)
+    result = study.simulate(coupled=coupled)
+    assert result.regions["congestion_rent"].sum().to_dict() == pytest.approx(rents, abs=0.01)
