@@ -93,22 +93,24 @@ def electric_part(case: Case) -> Case:
         resources=tuple(units.values()),
         converters=(),
     )
-    return Case(part, case.costs, tuple(row for row in case.series if row.id in kept or row.id in units))
+    series = tuple(row for row in case.series if row.id in (kept if row.element == "demand" else units))
+    return Case(part, case.costs, series)
 
 
 def compare(case: Case, network: Any) -> Iterator[Compared]:
     """Solve a case here and its network in PyPSA. Raises RuntimeError if PyPSA finds no optimum."""
-    _, condition = network.optimize(solver_name="highs", log_to_console=False)
+    _, condition = network.optimize(solver_name="highs", log_to_console=False, include_objective_constant=False)
     if condition != "optimal":
         raise RuntimeError(f"PyPSA ends with {condition} on {case.grid.name}")
     units, links = network.c.generators, network.c.links
     costs = (units.dynamic.p * units.static.marginal_cost).sum(axis=1)
     costs += (links.dynamic.p0 * links.static.marginal_cost).sum(axis=1)
-    study, electric = Study(case, Settings()), Study(electric_part(case), Settings())
-    for interval, cost in zip(market_intervals(case, ""), costs, strict=True):
+    part = electric_part(case)
+    study, electric = Study(case, Settings()), Study(part, Settings())
+    for interval, alone, cost in zip(market_intervals(case, ""), market_intervals(part, ""), costs, strict=True):
         found, central = study.couple(interval), study.central(interval).objective
         differences = abs(found.objective / cost - 1), abs(found.objective / central - 1)
-        yield Compared(*differences, found.disclosed_share, found.rounds, electric.couple(interval).rounds)
+        yield Compared(*differences, found.disclosed_share, found.rounds, electric.couple(alone).rounds)
 
 
 def show(name: str, rows: Sequence[Compared]) -> bool:

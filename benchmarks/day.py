@@ -272,10 +272,10 @@ def main() -> int:
     parser.add_argument("--intervals", type=int, default=96)
     parser.add_argument("--window", type=float, default=3.0, help="publication window around the last LMP, per MWh")
     parser.add_argument("--check", type=int, default=1, help="compare every n-th interval with the central optimum")
-    parser.add_argument("--quick", action="store_true", help="118_ieee and 1354_pegase, 24 intervals")
+    parser.add_argument("--quick", action="store_true", help="only 118_ieee and 1354_pegase")
     options = parser.parse_args()
     names = ["118_ieee", "1354_pegase"] if options.quick else options.cases.split(",")
-    intervals = 24 if options.quick else options.intervals
+    intervals = options.intervals
     summaries = []
     for name in names:
         day = make_day(name, CASES.get(name, 8), intervals)

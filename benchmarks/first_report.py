@@ -1,6 +1,6 @@
 """Time `make run` in a fresh clone, without package caches: what a new user waits for until the first report.
 
-python -m benchmarks.first_report [--against COMMIT]
+python -m benchmarks.first_report [--against COMMIT] [--repository FOLDER]
 
 With `--against`, an earlier commit is timed first, and the exit code is 1 if HEAD needs more than 0.6 of its time.
 """
@@ -29,7 +29,7 @@ _PHASES = {
 """Each phase ends with the line that has these words."""
 
 
-def phases_s(commit: str) -> dict[str, float]:
+def phases_s(repository: Path, commit: str) -> dict[str, float]:
     """Return the seconds of each phase, from the clone to the verified report. Raises RuntimeError."""
     # A new user has neither uv nor this environment.
     path = os.pathsep.join(folder for folder in os.get_exec_path() if not (Path(folder) / "uv").exists())
@@ -37,7 +37,7 @@ def phases_s(commit: str) -> dict[str, float]:
     found, lines = {}, []
     with TemporaryDirectory() as folder:
         clone, before = Path(folder) / "clone", time.monotonic()
-        subprocess.run(["git", "clone", "--quiet", "--no-checkout", _ROOT, clone], check=True)
+        subprocess.run(["git", "clone", "--quiet", "--no-checkout", repository, clone], check=True)
         subprocess.run(["git", "checkout", "--quiet", commit], cwd=clone, check=True)
         with subprocess.Popen(
             ["make", "run"],
@@ -61,10 +61,12 @@ def main() -> int:
     """Print the times, and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--against", metavar="COMMIT")
-    against = parser.parse_args().against
+    parser.add_argument("--repository", type=Path, default=_ROOT, metavar="FOLDER", help="clone this one instead")
+    arguments = parser.parse_args()
+    against = arguments.against
     totals_s = []
     for commit in filter(None, (against, "HEAD")):
-        found = phases_s(commit)
+        found = phases_s(arguments.repository, commit)
         totals_s.append(sum(found.values()))
         print(f"{commit}: {totals_s[-1]:.0f} s ({', '.join(f'{name} {one:.0f}' for name, one in found.items())})")
     if not against:

@@ -1,6 +1,6 @@
 """Measure the CPU time of a node that follows the hub, if it executes each block and if it checks the block's results.
 
-    python -m benchmarks.follower [--quick] [--ledger FILE] [--json FILE]
+    python -m benchmarks.follower [--quick] [--regions 3,10,30] [--ledger FILE] [--json FILE]
 
 A run in this process makes the hub's ledger for RTS-GMLC, divided into more and more regions. A follower then gets
 these blocks one at a time. The time includes decoding, certificates, roots, and the commit to its ledger, but no
@@ -98,12 +98,17 @@ def measure(ledger: Path) -> Row:
     }
 
 
-def main(quick: QuickOption = False, ledger: LedgerOption = None, json_file: JsonOption = None) -> None:
+def main(
+    quick: QuickOption = False,
+    ledger: LedgerOption = None,
+    json_file: JsonOption = None,
+    counts: Annotated[str, typer.Option("--regions", help="Numbers of regions.")] = "3,10,30",
+) -> None:
     """Compare the two ways to follow the hub."""
     log = RowFile(("regions",), json_file, None)
     if ledger is not None:
         log.add(measure(ledger))
-    for regions in () if ledger else (3, 10) if quick else (3, 10, 30):
+    for regions in () if ledger else (3, 10) if quick else map(int, counts.split(",")):
         progress(f"{regions} regions")
         with tempfile.TemporaryDirectory() as folder:
             log.add(measure(hub_ledger(regions, Path(folder))))

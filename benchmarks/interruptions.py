@@ -162,9 +162,9 @@ def main(
             progress(f"{done} of {count} interruptions, {len(wrong)} differences")
     slow = sum(seconds > RECOVERY_S for seconds in recoveries)
     print(f"{done} interruptions: {len(wrong)} differences from the undisturbed run")
-    print(
-        f"seconds to recover: median {statistics.median(recoveries):.1f}, at most {max(recoveries):.1f}; {slow} over 20"
-    )
+    if recoveries:
+        median_s = statistics.median(recoveries)
+        print(f"seconds to recover: median {median_s:.1f}, at most {max(recoveries):.1f}; {slow} over 20")
     print(*wrong[:20], sep="\n")
     raise typer.Exit(1 if wrong or slow else 0)
 

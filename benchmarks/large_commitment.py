@@ -148,6 +148,6 @@ def compare_with_pypsa(path: Path) -> bool:
         is_met(f"{share:.2f} of PyPSA's time, at most 1/{_TIMES_QUICKER}", share * _TIMES_QUICKER <= 1),
     ]
     if "cost" in theirs:
-        margin = min(ours["cost"] / theirs["bound"], theirs["cost"] / ours["bound"]) - 1
+        margin = min(ours["cost"] - theirs["bound"], theirs["cost"] - ours["bound"]) / ours["cost"]
         criteria.append(is_met("neither cost is below the other's bound", margin > -1e-6))
     return all(criteria)

@@ -1,12 +1,13 @@
 """Measure time and memory of `gridaccord run` on Ray for large cases, from the start to the verified report.
 
-    python -m benchmarks.large_runs [units] [europe] [day] [--tiny] [--hours N] [--keep FOLDER]
+    python -m benchmarks.large_runs [example] [units] [europe] [day] [--tiny] [--hours N] [--keep FOLDER]
 
+example the scenario of `make run`: a day of RTS-GMLC with N-1, losses and commitment
 units   950 units at one bus, sold a day ahead
 europe  two hours of PGLib's 9241_pegase in 8 regions, with N-1
 day     a day of PGLib's 2000_goc with N-1, losses and commitment; after an outage, lines may carry 150 %
 
-Each chain has four validators. The load follows a cosine, and the costs of starts are drawn.
+Each chain has four validators. In the last three, the load follows a cosine, and the costs of starts are drawn.
 """
 
 from __future__ import annotations
@@ -22,8 +23,10 @@ from tempfile import TemporaryDirectory
 from typing import Annotated
 
 import typer
+import yaml
 
 from benchmarks.cases import Column, Criterion, Row, case_path, conclude, print_table, progress, read_case
+from benchmarks.processes import ROOT
 from benchmarks.run_memory import measured_command
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Ratings
@@ -36,6 +39,7 @@ _COLUMNS = (
     Column("peak MB", "peak_mb", ",.0f"),
     Column("MB on disk", "disk_mb", ",.0f"),
 )
+_EXAMPLE = ROOT / "examples" / "rts_gmlc" / "secure_day.yaml"
 _EMERGENCY_SHARE = 1.5
 """With its published ratings, no dispatch of 2000_goc comes close to surviving all outages."""
 _PEAK_HOUR = 17
@@ -106,11 +110,20 @@ def scenario_of(name: str, folder: Path, hours: int, tiny: bool) -> Row:
     }
 
 
+def _example(folder: Path, hours: int, tiny: bool) -> Row:
+    """Return the keys of the scenario of `make run`."""
+    folder.mkdir(parents=True)
+    keys: Row = yaml.safe_load(_EXAMPLE.read_text(encoding="utf-8"))
+    keys |= {"case": str(_EXAMPLE.with_name(str(keys["case"]))), "intervals": hours}
+    return keys | {"devices": {"meters": 300, "flexible_share": 0}} if tiny else keys
+
+
 def measured(name: str, folder: Path, hours: int | None = None, tiny: bool = False) -> Row:
     """Carry out a run in a new folder, and return its row."""
-    hours = hours or (2 if tiny else RUNS[name][1])
+    hours = hours or (2 if tiny else RUNS[name][1] if name in RUNS else 24)
     progress(f"{name}: {hours} hours in {folder}")
-    return {"name": name, "hours": hours} | measured_command(scenario_of(name, folder, hours, tiny), folder)
+    keys = scenario_of(name, folder, hours, tiny) if name in RUNS else _example(folder, hours, tiny)
+    return {"name": name, "hours": hours} | measured_command(keys, folder)
 
 
 def _verdict(row: Row) -> Criterion:
@@ -119,17 +132,18 @@ def _verdict(row: Row) -> Criterion:
 
 
 def main(
-    runs: Annotated[list[str] | None, typer.Argument(help="units, europe or day. By default, all three.")] = None,
+    runs: Annotated[list[str] | None, typer.Argument(help="example, units, europe or day. Default: all.")] = None,
     tiny: Annotated[bool, typer.Option("--tiny", help="Use small cases, to try the benchmark itself.")] = False,
     hours: Annotated[int | None, typer.Option(min=1)] = None,
     keep: Annotated[Path | None, typer.Option(help="Keep cases and results in this new folder.")] = None,
 ) -> None:
     """Measure large runs on Ray, from the start to the verified report."""
-    if unknown := {*(runs or ())} - {*RUNS}:
-        raise typer.BadParameter(f"there is no run {min(unknown)}; choose from {', '.join(RUNS)}")
+    names = ("example", *RUNS)
+    if unknown := {*(runs or ())} - {*names}:
+        raise typer.BadParameter(f"there is no run {min(unknown)}; choose from {', '.join(names)}")
     with TemporaryDirectory() as scratch:
         folder = Path(keep or scratch).resolve()
-        rows = [measured(name, folder / name, hours, tiny) for name in runs or RUNS]
+        rows = [measured(name, folder / name, hours, tiny) for name in runs or names]
     print_table("Large runs, with the memory of all processes together (PSS)", _COLUMNS, rows)
     conclude([_verdict(row) for row in rows])
 

@@ -30,7 +30,7 @@ def write_days(
     """Write the tables and the series of these days and of one more. Return the folder of the tables."""
     given, source = repository / "RTS_Data", folder / "SourceData"
     shutil.copytree(given / "SourceData", source, ignore=shutil.ignore_patterns("HR_data", "*.md"))
-    settings = pd.read_csv(source / "simulation_objects.csv", index_col=0)
+    settings = pd.read_csv(source / "simulation_objects.csv", index_col=0, dtype=str)
     settings.loc["Period_Resolution", "REAL_TIME"] = "3600"
     settings.to_csv(source / "simulation_objects.csv")
     pointers = pd.read_csv(source / "timeseries_pointers.csv")

@@ -179,7 +179,9 @@ def verdicts(rows: Sequence[Row]) -> Iterator[Criterion]:
         elif row["kind"] == pypsa_peer.KIND:
             yield pypsa_peer.verdict(row)
         else:
-            whole = row["alone"] == 0 and row["readings"] == row["devices"]
+            # Meters are read at both ends of the first interval, which counts only if it is the only one.
+            per_device = 2 if row.get("intervals") == 1 else 1
+            whole = row["alone"] == 0 and row["readings"] == per_device * int(str(row["devices"]))
             yield Criterion(
                 name, whole, f"{row['readings']:,} readings per interval, {row['alone']} regions cleared alone"
             )

@@ -1,6 +1,6 @@
 """Measure how fast transactions become final on four validators, and compare it with the limits of the machine.
 
-    python -m benchmarks.service [--quick] [--json FILE]
+    python -m benchmarks.service [--quick] [--delays-ms 25,50,100] [--json FILE]
 
 Each validator is a process. Nodes use loopback, mutual TLS 1.3 and real keys, and sync their journal and SQLite to
 disk. Finality is the time from the start of building a block until its proposer knows that the block is final.
@@ -50,7 +50,6 @@ from coordinator.node.setup.identity import ANY_NODE, Credentials, Role, issue, 
 from protos.gridaccord.v1 import service_pb2
 
 FINALITY_AIM_S = 0.012
-DELAYS_MS = (25, 50, 100)
 _PHASES = 3
 _SAMPLES = 300
 _MESSAGE = bytes(200)
@@ -267,6 +266,7 @@ COLUMNS = (
 def main(
     quick: QuickOption = False,
     json_file: JsonOption = None,
+    delays_ms: Annotated[str, typer.Option(help="The delays between nodes, one way.")] = "25,50,100",
     echo_folder: Annotated[Path | None, typer.Option("--echo", hidden=True)] = None,
 ) -> None:
     """Measure finality and throughput of four nodes, and compare them with disk, signatures and gRPC alone."""
@@ -283,7 +283,7 @@ def main(
         on_loopback(folder / "near", quick, log)
         progress("loopback measured")
         near = len(log.rows)
-        for delay_ms in DELAYS_MS:
+        for delay_ms in map(int, delays_ms.split(",")):
             far = folder / f"far{delay_ms}"
             far.mkdir()
             with_delay(far, delay_ms, "on disk", quick, log)

@@ -1,6 +1,6 @@
 """How fast is a simulation in memory, compared with ASSUME and PyPSA on the same market?
 
-    python -m benchmarks.studies RTS_GMLC --assume PYTHON
+    python -m benchmarks.studies RTS_GMLC [--assume PYTHON]
 
 RTS_GMLC is a checkout of https://github.com/GridMod/RTS-GMLC. PYTHON has `benchmarks/peers/requirements.txt` installed.
 
@@ -28,7 +28,7 @@ from coordinator.market.offers import MICRO
 from topology.arrays import FloatArray
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
-from topology.grid import Bus, Case, CostRow, Grid, Resource
+from topology.grid import Bus, Case, Commitment, CostRow, Grid, Resource
 from topology.pypsa.writing import write_pypsa
 from topology.series import Series
 
@@ -47,8 +47,9 @@ class Measured(NamedTuple):
 
 
 def first_hours(case: Case, hours: int) -> Case:
+    """Return the first hours of a case, without the stores, rules of units and reserves that the peers do not get."""
     columns = {key: values[:hours] for key, values in case.table.columns.items()}
-    return replace(case, series=Series(case.table.times[:hours], columns), stores=())
+    return replace(case, series=Series(case.table.times[:hours], columns), stores=(), commitment=Commitment())
 
 
 def at_one_node(case: Case) -> tuple[Case, dict[str, FloatArray]]:
@@ -114,18 +115,23 @@ def compared(peer: str, ours: Measured, theirs: Measured) -> bool:
 
 def main(
     rts_gmlc: Path,
-    assume: Annotated[Path, typer.Option(help="The Python of an environment with ASSUME.")],
+    assume: Annotated[Path | None, typer.Option(help="The Python of an environment with ASSUME.")] = None,
     assume_days: Annotated[int, typer.Option(min=1)] = 30,
     pypsa_days: Annotated[int, typer.Option(min=1)] = 366,
     pypsa_days_at_once: Annotated[int, typer.Option(min=1)] = 61,
 ) -> None:
     """Compare CPU time, memory and prices with ASSUME and PyPSA."""
     case = read_case(rts_gmlc)
+    met = []
     with TemporaryDirectory() as name:
-        folder, (single, arrays) = Path(name), at_one_node(first_hours(case, 24 * assume_days))
-        np.savez(folder / "market.npz", allow_pickle=False, **arrays)
-        ours = measured(sys.executable, "gridaccord", write_case(single, folder / "node"))
-        met = [compared("assume", ours, measured(assume, "assume", folder / "market.npz"))]
+        folder = Path(name)
+        if assume:
+            single, arrays = at_one_node(first_hours(case, 24 * assume_days))
+            np.savez(folder / "market.npz", allow_pickle=False, **arrays)
+            ours = measured(sys.executable, "gridaccord", write_case(single, folder / "node"))
+            met.append(compared("assume", ours, measured(assume, "assume", folder / "market.npz")))
+        else:
+            typer.echo("ASSUME is left out; give --assume PYTHON to compare with it")
         case = first_hours(case, 24 * pypsa_days)
         ours = measured(sys.executable, "gridaccord", write_case(case, folder / "grid"))
         write_pypsa(case, folder / "grid.nc")

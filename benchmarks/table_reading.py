@@ -22,6 +22,7 @@ from typing import Annotated
 import numpy as np
 import typer
 
+from benchmarks.cases import Criterion, conclude
 from gridaccord.meter_files.reader import read_meter_file
 from gridaccord.meter_files.series import MeterFormat
 from topology.case_files import read_case
@@ -64,12 +65,14 @@ def _read(path: Path) -> tuple[int, float, float]:
     return values, time.process_time() - began_s, peak_bytes / 1e6
 
 
-def measured(name: str, path: Path) -> tuple[float, bool]:
+def measured(name: str, path: Path) -> tuple[float, Criterion]:
     """Print a row. Return the seconds of CPU, and whether time and memory are within their targets."""
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
         values, seconds, peak_mb = pool.submit(_read, path).result()
     print(f"{name:12} {values:12,} values {seconds:7.2f} s of CPU {peak_mb:6.0f} MB", flush=True)
-    return seconds, seconds < MOST_S and peak_mb < MOST_MB
+    is_within = seconds < MOST_S and peak_mb < MOST_MB
+    claim = f"{name} in under {MOST_S} s and {MOST_MB:,} MB"
+    return seconds, Criterion(claim, is_within, f"{seconds:.1f} s, {peak_mb:.0f} MB")
 
 
 def main(
@@ -78,7 +81,7 @@ def main(
     rts_gmlc: Annotated[Path | None, typer.Option(help="Also read this copy of RTS-GMLC's repository.")] = None,
 ) -> None:
     """Exit with 1 if a file needs 10 s or 1 GB, or if ten times the rows take more than twelve times as long."""
-    passed = rts_gmlc is None or measured("RTS-GMLC", rts_gmlc)[1]
+    criteria = [] if rts_gmlc is None else [measured("RTS-GMLC", rts_gmlc)[1]]
     with TemporaryDirectory() as folder:
         case = Path(shutil.copytree(EXAMPLE, Path(folder, "case"), ignore=shutil.ignore_patterns("commitment")))
         kinds: tuple[tuple[str, Callable[[int], Iterator[str]], int, Path], ...] = (
@@ -92,10 +95,10 @@ def main(
                 with (path / "series.csv" if path.is_dir() else path).open("w", encoding="utf-8") as stream:
                     stream.writelines(f"{line}\n" for line in lines(part))
                 found.append(measured(name, path))
-            (tenth_s, _), (whole_s, is_within) = found
-            print(f"{name:12} ten times the rows take {whole_s / tenth_s:.1f} times as long")
-            passed &= is_within and whole_s <= MOST_GROWTH * tenth_s
-    raise typer.Exit(0 if passed else 1)
+            (tenth_s, _), (whole_s, within) = found
+            claim = f"{name}: ten times the rows take at most {MOST_GROWTH} times as long"
+            criteria += [within, Criterion(claim, whole_s <= MOST_GROWTH * tenth_s, f"{whole_s / tenth_s:.1f}")]
+    conclude(criteria)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
 """Do validators find a theft at the right place in the same hour, and name the thief within a week?
 
 The 3,000 devices of the example grid run for 14 days, without chains. Their true energy comes from AC power flows of
-the grid and of each feeder. All meters have the errors of their class. `docs/explanation/metering.md` has the results.
+the grid and of each feeder. All meters have the errors of their class.
+`docs/explanation/measurements.md` has the results.
 """
 
 from __future__ import annotations
@@ -219,11 +220,12 @@ def slow_tie(truth: Truth, factor: float) -> Counter[str]:
 def main(
     seeds: Annotated[int, typer.Option(min=1, help="Number of seeds.")] = 12,
     first: Annotated[int, typer.Option(help="The first seed.")] = 1,
+    quick: Annotated[bool, typer.Option("--quick", help="Only the first kind of theft and of tie-line.")] = False,
 ) -> None:
     """Print how much of a theft is found, and how often honest meters are blamed."""
     truths, results = [truth_of(seed) for seed in range(first, first + seeds)], list[Counter[str]]()
     print("| They show | From day | Scatter | Located | Covered | Error | False alarms | Named | Accused |")
-    for theft in THEFTS:
+    for theft in THEFTS[:1] if quick else THEFTS:
         chosen = truths[:_OTHER_SEEDS] if results else truths
         sums = sum((slow_households(truth, theft) for truth in chosen), Counter[str]())
         results.append(sums)
@@ -236,7 +238,7 @@ def main(
             flush=True,
         )
     print("\n| The end of a tie-line shows | Noticed | Right end blamed | Wrong end blamed |")
-    for factor in (0.5, 0.9, 0.99):
+    for factor in (0.5,) if quick else (0.5, 0.9, 0.99):
         sums = sum((slow_tie(truth, factor) for truth in truths[:_OTHER_SEEDS]), Counter[str]())
         shares = (f"{sums[key] / sums['hidden']:.1%}" for key in ("noticed", Blame.OTHER_END, Blame.OWN_END))
         print(f"| {factor:.0%} | {' | '.join(shares)} |")
