@@ -17,6 +17,7 @@ class Config:
     Timeouts depend on an assumed network delay. This delay starts at `delta_ns`. While views keep ending without a
     final block, the delay grows by the ratio `growth` per view, up to `delta_cap_ns`. Blocks are at least
     `minimum_interval_ns` apart. A leader without transactions proposes an empty block after `heartbeat_ns`.
+    While the application reports that it is idle, the leader rests for `idle_ns` instead.
 
     A node does not wait for a leader that has been silent for `skip_timeout_ns`. If nothing becomes final for
     `standstill_ns`, the node sends its messages again. Leave `skip_timeout_ns` or `standstill_ns` at 0 to have it
@@ -39,6 +40,7 @@ class Config:
     certificate_views: int = 256
     lowest_version: int = 1
     highest_version: int = 1
+    idle_ns: int = 0
     deltas_ns: tuple[int, ...] = field(init=False, repr=False)
     """The network delay assumed after 0, 1, 2, ... views without finality."""
 
@@ -58,5 +60,5 @@ class Config:
 
     @property
     def pause_ns(self) -> int:
-        """The longest time that a correct leader waits before it builds a block."""
+        """The longest time that a correct leader waits before it builds a block, unless the chain is idle."""
         return max(self.heartbeat_ns, self.minimum_interval_ns)

@@ -92,6 +92,13 @@ class WorkWaiting:
 
 
 @dataclass(frozen=True, slots=True)
+class Idle:
+    """Tells the core whether the application can do without blocks for `Config.idle_ns`. At first it cannot."""
+
+    is_idle: bool
+
+
+@dataclass(frozen=True, slots=True)
 class EpochKnown:
     """The validators and the protocol version of a later epoch.
 
@@ -118,6 +125,7 @@ Input = (
     | PayloadStored
     | Certified
     | WorkWaiting
+    | Idle
     | EpochKnown
     | PeerConnected
 )

@@ -32,7 +32,7 @@ from gridaccord.results.run_ledgers import LEDGER, open_view
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 
-_ALONE = Pace(delay_ms=60_000)
+_ALONE = Pace(delay_ms=60_000, idle_ms=0)
 """Nobody waits for this validator, so no block may time out while the process is busy with files."""
 _HURRIED = Pace(delay_ms=60_000, heartbeat_ms=0)
 _PATIENCE_S = 120

@@ -227,7 +227,7 @@ def write_consortium(
         name=HUB,
         role=ChainRole.HUB,
         epoch_length=scenario.epoch_length,
-        pace=scenario.hub_pace,
+        pace=scenario.hub_pace.for_run(),
         assets=assets,
         parameters=any_time,
     )
@@ -246,7 +246,7 @@ def write_consortium(
             role=ChainRole.REGION,
             group=group_of.get(region),
             epoch_length=scenario.epoch_length,
-            pace=scenario.pace,
+            pace=scenario.pace.for_run(),
             assets=assets,
             accounts=tuple(
                 AccountSettings(owner=owner, asset=market.asset, credit_limit=CREDIT)

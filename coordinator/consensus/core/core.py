@@ -17,6 +17,7 @@ from coordinator.consensus.core import (
     rejoin,
     repair,
     standstill,
+    view_entry,
     voting,
 )
 from coordinator.consensus.core.state import Anchor, State
@@ -28,6 +29,7 @@ from coordinator.consensus.inputs import (
     Built,
     Certified,
     EpochKnown,
+    Idle,
     Input,
     PayloadStored,
     PeerConnected,
@@ -100,6 +102,12 @@ class Core:
         )
 
     @property
+    def is_recovering(self) -> bool:
+        """True from a loss of journal records until this node votes in the following epoch. It counts as faulty."""
+        state = self.state
+        return rejoin.may_have_lost_votes(state) or (state.rejoin_nonce is not None and state.rejoin_next_epoch_too)
+
+    @property
     def payloads_in_use(self) -> tuple[bytes, ...]:
         """Digests of payloads that this validator needs. The host must keep these payloads, however old they are."""
         state = self.state
@@ -159,6 +167,8 @@ class Core:
         elif isinstance(event, WorkWaiting):
             state.dirty = state.dirty or event.waiting
             state.work_waiting = event.waiting
+        elif isinstance(event, Idle):
+            view_entry.on_idle(state, event.is_idle)
         elif isinstance(event, EpochKnown):
             boundary.on_epoch_known(state, event.config)
         else:
@@ -200,6 +210,7 @@ def receive(state: State, sender: bytes, message: Message) -> None:
         notarize.keep_proposal(state, sender, message)
     elif isinstance(message, Certificate):
         if repair.is_this_epoch(state, sender, message.epoch):
+            view_entry.note_nudge(state, sender, message)
             voting.accept_certificate(state, sender, message)
     elif isinstance(message, Payload):
         notarize.on_payload(state, sender, message)
@@ -224,7 +235,7 @@ def receive(state: State, sender: bytes, message: Message) -> None:
 
 def on_timer(state: State, timer: Timer) -> None:
     """Process a timer of this epoch. The rules ignore timers of views that this node has left."""
-    if timer.epoch != state.epoch:
+    if timer.epoch != state.epoch or view_entry.is_outdated(state, timer.kind):
         return
     if timer.kind is TimerKind.STANDSTILL:
         standstill.on_standstill_timer(state)

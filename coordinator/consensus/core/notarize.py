@@ -15,7 +15,6 @@ from coordinator.consensus.signing import VoteKind
 
 _NS_PER_MS = 1_000_000
 _UNASKED_PAYLOADS = 2
-_VIEWS_ASKED_AT_ONCE = 16
 
 
 def on_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
@@ -101,7 +100,7 @@ def is_ancestry_proved(state: State, proposal: Proposal) -> bool:
     if digest is None:
         repair.ask_view(state, proposal.parent_view, proposer)
     missing = guards.missing_nullifications(state, proposal.parent_view, proposal.view)
-    for view in missing[:_VIEWS_ASKED_AT_ONCE]:
+    for view in missing:
         repair.ask_view(state, view, proposer)
     return digest is not None and state.header_by_digest(digest) is not None and not missing
 
@@ -147,7 +146,8 @@ def is_timely(state: State, header: Header, parent_view: int) -> bool:
         if timely_at_ns < give_up_ns:
             repair.wake(state, timely_at_ns)
         return False
-    return -ahead_ns <= drift_ns + give_up_ns - state.entered_at_ns
+    # A leader reads its clock after its rest (R14), so a rest allows no older time.
+    return -ahead_ns <= drift_ns + state.config.pause_ns + 3 * state.delta_ns
 
 
 def on_payload(state: State, sender: bytes, message: Payload) -> None:

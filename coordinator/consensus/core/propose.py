@@ -6,7 +6,7 @@ See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kin
 from __future__ import annotations
 
 from coordinator.consensus.certificate import Certificate
-from coordinator.consensus.core import certify, guards, nullify, repair, voting
+from coordinator.consensus.core import certify, guards, nullify, repair, view_entry, voting
 from coordinator.consensus.core.round import Round
 from coordinator.consensus.core.state import State
 from coordinator.consensus.effects import Build, SendPayload, StorePayload, TimerKind
@@ -82,13 +82,15 @@ def is_time_to_build(state: State, parent: Header) -> bool:
     """R13: return True if the leader may build now. Otherwise set a timer.
 
     The leader always waits for the minimum interval between blocks. If no transactions are pending, it also waits until
-    an empty block (a heartbeat) is due.
+    an empty block (a heartbeat) is due. On an idle chain, it waits until the rest is over (R14).
     """
     config = state.config
     pause_ns = config.minimum_interval_ns
     if not state.work_waiting:
         pause_ns = max(pause_ns, config.heartbeat_ns)
     due_ns = min(parent.time_ms * _NS_PER_MS, state.entered_at_ns) + pause_ns
+    if view_entry.may_rest(state) and not state.work_waiting:
+        due_ns = max(due_ns, min(parent.time_ms * _NS_PER_MS, state.block_at_ns) + config.idle_ns)
     if state.now_ns >= due_ns:
         return True
     paced = state.round(state.view).paced

@@ -84,6 +84,7 @@ class Round:
         "certificates",
         "ended_at_ns",
         "equivocated",
+        "is_nudged",
         "my_finalize",
         "my_notarize",
         "my_nullify",
@@ -103,6 +104,8 @@ class Round:
         """Validators against which there is evidence already."""
         self.paced: dict[int, None] = {}
         """The due times of the timers for building a block. This node sets these timers when it is the leader."""
+        self.is_nudged = False
+        """True if another validator has asked this node, the leader, not to rest (R14)."""
         self.payloads = 0
         """Number of unsolicited payloads that this node has accepted from the leader."""
         self.my_notarize: Value | None = None

@@ -30,7 +30,8 @@ def on_standstill_timer(state: State) -> None:
     """
     if state.is_over:
         return
-    if state.final_view == state.standstill_view:
+    is_resting = state.rest_until_ns and state.now_ns < state.rest_until_ns + state.config.standstill_ns
+    if state.final_view == state.standstill_view and not is_resting:
         send_everything_again(state)
         state.standstills += 1
     else:

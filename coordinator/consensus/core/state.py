@@ -20,7 +20,7 @@ from coordinator.consensus.epochs import EpochConfig, boundary_height
 from coordinator.consensus.errors import LocalMisuse
 from coordinator.consensus.evidence import Evidence
 from coordinator.consensus.header import Header
-from coordinator.consensus.journal import Record, VoteRecord
+from coordinator.consensus.journal import PledgeRecord, Record, VoteRecord
 from coordinator.consensus.messages import Message
 from coordinator.consensus.signing import Scheme, Signer
 
@@ -95,6 +95,11 @@ class State:
         """Certificates that finalized the last blocks of recent epochs, by epoch."""
         self.delivered = anchor.header
         self.work_waiting = False
+        self.is_idle = False
+        self.block_at_ns = 0
+        """The time at which this node left the last view that was not nullified."""
+        self.rest_until_ns = 0
+        """R14: until this time, the leader need not propose."""
         self.stored_payloads: dict[bytes, None] = {}
         self.rejoin: Rejoin | None = None
         self.rejoin_nonce: int | None = None
@@ -105,6 +110,10 @@ class State:
         self.rejoin_next_epoch_too = False
         self.later_votes: list[VoteRecord] = []
         """Votes that this node cast in later epochs before a crash. They are restored when it reaches those epochs."""
+        self.pledge: PledgeRecord | None = None
+        """This node's vote to go on after a disaster (`coordinator.consensus.disaster`)."""
+        self.later_agreements: list[Certificate] = []
+        """Certificates that end a disaster in a later epoch. They are applied when this node reaches that epoch."""
         self.answers: dict[bytes, tuple[int, int]] = {}
         self.stale_answers: dict[bytes, int] = {}
         self.rotation = 0

@@ -106,6 +106,11 @@ class Billing:
         self._again_ms = _NEVER
         """From this time on, a bill can be due even if nothing has changed."""
 
+    @property
+    def again_ms(self) -> int:
+        """The time of the block after which `due` has work, even if nothing changes."""
+        return self._again_ms
+
     def on_block(self, final: Finalized) -> None:
         """Process the region's next final block: readings in the block can change the bills of past intervals."""
         for batch in final.batches.values():

@@ -80,6 +80,8 @@ class Rule(Enum):
     FEEDER_CONTROLS = 4, "Schedules state taps and reactive power. No roof is curtailed for the slope of a load."
     REACTIVE_SETPOINTS = 4, "A schedule can give a resource a set point for reactive power."
     REACTIVE_PROFILES = 4, "An operator can change the reactive power in feeders, and the voltages of their heads."
+    IDLE_CHAINS = 4, "An idle chain rests for 15 seconds between empty blocks."
+    NEW_TERMS = 4, "A quorum can let regions join or leave, change the tie-lines, and thaw a frozen region."
     LARGE_REGIONS = LARGE_SINCE, "A transaction may have 64 MiB, and a plan 10,000 units and stores."
 
     def __init__(self, since: int, meaning: str) -> None:

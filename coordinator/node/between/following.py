@@ -41,6 +41,7 @@ from coordinator.node.setup.identity import server_name
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics
 from coordinator.node.setup.modules import MODULES
+from coordinator.node.transactions.idleness import Idleness
 from coordinator.node.transactions.outcomes import Outcome, Outcomes
 from coordinator.node.transactions.signatures import RememberedSignatures
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -143,6 +144,7 @@ class FollowedChain:
 
     durable_state: LedgerState
     """State after the last durable block."""
+    idleness: Idleness
 
     def __init__(
         self,
@@ -191,6 +193,7 @@ class FollowedChain:
         """Open the ledger. Raises StoreError or ConfigurationError."""
         await asyncio.wrap_future(self.ledger.submit(self.ledger.open))
         self.durable_state = self.ledger.store.state
+        self.idleness = Idleness(self.genesis, self.pace, self.durable_state)
         self._log.info("following", height=self.durable_state.header.height)
 
     async def close(self) -> None:
@@ -200,7 +203,17 @@ class FollowedChain:
     @property
     def is_healthy(self) -> bool:
         """True if the chain is followed and had a final block recently."""
-        return not self.fault and time.monotonic() - self.final_at < self.pace.stalled_after_s
+        return not self.fault and time.monotonic() - self.final_at < self._silent_s
+
+    @property
+    def is_idle(self) -> bool:
+        """True if the chain's state lets it rest. Only its validators know whether transactions are waiting."""
+        return self.idleness.idle_for_s(time.time()) > 0
+
+    @property
+    def _silent_s(self) -> float:
+        """The time without a block after which the chain counts as stalled."""
+        return self.pace.stalled_after_s + self.idleness.rest_s
 
     @property
     def sources(self) -> tuple[str, ...]:
@@ -312,7 +325,7 @@ class FollowedChain:
             await ahead.put(error)
 
     async def _next(self, replies: AsyncGenerator[pb.BlockReply, None]) -> pb.BlockReply:
-        patience_s = self.pace.stalled_after_s
+        patience_s = self._silent_s
         try:
             async with asyncio.timeout(patience_s):
                 return await anext(replies)
@@ -384,6 +397,7 @@ class FollowedChain:
         for entry in finalized:
             header = entry.block.header
             self._digests[header.height] = header.digest
+            self.idleness.follow(entry.applied.state, len(entry.block.payload))
             self.metrics.finalized(header.height, len(entry.applied.receipts) - 1)
         self.durable_state = finalized[-1].applied.state
         for follower in self.followers:

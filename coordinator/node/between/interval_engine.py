@@ -91,6 +91,10 @@ class RegionSeat:
         self.billing = Billing(self._recent.registers_wh, self._around_wh)
         self.search = SuspectSearch(lambda devices, at_s: self.billing.counting.unbroken_wh(devices, at_s))
 
+    def next_bill_ms(self) -> int:
+        """Return the UTC time from which the billing needs a block. Any thread may call this."""
+        return self.billing.again_ms
+
     def take_blocks(self) -> None:
         """Pass the new final blocks to the billing."""
         while self.blocks:
@@ -186,6 +190,7 @@ class IntervalEngine:
         for seat in self.seats:
             seat.state = seat.side.host.durable_state
             seat.side.host.followers.append(seat.blocks.extend)
+            seat.side.host.idleness.needs_ms.append(seat.next_bill_ms)
 
     def _statement_signer(self, signer: Signer, source: bytes, target: bytes, side: Side) -> StatementSigner:
         patience_s = _PATIENCE_DELAYS * side.host.pace.delay_ms / 1000
@@ -266,8 +271,10 @@ class IntervalEngine:
 
     def _now(self, source: bytes, target: bytes) -> Moment:
         hub = self._above if self._above is not None and target == self._above.chain_id else self._hub
-        region = self._targets[source, source].host.durable_state.header.height
-        return Moment(self._round_began_s - self._computed_s, hub.state.header.height, region, self._absent())
+        region = self._targets[source, source].host
+        heights = hub.state.header.height, region.durable_state.header.height
+        at_s = self._round_began_s - self._computed_s
+        return Moment(at_s, *heights, self._absent(), hub.side.host.is_idle, region.is_idle)
 
     def _follow(self, source: bytes, target: bytes, agenda: Agenda) -> None:
         self._signers[source, target].follow(agenda, self._now(source, target))

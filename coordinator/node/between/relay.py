@@ -102,8 +102,9 @@ class Relay:
         self._turns.update(found, sorted(here & seated), self._now(), sorted(here - seated))
 
     def _now(self) -> Moment:
-        hub, region = self._hub.host.durable_state.header, self._region.host.durable_state.header
-        return Moment(time.monotonic(), hub.height, region.height, self._absent())
+        hub, region = self._hub.host, self._region.host
+        heights = hub.durable_state.header.height, region.durable_state.header.height
+        return Moment(time.monotonic(), *heights, self._absent(), hub.is_idle, region.is_idle)
 
     async def _carry_and_forget(self, item: Item, target: Side) -> None:
         try:

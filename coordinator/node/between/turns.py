@@ -3,7 +3,8 @@
 The nodes take turns in a fixed circular order. The item's hash determines which node goes first. The first node submits
 the item at once. Each further node submits the item only if it is still missing after a delay. The delay ends only when
 enough seconds have passed and the target chain has made enough blocks. Counting blocks keeps nodes from submitting
-duplicates just because the chain is slow. Waiting times are only in memory; after a restart a node waits again.
+duplicates just because the chain is slow. An idle chain is not slow, so there only the seconds count. Waiting times
+are only in memory; after a restart a node waits again.
 
 A node does not wait for the turns of nodes to which it has no connection.
 """
@@ -44,6 +45,12 @@ class Moment:
     region_height: int
     absent: frozenset[str] = frozenset()
     """The nodes that are not connected."""
+    is_hub_idle: bool = False
+    is_region_idle: bool = False
+
+    def is_idle(self, item: Delivery) -> bool:
+        """Return whether the chain that an item goes to is idle."""
+        return self.is_hub_idle if item.to_hub else self.is_region_idle
 
     def height(self, item: Delivery) -> int:
         """Return the last final height of the chain that an item goes to."""
@@ -93,7 +100,7 @@ class Turns(Generic[_D]):
         """Yield the items that wait for no further block, each with the time at which it is due."""
         for item, turn in self._turns.items():
             skipped = len(turn.ahead & now.absent)
-            if turn.height - skipped * PATIENCE_BLOCKS <= now.height(item):
+            if turn.height - skipped * PATIENCE_BLOCKS <= now.height(item) or now.is_idle(item):
                 yield item, turn.at_s - skipped * self._patience_s
 
     def due(self, now: Moment) -> list[_D]:

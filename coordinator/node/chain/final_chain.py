@@ -10,6 +10,7 @@ from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.setup.home import Pace
+from coordinator.node.transactions.idleness import Idleness
 from coordinator.node.transactions.outcomes import Outcomes
 
 
@@ -31,3 +32,8 @@ class FinalChain(Protocol):
     """Called with final blocks once they are durable, in order."""
     durable_state: LedgerState
     """State after the last durable block."""
+    idleness: Idleness
+
+    @property
+    def is_idle(self) -> bool:
+        """True if the chain rests, as far as this node can tell. It then makes blocks only for transactions."""

@@ -12,12 +12,12 @@ because batches are written in order. The payload reaches the disk before any me
 from __future__ import annotations
 
 import asyncio
+import math
 import secrets
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Container, Coroutine, Sequence
 from pathlib import Path
-from statistics import median
 from typing import Any
 
 from coordinator.consensus.core.core import Core
@@ -43,6 +43,7 @@ from coordinator.consensus.effects import (
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.inputs import (
     EpochKnown,
+    Idle,
     Input,
     PayloadStored,
     PeerConnected,
@@ -55,18 +56,21 @@ from coordinator.consensus.inputs import (
 from coordinator.consensus.journal import FloorRecord
 from coordinator.consensus.messages import Message, Payload, Proposal, decode, encode
 from coordinator.consensus.signing import Ed25519Scheme, Scheme, Signer
+from coordinator.escrow.ledger.registration import region_section
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from coordinator.ledger.machine.genesis import Genesis, machine_of
 from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, PREVIOUS, committee
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.chain.accusations import Accusations
 from coordinator.node.chain.alarms import Alarms
 from coordinator.node.chain.application import Application
+from coordinator.node.chain.attendance import Attendance
 from coordinator.node.chain.commits import Commits
 from coordinator.node.chain.deliveries import Deliveries
 from coordinator.node.chain.execution import Execution, Payloads
@@ -81,6 +85,7 @@ from coordinator.node.setup.home import Pace
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics
 from coordinator.node.setup.modules import MODULES
+from coordinator.node.transactions.idleness import Idleness
 from coordinator.node.transactions.lingering import Lingering
 from coordinator.node.transactions.mempool import Mempool
 from coordinator.node.transactions.outcomes import Outcomes
@@ -91,6 +96,7 @@ _INPUTS_PER_TURN = 64
 _TRANSACTIONS_PER_TURN = 16
 _PAYLOADS_SERVED_AT_ONCE = 4
 _LONGEST_INTERVAL_S = 86_400
+_LOOK_S = 0.5
 _FORGET_BLOCKS, _SIGNATURE_BLOCKS = 256, 16
 
 Post = Callable[[bytes, bytes], None]
@@ -153,8 +159,14 @@ class ChainHost:
         self._reminder: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
-        self._clocks_ahead_s: dict[bytes, tuple[float, float]] = {}
-        """For each peer: when its last proposal arrived (`time.monotonic`), and the proposal's age on arrival."""
+        self._is_public = region_section(genesis) is None
+        self.has_lost_seat = False
+        """True if this node had a seat in an earlier epoch, and has none now or in the coming epochs."""
+        self._attendance = Attendance(self._config)
+        self.idleness: Idleness
+        self._woke_at = self.final_at
+        """The time (`time.monotonic`) at which the chain stopped being idle, or infinity while it is idle."""
+        self._wake_up: asyncio.TimerHandle | None = None
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
         self.durable_state: LedgerState
@@ -195,6 +207,7 @@ class ChainHost:
             self.execution, self.mempool, self.batches, limit, *callbacks, self._spawn, self._log
         )
         self.durable_state = store.state
+        self.idleness = Idleness(self.genesis, self.pace, store.state)
         self._note_seats()
         self.batches.open(store, self.writer.folder / "batches.sqlite")
         self.core = Core(
@@ -235,21 +248,37 @@ class ChainHost:
         for task in tuple(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        if self._wake_up is not None:
+            self._wake_up.cancel()
         self._application.close()
         await asyncio.to_thread(self.batches.close)
         await asyncio.to_thread(self.writer.close)
 
     @property
     def is_healthy(self) -> bool:
-        """True if the chain has finalized a block recently."""
-        return time.monotonic() - self.final_at < self.pace.stalled_after_s
+        """True if the chain has finalized a block recently. The time for which it was idle does not count."""
+        due_at = max(self.final_at, min(self._woke_at, self.final_at + self.idleness.rest_s))
+        return time.monotonic() - due_at < self.pace.stalled_after_s
+
+    @property
+    def is_idle(self) -> bool:
+        """True if this node needs no block now."""
+        return self._woke_at == math.inf
 
     @property
     def clock_ahead_s(self) -> float:
         """The seconds by which this node's clock is ahead of the timestamps in its peers' recent proposals."""
-        since_s = time.monotonic() - len(self._seated) * self.pace.stalled_after_s
-        clocks = self._clocks_ahead_s.items()
-        return median([ahead_s for peer, (at_s, ahead_s) in clocks if self.serves(peer) and at_s >= since_s] or [0.0])
+        since_s = time.monotonic() - len(self._seated) * (self.pace.stalled_after_s + self.idleness.rest_s)
+        return self._attendance.clock_ahead_s(self._seated, since_s)
+
+    def voters(self, connected: Container[bytes]) -> list[str]:
+        """Return this epoch's validators that are connected and have voted lately. This node may be one of them."""
+        state = self.execution.delivered
+        members = committee(state.view, CURRENT).members
+        # A slow validator votes only for its own proposals, so each gets two turns as the leader.
+        since_height = state.header.height - 2 * len(members)
+        keys = {key for _, key in members if key in connected and self._attendance.has_voted(key, since_height)}
+        return [name for name, key in members if key in keys or (key == self._signer.public_key and self.may_vote)]
 
     @property
     def may_vote(self) -> bool:
@@ -264,6 +293,10 @@ class ChainHost:
     def _note_seats(self) -> None:
         configs = self.execution.delivered.epoch_configs()
         self._seated = frozenset(key for config in configs for key in config.validators.public_keys)
+        view, own = self.execution.delivered.view, self._signer.public_key
+        had_seat = self.has_lost_seat or (configs[0].epoch > 0 and own in committee(view, PREVIOUS).public_keys)
+        keeps_seat = any(own in committee(view, slot).public_keys for slot in (CURRENT, NEXT, PENDING))
+        self.has_lost_seat = had_seat and not keeps_seat
 
     # Input.
 
@@ -272,8 +305,8 @@ class ChainHost:
         message = decode(data)
         if isinstance(message, Payload) and len(message.payload) > self.execution.delivered.view.sizes.block_bytes:
             return  # Nodes of earlier releases could not fetch it. After an upgrade, consensus asks for it again.
+        self._attendance.note(peer, message, self.execution.delivered.header.height, time.monotonic(), time.time())
         if isinstance(message, Proposal):
-            self._clocks_ahead_s[peer] = time.monotonic(), time.time() - message.header.time_ms / 1000
             self.batches.note_proposer(message.header.digest, peer)
         await self._intake.put(peer, message)
 
@@ -289,6 +322,10 @@ class ChainHost:
     def connected(self, peer: bytes) -> None:
         """Notify consensus that a validator is connected."""
         self.add_input(PeerConnected(peer))
+        self._attendance.forget(peer)
+        if self.serves(peer):
+            self.idleness.stir()
+            self._report_idle()
 
     def waiting_transactions(self) -> list[bytes]:
         """Return the queued transactions, so that they can be sent to a peer that may have missed them."""
@@ -363,6 +400,22 @@ class ChainHost:
         if waiting != self._reported_waiting:
             self._reported_waiting = waiting
             self.add_input(WorkWaiting(waiting))
+        self._report_idle()
+
+    def _report_idle(self) -> None:
+        """Check whether the chain is idle, and repeat this regularly while it is. Tell consensus of a change.
+
+        A node that has lost records counts as faulty until the next epoch, so it keeps the chain awake until then.
+        """
+        is_busy = bool(len(self.mempool)) or self.core.is_recovering
+        idle_s = 0.0 if is_busy else self.idleness.idle_for_s(time.time())
+        if self._wake_up is not None:
+            self._wake_up.cancel()
+        look_s = min(idle_s, _LOOK_S)
+        self._wake_up = asyncio.get_running_loop().call_later(look_s, self._report_idle) if idle_s else None
+        if bool(idle_s) != self.is_idle:
+            self._woke_at = math.inf if idle_s else time.monotonic()
+            self.add_input(Idle(self.is_idle))
 
     def _grace_ns(self, timer: Timer) -> int:
         return self._application.grace_ns(timer.kind) if timer.view == self.core.state.view else 0
@@ -419,6 +472,7 @@ class ChainHost:
         before = self.execution.delivered
         block, applied = self.execution.deliver(header)
         self._deliveries.add(effect, before, block, applied)
+        self.idleness.follow(applied.state, len(block.payload))
         self.mempool.finalized(applied.state, applied.touched)
         started = self._application.take_build_start(header.digest)
         if started is not None:
@@ -478,8 +532,12 @@ class ChainHost:
         self.new_block.set()
         self.new_block = Notice()
 
+    def _may_read(self, peer: bytes) -> bool:
+        """Return whether a peer may fetch blocks. A validator that was away thus learns that it has lost its seat."""
+        return self._is_public or self.serves(peer)
+
     def _serve(self, to: bytes, serve: Callable[..., Message | None], *arguments: object) -> None:
-        if self.serves(to):
+        if self._may_read(to):
             self._spawn(self._serve_apart(to, serve, *arguments))
 
     async def _serve_apart(self, to: bytes, serve: Callable[..., Message | None], *arguments: object) -> None:
@@ -489,7 +547,8 @@ class ChainHost:
 
     async def _serve_payload(self, effect: ServePayload) -> None:
         async with self._serving:
-            payload = await asyncio.wrap_future(self.writer.payload(effect.digest)) if self.serves(effect.to) else None
+            may_read = self._may_read(effect.to)
+            payload = await asyncio.wrap_future(self.writer.payload(effect.digest)) if may_read else None
             if payload is not None:
                 self._post(effect.to, encode(Payload(payload)))
 

@@ -69,6 +69,7 @@ class NodeCalls:
         self._addresses = (opened.settings.listen, *(peer.address for peer in opened.settings.peers))
         paces = {one.name: one.pace for one in (*opened.settings.chains, *opened.settings.follows)}
         self._stalled_s = paces.get(chain, Pace()).stalled_after_s
+        self._silent_s = self._stalled_s + paces.get(chain, Pace()).rest_ms / 1000
         self._standstill_s = standstill_s
         self._client: Client | None = None
         self._turn = 0
@@ -273,12 +274,12 @@ class NodeCalls:
     async def blocks(self, from_height: int) -> AsyncIterator[bytes]:
         """Yield final blocks as they arrive. If a node fails or sends nothing, continue with the next node."""
         height, waiting_since = max(1, from_height), time.monotonic()
-        while time.monotonic() - waiting_since < self._stalled_s + self._standstill_s:
+        while time.monotonic() - waiting_since < self._silent_s + self._standstill_s:
             client = self._connected()
             replies = client.stream(pb.StreamRequest(chain_id=self.genesis.chain_id, from_height=height))
             try:
                 while True:
-                    async with asyncio.timeout(self._stalled_s):
+                    async with asyncio.timeout(self._silent_s):
                         reply = await anext(replies)
                     yield reply.block
                     height, waiting_since = height + 1, time.monotonic()

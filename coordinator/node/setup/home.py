@@ -56,6 +56,8 @@ Key = Annotated[str, Field(pattern=KEY_FORM)]
 NODE = "node"
 _MS = 1_000_000
 _STALLED_DELAYS = 30
+_HEARTBEAT_MS = 1_000
+_IDLE_MS = 15_000
 _VALUES_MAX = 1_000_000
 _DEPTH_MAX = 64
 _CHAIN_NAME_MAX = 41
@@ -92,15 +94,34 @@ class Pace(Strict):
 
     delay_ms: Annotated[int, Field(ge=1, le=60_000)] = 250
     """The network delay from which timeouts are derived."""
-    heartbeat_ms: Annotated[int, Field(ge=0, le=3_600_000)] = 1_000
+    heartbeat_ms: Annotated[int, Field(ge=0, le=3_600_000)] = _HEARTBEAT_MS
     """How long a leader without transactions waits before it makes an empty block. Use at most 1000 on a chain with a
     market. Each block advances the market's timers by at most one second, so with fewer blocks the timers run slow."""
     minimum_interval_ms: Annotated[int, Field(ge=0, le=60_000)] = 0
     block_transactions: Annotated[int, Field(ge=1, le=10_000)] = 500
+    idle_ms: Annotated[int, Field(ge=0, le=60_000)] | None = None
+    """The time between empty blocks while nothing waits for a block. With 0, the chain always keeps its heartbeat.
+    Default: 15000, but 0 in a run and if `heartbeat_ms` is below 1000."""
+
+    @model_serializer(mode="wrap")
+    def _without_unused_key(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
+        """Leave out the key that earlier releases refuse, unless it is in use."""
+        return {key: value for key, value in dump(self).items() if value is not None}
+
+    @property
+    def rest_ms(self) -> int:
+        """The time for which an idle chain rests, or 0 if it keeps its heartbeat."""
+        by_default_ms = _IDLE_MS if self.heartbeat_ms >= _HEARTBEAT_MS else 0
+        idle_ms = by_default_ms if self.idle_ms is None else self.idle_ms
+        return idle_ms if idle_ms > self.heartbeat_ms else 0
+
+    def for_run(self) -> Pace:
+        """Return the pace for a run. Its driver waits for empty blocks, so by default the chain never rests."""
+        return self if self.idle_ms is not None else self.model_copy(update={"idle_ms": 0})
 
     @property
     def stalled_after_s(self) -> float:
-        """Seconds without a final block after which the chain counts as stalled."""
+        """Seconds without a final block after which the chain counts as stalled, not counting its rest."""
         limit_ms = 3 * max(self.heartbeat_ms, self.minimum_interval_ms) + _STALLED_DELAYS * self.delay_ms
         return max(3.0, limit_ms / 1000)
 
@@ -113,6 +134,7 @@ class Pace(Strict):
             minimum_interval_ns=self.minimum_interval_ms * _MS,
             lowest_version=min(versions),
             highest_version=max(versions),
+            idle_ns=self.rest_ms * _MS,
         )
 
 

@@ -3,6 +3,7 @@
 signatures         verifies each signature once
 mempool            transactions that wait for a block
 lingering          briefly delays some transactions, so that they can share a block
+idleness           decides when a chain can rest between empty blocks
 outcomes           callers that wait for a transaction to become final
 transaction_index  finds a final transaction by its digest
 """

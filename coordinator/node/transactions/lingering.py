@@ -118,9 +118,7 @@ class Lingering:
         """Return True if the chain is in the middle of an interval, so that a statement will need a block."""
         if self._is_hub:
             return HubIntervals.of(view).running is not None
-        region = RegionIntervals.of(view)
-        scheduled = region.scheduled_topic
-        return max(filter(None, (region.gate, region.target)), default=None) != (scheduled and scheduled.interval)
+        return awaits_schedule(RegionIntervals.of(view))
 
     def _can_linger(self, transaction: Transaction, topic: Topic | None) -> bool:
         if transaction.kind == READINGS:
@@ -131,6 +129,12 @@ class Lingering:
             # Corrected bills never linger: there can be hundreds, and each must be final before the next is made.
             return topic.round == 1
         return topic.step in SETTLEMENT_STEPS or (self._is_hub and topic.step in REGION_STEPS)
+
+
+def awaits_schedule(region: RegionIntervals) -> bool:
+    """Return whether a region has a closed gate without a schedule, or its stepper wants to close one."""
+    scheduled = region.scheduled_topic
+    return max(filter(None, (region.gate, region.target)), default=None) != (scheduled and scheduled.interval)
 
 
 def _is_decision(transaction: Transaction) -> bool:

@@ -21,6 +21,7 @@ from coordinator.interval.statements.topics import ALONE, Step, Topic
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.api import alerts as module
+from coordinator.node.chain import attendance
 from coordinator.node.setup.identity import issue, make_authority
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
@@ -139,10 +140,13 @@ def test_only_recent_proposals_of_validators_show_a_wrong_clock(
     async def scenario() -> None:
         async with running(tmp_path) as host:
             header = replace(host.durable_state.header, height=1, time_ms=int(time.time() - 3600) * 1000)
-            proposal = encode(Proposal(0, 1, 0, header, bytes(64)))
-            await host.receive(PARTICIPANT_SIGNER.public_key, proposal)
+            proposals = [encode(Proposal(0, view, 0, header, bytes(64))) for view in (1, 2)]
+            monkeypatch.setattr(attendance, "_REPEATED_S", 0.0)
+            for proposal in proposals:
+                await host.receive(PARTICIPANT_SIGNER.public_key, proposal)
             assert host.clock_ahead_s == 0
-            await host.receive(SIGNER.public_key, proposal)
+            for proposal in proposals:
+                await host.receive(SIGNER.public_key, proposal)
             assert host.clock_ahead_s >= 3600
         later_s = time.monotonic() + 600
         with monkeypatch.context() as patch:

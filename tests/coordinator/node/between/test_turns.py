@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from coordinator.escrow.ledger.missing import Item, Kind
 from coordinator.escrow.protocol.types import SettlementId
 from coordinator.node.between.turns import PATIENCE_BLOCKS, Moment, Turns
@@ -105,3 +107,10 @@ def test_exactly_one_node_takes_over_at_once_from_a_node_that_is_not_connected()
     nodes, now = turns_of(items), Moment(START.at_s, START.hub_height, START.region_height, frozenset("b"))
     assert nodes.pop("b").due(START)
     assert sorted((item for turns in nodes.values() for item in turns.due(now)), key=str) == sorted(items, key=str)
+
+
+def test_an_idle_chain_makes_no_node_wait_for_blocks() -> None:
+    item = opened(1)
+    nodes, late = turns_of([item]), moment(len(RING) * PATIENCE_S, blocks=0)
+    assert sum(turns.due(replace(late, is_hub_idle=True)) == [item] for turns in nodes.values()) == 1
+    assert all(turns.due(replace(late, is_region_idle=True)) == [item] for turns in nodes.values())
