@@ -22,6 +22,7 @@ effects       requests from the core to its host
 inputs        messages and events that the host gives to the core
 host          checks that the host syncs the journal to disk before it sends a message
 core/         the state machine, rule by rule
+disaster/     how validators agree to go on when too many of them have lost their records
 
 The rest of this text is the specification of the protocol. Each rule (R) names the functions that implement it.
 Pitfalls (P) are mistakes that other implementations have made. `tests/coordinator/consensus/test_pitfalls.py` has a
@@ -91,6 +92,10 @@ Rules
     R13  propose.is_time_to_build
          A leader waits a minimum time between blocks. If it has no transactions, it waits until an empty block (a
          heartbeat) is due.
+    R14  view_entry.on_idle, view_entry.note_nudge
+         While its application is idle, a leader rests for a longer time after the last block. Idle validators move
+         their deadlines (R1) to the end of that rest. A validator that stops being idle returns to the short deadlines.
+         Its nudge (R9) ends the leader's rest, so one validator can wake the chain.
 
 Safety, if at most f validators are faulty
     1. No view is both finalized and nullified. That would take two quorums, and any two quorums share an honest
@@ -118,7 +123,8 @@ TON (cited by rule number), commonware (`consensus/src/simplex`) and Ava Simplex
 issue or pull request of the cited project.
 
 The module `effects` specifies what must be durable before a message is sent, and `host.DurabilityCheck` enforces this.
-`core.rejoin` describes how a validator resumes voting after its journal has lost records.
+`core.rejoin` describes how a validator resumes voting after its journal has lost records. If too many validators
+have lost theirs, the chain stops, and `disaster` takes over.
 
 Differences from the paper (Chan, Pass: Simplex Consensus, 2023)
     - A nullification takes the place of the paper's dummy block. A proposal needs nullifications only for the views

@@ -15,6 +15,7 @@ these rules:
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -22,7 +23,7 @@ from coordinator.consensus.certificate import Certificate
 from coordinator.consensus.core.core import Core
 from coordinator.consensus.effects import PeerFault
 from coordinator.consensus.header import Header
-from coordinator.consensus.journal import CertificateRecord, Record, VoteRecord
+from coordinator.consensus.journal import CertificateRecord, Plan, Record, VoteRecord
 from coordinator.consensus.messages import (
     Blocks,
     GetBlock,
@@ -209,6 +210,25 @@ class Oracle:
         else:
             require(cast.finalize is None, f"{voter} voted both to finalize and to nullify {where}")
             cast.nullify = True
+
+    def on_pledge(self, node: Watched, plan: Plan) -> None:
+        """Check a durable pledge after a disaster. It stands for both a notarize and a finalize vote in its view."""
+        value = (plan.parent_view, plan.header.digest)
+        cast = self.votes.setdefault((plan.epoch, plan.view, node.number), NodeVotes())
+        require(cast.finalize in (None, value), f"node {node.number} pledged two blocks in epoch {plan.epoch}")
+        cast.finalize = value
+        for kind in (VoteKind.NOTARIZE, VoteKind.FINALIZE):
+            self.on_record(node, VoteRecord(kind, plan.epoch, plan.view, *value))
+
+    def check_hidden_finality(self) -> None:
+        """Check that no certificate could finalize a block beside the chain, even if no honest node has seen it."""
+        counts = Counter((*key[:2], cast.finalize) for key, cast in self.votes.items() if cast.finalize is not None)
+        for (epoch, view, (_, digest)), honest in counts.items():
+            members = self.members(epoch)
+            height = self._headers[digest].height
+            if honest + members.byzantine_nodes >= members.quorum and height < len(self.finalized):
+                is_kept = self.finalized[height].digest == digest
+                require(is_kept, f"the votes of view {view} in epoch {epoch} finalize another block of height {height}")
 
     def _check_payload(self, node: Watched, digest: bytes) -> None:
         header = self._headers.get(digest)

@@ -6,4 +6,7 @@ restoring  restores a node's folder, or one of its ledgers
 invoice_folders  does both for a folder of invoices
 snapshots  makes snapshots for a new member, and checks them
 command    the commands `gridaccord backup` and `restore`
+report_files   the signed files that members exchange after a disaster
+stopped_chain  reads and changes the files of a chain for a recovery
+recovering     the command `gridaccord recover`
 """

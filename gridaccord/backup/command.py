@@ -81,7 +81,7 @@ def _warn(folder: Path, manifest: Manifest, *, is_restored: bool) -> None:
     home = Home(place_of(folder)[0] if has_invoices(manifest) else folder)
     for chain in home.settings.chains:
         if chain.name in manifest.heights and not can_rejoin(home.chain_folder(chain.name) / LEDGER):
-            problem = "a restored node can read it but never vote on it; give each chain 4 validators"
+            problem = "a restored node will never vote on it until all its validators run `gridaccord recover`"
             echo(f"warning: chain {chain.name} tolerates no fault, so {problem}", err=True)
 
 

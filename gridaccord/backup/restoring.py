@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 from coordinator.consensus.core.rejoin import NEVER
-from coordinator.consensus.journal import FloorRecord, VoteRecord, decode_record, encode_record
+from coordinator.consensus.journal import FloorRecord, PledgeRecord, VoteRecord, decode_record, encode_record
 from coordinator.consensus.validators import max_faulty
 from coordinator.ledger.machine.genesis import decode_genesis
 from coordinator.ledger.machine.registry import CURRENT, committee
@@ -59,7 +59,7 @@ def prepare_node(folder: Path) -> None:
     for chain in (folder / "chains" / one.name for one in settings.chains):
         chain_id = decode_genesis((chain / "genesis.json").read_bytes()).chain_id
         SignGuard.create(chain / GUARD, chain_id, key).close()
-        _demand_rejoin(chain / JOURNAL, chain_id, key)
+        demand_rejoin(chain / JOURNAL, chain_id, key)
     (folder / SAVED_SETTINGS).rename(folder / SETTINGS)
 
 
@@ -81,11 +81,7 @@ def restore_ledger(backup: Path, home: Home, chain: str) -> Path:
         with Store.open(copy, read_only=True) as store:
             if store.genesis.chain_id != chain_id:
                 raise BackupError(f"{backup}: its chain {chain} belongs to another consortium; use another backup")
-        if not can_rejoin(copy):
-            raise BackupError(
-                f"--chain {chain}: with fewer than 4 validators, the node could never vote again; nothing was changed"
-            )
-        _demand_rejoin(folder / JOURNAL, chain_id, key)
+        demand_rejoin(folder / JOURNAL, chain_id, key)
         replaced = Path(tempfile.mkdtemp(prefix=f"{LEDGER}.replaced-", dir=folder))
         for name in (file + end for file in (*INDICES, LEDGER) for end in ("-shm", "-wal", "")):
             if (folder / name).exists():
@@ -96,7 +92,7 @@ def restore_ledger(backup: Path, home: Home, chain: str) -> Path:
 
 
 def can_rejoin(ledger: Path) -> bool:
-    """Return whether a chain goes on without one validator. Only then can that validator recover from lost votes."""
+    """Return whether a chain goes on without one validator. Only then can that validator rejoin by itself."""
     with open_view(ledger) as view:
         return max_faulty(len(committee(view, CURRENT).public_keys)) > 0
 
@@ -108,8 +104,14 @@ def copy_checked(backup: Path, manifest: Manifest, name: str, target: Path) -> N
         raise BackupError(f"{backup / name}: has changed since the backup was made; use another backup")
 
 
-def _demand_rejoin(path: Path, chain_id: bytes, key: bytes) -> None:
+def demand_rejoin(path: Path, chain_id: bytes, key: bytes) -> None:
     """Note the loss in a journal. Keep only its votes: other records may build on blocks that the ledger lacks."""
-    with (JournalFile if path.exists() else JournalFile.create)(path, chain_id, key) as journal:
-        votes = [record for record in journal.found.records if isinstance(decode_record(record), VoteRecord)]
+    # A new journal gets its name last, because an empty one would hide the loss.
+    written = path if path.exists() else path.with_name(f"{path.name}.unfinished")
+    if written != path:
+        written.unlink(missing_ok=True)
+        JournalFile.create(written, chain_id, key).close()
+    with JournalFile(written, chain_id, key) as journal:
+        votes = [one for one in journal.found.records if isinstance(decode_record(one), VoteRecord | PledgeRecord)]
         journal.rewrite([*votes, encode_record(FloorRecord(0, NEVER, secrets.randbits(63)))])
+    sync_folder(written.rename(path))

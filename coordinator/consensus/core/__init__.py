@@ -8,7 +8,7 @@ guards      the conditions that the rules check, one function per condition
 repair      R9: request missing data, and help peers that lag
 voting      cast votes, count them, form certificates
 nullify     R7, R8: vote to give up a view
-view_entry  R1: enter a view
+view_entry  R1, R14: enter a view, and rest while the chain is idle
 standstill  R10: send everything again when nothing becomes final
 certify     R4: check a notarized block, and vote to make it final
 finalize    R5, R6: act on certificates, and deliver final blocks in order

@@ -17,6 +17,8 @@ from coordinator.consensus.header import Header
 from coordinator.consensus.messages import Proposal
 from coordinator.consensus.signing import VoteKind
 
+_MISSING_VIEWS_MAX = 16
+
 
 def may_vote(state: State, view: int) -> bool:
     """Return True if this node may vote in a view.
@@ -30,9 +32,15 @@ def may_vote(state: State, view: int) -> bool:
 def is_above_floor(state: State) -> bool:
     """Return False if the journal lost records and it is not safe to vote yet.
 
-    Voting is safe once the last final view is higher than every view in which this node might have voted.
+    Voting is safe once the last final view is higher than every view in which this node might have voted. A pledge
+    works like a floor.
     """
-    return state.rejoin is None and state.final_view > state.floor
+    return state.rejoin is None and state.final_view > state.floor and not is_bound_by_pledge(state)
+
+
+def is_bound_by_pledge(state: State) -> bool:
+    """Return True if this node has pledged to go on after a disaster, and no round at or after the pledge is final."""
+    return state.pledge is not None and (state.epoch, state.final_view) < state.pledge.plan.round
 
 
 def may_notarize(current: Round) -> bool:
@@ -70,9 +78,9 @@ def is_parent_below(state: State, proposal: Proposal) -> bool:
 
 
 def missing_nullifications(state: State, parent_view: int, view: int) -> list[int]:
-    """R2, R3: return the views between `parent_view` and `view` for which this node has no nullification.
+    """R2, R3: return the first views between `parent_view` and `view` for which this node has no nullification.
 
-    A proposal that skips such a view could fork the chain (P2).
+    A proposal that skips such a view could fork the chain (P2). After a disaster, billions of views may be missing.
     """
     rounds = state.rounds
     missing = []
@@ -80,6 +88,8 @@ def missing_nullifications(state: State, parent_view: int, view: int) -> list[in
         skipped = rounds.get(between)
         if skipped is None or skipped.nullification is None:
             missing.append(between)
+            if len(missing) == _MISSING_VIEWS_MAX:
+                break
     return missing
 
 

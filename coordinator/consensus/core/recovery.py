@@ -5,10 +5,10 @@ See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kin
 
 from __future__ import annotations
 
-from coordinator.consensus.core import propose, rejoin, voting
+from coordinator.consensus.core import guards, propose, rejoin, voting
 from coordinator.consensus.core.round import Round, Value
 from coordinator.consensus.core.state import State
-from coordinator.consensus.journal import CertificateRecord, CertifiedRecord, FloorRecord, Record, VoteRecord
+from coordinator.consensus.journal import (ERA_VIEWS, CertificateRecord, CertifiedRecord, FloorRecord, PledgeRecord, Record, VoteRecord)
 from coordinator.consensus.messages import Proposal
 from coordinator.consensus.signing import VoteKind
 
@@ -32,6 +32,8 @@ def replay(state: State, records: tuple[Record, ...]) -> None:
             restore_certificate(state, record)
         elif isinstance(record, FloorRecord):
             rejoin.restore(state, record)
+        elif isinstance(record, PledgeRecord):
+            state.pledge = record
     recount_own_votes(state)
     state.out.clear()
 
@@ -52,6 +54,9 @@ def restore_certificate(state: State, record: CertificateRecord) -> None:
     certificate = record.certificate
     if certificate.epoch == state.epoch and certificate.view > state.final_view:
         voting.keep_certificate(state, certificate)
+    elif certificate.epoch > state.epoch and certificate.view % ERA_VIEWS == 0:
+        # No running node may have this certificate, because it was put together from files.
+        state.later_agreements.append(certificate)
 
 
 def recount_own_votes(state: State) -> None:
@@ -86,6 +91,10 @@ def replay_later_votes(state: State) -> None:
             state.round(vote.view).record_own(vote.kind, (vote.parent_view, vote.digest))
     state.later_votes = [vote for vote in state.later_votes if vote.epoch > state.epoch]
     mark = len(state.out)
+    agreements = state.later_agreements
+    state.later_agreements = []
+    for certificate in agreements:
+        restore_certificate(state, CertificateRecord(certificate))
     recount_own_votes(state)
     del state.out[mark:]
 
@@ -105,6 +114,10 @@ def checkpoint(state: State) -> tuple[Record, ...]:
         records += [VoteRecord(kind, state.epoch, view, *value) for kind, value in current.own_votes()]
         records += [CertificateRecord(certificate) for certificate in current.certificates.values()]
     records += state.later_votes
+    records += map(CertificateRecord, state.later_agreements)
+    pledge = state.pledge
+    if pledge is not None and (guards.is_bound_by_pledge(state) or state.delivered.height <= pledge.plan.header.height):
+        records.append(pledge)
     for block in state.blocks.values():
         if block.verdict is not None:
             records.append(CertifiedRecord(block.header, block.verdict))

@@ -111,11 +111,10 @@ def provable_view(state: State) -> tuple[int, Certificate | None]:
 
     The proof is the previous view's certificate. View 1 needs no proof.
     """
-    for view in range(state.view, state.final_view + 1, -1):
-        before = state.rounds.get(view - 1)
-        certificate = None if before is None else before.nullification or before.notarization
-        if certificate is not None:
-            return view, certificate
+    for view, before in sorted(state.rounds.items(), reverse=True):
+        certificate = before.nullification or before.notarization
+        if certificate is not None and state.final_view < view < state.view:
+            return view + 1, certificate
     return max(1, state.final_view + 1), state.final_certificate
 
 

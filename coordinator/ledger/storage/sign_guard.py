@@ -150,6 +150,12 @@ class SignGuard(ClosableFile):
         if size >= _HEAD_SIZE + _COMPACT_RECORDS * _RECORD_SIZE:
             self.compact()
 
+    def clear(self) -> None:
+        """Forget the floor and all votes. Only a recovery may do this, while the journal keeps the key from voting."""
+        self._floor = (0, 0)
+        self._votes = {}
+        self.compact()
+
     def sync(self) -> None:
         """Make all recorded votes durable."""
         sync_file(self._file)

@@ -32,6 +32,7 @@ from coordinator.consensus.host import DurabilityCheck
 from coordinator.consensus.journal import (
     CertifiedRecord,
     FloorRecord,
+    PledgeRecord,
     Record,
     VoteRecord,
     decode_record,
@@ -152,7 +153,7 @@ class Writer:
         records = tuple(decode_record(data) for data in self.journal.found.records)
         if must_rejoin:
             # Drop the journal's blocks and certificates: they may build on blocks that the ledger has lost.
-            records = tuple(record for record in records if isinstance(record, VoteRecord | FloorRecord))
+            records = tuple(record for record in records if isinstance(record, VoteRecord | FloorRecord | PledgeRecord))
         known = [record for record in records if isinstance(record, VoteRecord)]
         guarded = tuple(VoteRecord(v.kind, v.epoch, v.view, v.parent_view, v.digest) for v in self.guard.votes())
         self.guard.remember([_guarded(one) for one in known if (one.epoch, one.view) > max(final, self.guard.floor)])

@@ -72,7 +72,8 @@ def _ledgers(folder: Path) -> list[Path]:
         raise MigrationError(f"{folder}: found no chains/NAME/{LEDGER}; give the folder of a node that has run")
     for path in found:
         if not chain_file(path).is_format_2:
-            raise MigrationError(f"{path}: this ledger needs no migration; start its node with `gridaccord serve`")
+            remedy = "start its node with `gridaccord serve`; after the loss of several disks, use `gridaccord recover`"
+            raise MigrationError(f"{path}: this ledger needs no migration; {remedy}")
     return found
 
 

@@ -132,13 +132,16 @@ async def _ready(client: Client, home: Home) -> None:
 def _reason_to_wait(reply: pb.StatusReply, home: Home) -> str:
     """Return why a node is not ready, or an empty string."""
     from coordinator.node.between.registering import regions_of
+    from coordinator.node.setup.founding.outlines import read_outlines
 
     for chain in reply.chains:
         if not chain.healthy:
             return f"{chain.name}: no new blocks"
         if not (chain.may_vote or chain.followed):
             return f"{chain.name}: this node does not vote yet"
-        missing = {region.region for region in regions_of(home, chain.chain_id)}.difference(chain.regions)
+        expected = {one.region for one in regions_of(home, chain.chain_id)}
+        expected |= {one.region for one in read_outlines(home.chain_folder(chain.name))}
+        missing = expected.difference(chain.regions)
         if missing:
             return f"{chain.name}: not yet registered: {', '.join(sorted(missing))}"
     return ""
@@ -418,6 +421,8 @@ def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
             f"{'' if chain.may_vote else '  does not vote yet'}  {chain.waiting_transactions:,} waiting"
             f"  finality p50 {chain.finality_p50_us / 1000:.1f} ms"
         )
+        if not (chain.followed or chain.healthy or chain.may_vote):
+            lines.append("    if too many validators do not vote, the chain needs `gridaccord recover`")
         lines += _settlement_lines(chain)
         lines += _money_lines(chain)
     lines += [

@@ -58,7 +58,7 @@ def test_mistakes_and_damage_change_nothing(tmp_path):
     refused("has no backup.json", "restore", home, new)
     refused("choose from: x", "restore", backup, home, "--chain", "y")
     refused("another consortium", "restore", backup, tmp_path / "small", "--chain", "x")
-    refused("never vote again", "restore", other, tmp_path / "small", "--chain", "x")
+    assert "gridaccord recover" in gridaccord("restore", other, tmp_path / "small", "--chain", "x").err
     for folder in (home, backup):
         with closing(sqlite3.connect(folder / LEDGER)) as connection:
             connection.executescript("DELETE FROM state")

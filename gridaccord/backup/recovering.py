@@ -1,0 +1,180 @@
+"""The command `gridaccord recover`. `coordinator.consensus.disaster` has its rules, and says why they are safe."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.consensus.disaster.decision import Recovery, Status
+from coordinator.consensus.disaster.reports import Report
+from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.ledger.storage.keys import load_key
+from coordinator.node.setup.home import Home
+from gridaccord.backup.folder import BackupError
+from gridaccord.backup.report_files import read_reports, write_report
+from gridaccord.backup.stopped_chain import StoppedChain
+from gridaccord.terminal import echo
+
+WAITING_CODE = 3
+_LOOK_S = 0.5
+_WAITING = (Status.NEEDS_REPORTS, Status.NEEDS_PLEDGES)
+_SET_ASIDE = "move ledger.sqlite*, index.sqlite*, escrow.sqlite*, consensus.journal and sign.guard out of chains/{chain}"
+_TEXTS = {
+    Status.READY: "{names} can vote, which is a quorum; start the node",
+    Status.NO_LOSS: "no validator reports a loss so far; {names} have not reported",
+    Status.NEEDS_REPORTS: "waiting for the reports of {names}; to go on without a member, all give --without NAME",
+    Status.NEEDS_PLEDGES: "to go on from block {height}, waiting for the signatures of {names}",
+    Status.TOO_FEW_KEYS: "without {names}, fewer than {quorum} keys remain, and no command can replace a quorum of "
+    "keys; restore more nodes, from backups of any age",
+    Status.TOO_FEW_WITNESSES: "too few validators have all their records ({names}), so blocks after {height} may be "
+    "final and known to other nodes; compare with their heights, and give --accept-loss to drop such blocks",
+    Status.VOTED_BEYOND: "others have signed for block {height}, but this node has voted for a later one, which may be "
+    "final elsewhere; give --accept-loss to drop it",
+    Status.SPLIT: "validators have signed for different blocks, and none can get a quorum; give --accept-loss to sign "
+    "for block {height} too, which counts as a double vote",
+    Status.LEDGER_BEYOND: "this ledger has final blocks that the others would drop by going on from block {height}; "
+    f"to follow them, {_SET_ASIDE}, and repeat this command",
+    Status.FORKED: "the ledgers of {names} contradict this one; agree on one branch, which must be in the latest "
+    f"epoch; members on the other branch {_SET_ASIDE}, and repeat this command",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """The state of one chain's recovery. `height` and `block` name the block from which the chain goes on."""
+
+    status: Status
+    validators: tuple[str, ...]
+    height: int | None
+    block: str | None
+    message: str
+
+
+def recover(
+    home: Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a stopped node.")],
+    folder: Annotated[
+        Path, typer.Argument(metavar="FOLDER", help="A folder whose files the members share, or send to each other.")
+    ],
+    chain: Annotated[str | None, typer.Option(help="Recover only this chain.")] = None,
+    without: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Do not wait for this member. Repeat it for several.")
+    ] = None,
+    accept_loss: Annotated[
+        bool, typer.Option("--accept-loss", help="Sign even if blocks that were final elsewhere may be dropped.")
+    ] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Watch the folder until the members have agreed.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the result as JSON.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Print no progress.")] = False,
+) -> None:
+    """Agree with the other validators to go on with chains that have lost too many disks.
+
+    Every validator runs this command, and repeats it when the folder has new files. Exit code 3 means that it waits.
+    """
+    opened = Home(home)
+    names = [one.name for one in opened.settings.chains]
+    if not names or (chain is not None and chain not in names):
+        raise BackupError(f"{home}: does not validate {chain or 'any chain'}; its chains: {', '.join(names) or 'none'}")
+    signer = load_key(opened.validator_key)
+    with ExitStack() as stack:
+        chains = [stack.enter_context(StoppedChain(opened, name, signer)) for name in ([chain] if chain else names)]
+        member = _Member(opened, signer, folder, chains, without or (), accept_loss)
+        folder.mkdir(parents=True, exist_ok=True)
+        shown: set[str] = set()
+        while True:
+            results, unused = member.advance()
+            statuses = [one.status for one in results.values()]
+            is_refused = any(status not in (Status.READY, Status.NO_LOSS, *_WAITING) for status in statuses)
+            is_done = member.has_agreed(results) and not any(status in _WAITING for status in statuses)
+            is_last = is_done or is_refused or not wait
+            lines = [f"not used: {line}" for line in unused]
+            lines += [] if is_last or quiet else [f"{name}: {one.message}" for name, one in results.items()]
+            for line in lines:
+                if line not in shown:
+                    echo(line, err=True)
+                    shown.add(line)
+            if is_last:
+                break
+            time.sleep(_LOOK_S)
+    if as_json:
+        echo(json.dumps({"chains": {name: asdict(one) for name, one in results.items()}, "unused": unused}))
+    else:
+        echo("\n".join(f"{name}: {one.message}" for name, one in results.items()))
+    if is_refused or not is_done:
+        raise typer.Exit(1 if is_refused else WAITING_CODE)
+
+
+class _Member:
+    """One member's part in the recovery of its chains."""
+
+    def __init__(
+        self,
+        home: Home,
+        signer: Signer,
+        folder: Path,
+        chains: Sequence[StoppedChain],
+        without: Collection[str],
+        accepts_loss: bool,
+    ) -> None:
+        self._signer = signer
+        self._folder = folder
+        self._chains = chains
+        self._accepts_loss = accepts_loss
+        self._own_name = home.settings.name
+        self._names = {key: name.removesuffix("-validator") for one in chains for key, name in one.seats().items()}
+        self._names |= {bytes.fromhex(peer.public_key): peer.name for peer in home.settings.peers}
+        others = sorted({name for key, name in self._names.items() if key != signer.public_key})
+        for name in without:
+            if name not in others:
+                raise BackupError(f"--without {name}: no other member has this name; choose from: {', '.join(others)}")
+        self._without = {key for key, name in self._names.items() if name in without}
+        self._published: dict[str, Report] = {}
+
+    def advance(self) -> tuple[dict[str, Progress], list[str]]:
+        """Do all that the folder allows. Return the state of each chain, and a line about each unused file."""
+        for chain in self._chains:
+            self._publish(chain, chain.standing().report)
+        reports, unused = read_reports(self._folder)
+        ids = {chain.chain_id for chain in self._chains}
+        unused += [f"{path}: is for another chain" for path, one in reports.items() if one.final.chain_id not in ids]
+        return {chain.name: self._advance(chain, reports, unused) for chain in self._chains}, unused
+
+    @staticmethod
+    def has_agreed(results: Mapping[str, Progress]) -> bool:
+        """Return whether a chain has been recovered, or every chain has a quorum anyway."""
+        ready = [one for one in results.values() if one.status is Status.READY]
+        return len(ready) == len(results) or any(one.block is not None for one in ready)
+
+    def _publish(self, chain: StoppedChain, report: Report) -> None:
+        if self._published.get(chain.name) != report:
+            write_report(self._folder / f"{chain.name}.{self._own_name}.json", report, self._signer)
+            self._published[chain.name] = report
+
+    def _advance(self, chain: StoppedChain, reports: Mapping[Path, Report], unused: list[str]) -> Progress:
+        of_chain = {path: one for path, one in reports.items() if one.final.chain_id == chain.chain_id}
+        others = {path: one for path, one in of_chain.items() if one.key != self._signer.public_key}
+        while True:
+            own = chain.standing()
+            self._publish(chain, own.report)
+            recovery = Recovery(own, others.values(), self._without, chain.digest_at, Ed25519Scheme())
+            step = recovery.next_step(self._accepts_loss)
+            if step.record is None:
+                break
+            chain.write(step.record)
+        for path, report in others.items():
+            if report.key in recovery.refused:
+                unused.append(f"{path}: a certificate is not valid: {recovery.refused[report.key]}")
+        names = tuple(self._names.get(key, key.hex()[:16]) for key in step.keys)
+        header = None if step.plan is None else step.plan.header
+        height = None if header is None else header.height
+        facts = {"chain": chain.name, "height": height, "quorum": recovery.validators.quorum}
+        message = _TEXTS[step.status].format(names=", ".join(names) or "none", **facts)
+        if step.status is Status.READY and header is not None:
+            message = f"agreed to go on from block {height}; start the node"
+        return Progress(step.status, names, height, None if header is None else header.digest.hex(), message)

@@ -1,0 +1,110 @@
+"""The files that members exchange to recover a chain: one for each chain and validator, signed with its key."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from coordinator.consensus.certificate import decode_certificate
+from coordinator.consensus.disaster.reports import Proof, Report
+from coordinator.consensus.header import decode_header
+from coordinator.consensus.journal import PledgeRecord, decode_record, encode_record
+from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.ledger.storage.files import replace_file
+from gridaccord_base.stamps import Format, FormatError
+
+FORMAT = Format("recovery-report")
+VALID_DAYS = 3
+"""Older reports are refused, so that the files of an earlier disaster do not stop a healthy chain."""
+_DOMAIN = b"gridaccord/recovery-report/v1"
+_FILE_BYTES_MAX = 16 * 2**20
+Json = dict[str, Any]
+
+
+def write_report(path: Path, report: Report, signer: Signer) -> None:
+    content = {
+        "chain_id": report.final.chain_id.hex(),
+        "key": report.key.hex(),
+        "time_ms": time.time_ns() // 1_000_000,
+        "final": report.final.encode().hex(),
+        "best": _encoded(report.best),
+        "handovers": [_encoded(proof) for proof in report.handovers],
+        "committees": [[key.hex() for key in keys] for keys in report.committees],
+        "loss": None if report.loss is None else str(report.loss),
+        "pledge": None if report.pledge is None else encode_record(report.pledge).hex(),
+        "vote": report.signature.hex(),
+    }
+    signed = {"report": content, "signature": signer.sign(_signed_bytes(content)).hex()}
+    replace_file(path, json.dumps(FORMAT.stamped(signed), indent=1).encode())
+
+
+def read_reports(folder: Path) -> tuple[dict[Path, Report], list[str]]:
+    """Return the newest valid report of each chain and key, and a line about each file that is not used."""
+    found = []
+    unused = []
+    for path in _files(folder):
+        try:
+            time_ms, report = _read(path)
+        except FormatError as error:
+            unused.append(str(error))
+        except OSError as error:
+            unused.append(f"{path}: {error.strerror}; check its permissions")
+        except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+            unused.append(f"{path}: is no report of `gridaccord recover`, or is damaged; ask for the file again")
+        else:
+            found.append((time_ms, path, report))
+    newest: dict[tuple[bytes, bytes], tuple[Path, Report]] = {}
+    for _, path, report in sorted(found, key=lambda one: one[:2], reverse=True):
+        kept, _ = newest.setdefault((report.final.chain_id, report.key), (path, report))
+        if kept != path:
+            unused.append(f"{path}: is replaced by {kept}")
+    return dict(newest.values()), unused
+
+
+def _files(folder: Path) -> Iterator[Path]:
+    """Yield all files but those that a member is writing right now."""
+    return (path for path in sorted(folder.iterdir()) if path.is_file() and path.suffix != ".new")
+
+
+def _read(path: Path) -> tuple[int, Report]:
+    if path.stat().st_size > _FILE_BYTES_MAX:
+        raise ValueError
+    document = FORMAT.read_json(path)
+    content = document["report"]
+    key = bytes.fromhex(content["key"])
+    if not Ed25519Scheme().verify(key, _signed_bytes(content), bytes.fromhex(document["signature"])):
+        raise FormatError(f"{path}: was changed after it was signed; ask for the file again")
+    if content["time_ms"] / 1000 < time.time() - VALID_DAYS * 86_400:
+        raise FormatError(f"{path}: is over {VALID_DAYS} days old; its member must run `gridaccord recover` again")
+    pledge = None if content["pledge"] is None else decode_record(bytes.fromhex(content["pledge"]))
+    loss = None if content["loss"] is None else int(content["loss"])
+    if not isinstance(pledge, PledgeRecord | None) or not 0 <= (loss or 0) < 2**64:
+        raise ValueError
+    return content["time_ms"], Report(
+        key,
+        decode_header(bytes.fromhex(content["final"])),
+        _proof(content["best"]),
+        tuple(map(_proof, content["handovers"])),
+        tuple(tuple(map(bytes.fromhex, keys)) for keys in content["committees"]),
+        loss,
+        pledge,
+        bytes.fromhex(content["vote"]),
+    )
+
+
+def _signed_bytes(content: Json) -> bytes:
+    return _DOMAIN + hashlib.sha256(json.dumps(content, sort_keys=True).encode()).digest()
+
+
+def _encoded(proof: Proof) -> Json:
+    certificate = None if proof.certificate is None else proof.certificate.encode().hex()
+    return {"header": proof.header.encode().hex(), "certificate": certificate}
+
+
+def _proof(content: Json) -> Proof:
+    certificate = None if content["certificate"] is None else decode_certificate(bytes.fromhex(content["certificate"]))
+    return Proof(decode_header(bytes.fromhex(content["header"])), certificate)
