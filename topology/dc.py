@@ -560,7 +560,9 @@ def _pglib_physics(branches: Sequence[Branch]) -> list[tuple[float, float]]:
 _PHYSICS = {"pglib": _pglib_physics, "matpower": _matpower_physics}
 
 
-def _fitted(grid: Grid, branches: Sequence[Branch], physics: Sequence[tuple[float, float]]) -> Fitted:
+def _fitted(
+    grid: Grid, branches: Sequence[Branch], physics: Sequence[tuple[float, float]], outside: Collection[str]
+) -> Fitted:
     position, lines = grid.bus_position, []
     supply_mw = sum(max(unit.max_mw, 0.0) for unit in grid.resources) + sum(abs(bus.demand_mw) for bus in grid.buses)
     # Series can give power to idle units. A grid without units has no market, so its angles stay the real ones.
@@ -572,7 +574,7 @@ def _fitted(grid: Grid, branches: Sequence[Branch], physics: Sequence[tuple[floa
             span_rad = min(span_rad, _REAL_LINE_RAD)
         ends = position[branch.from_bus], position[branch.to_bus]
         lines.append(Line(*ends, mw_per_rad * W_PER_MW, span_rad + abs(shift_rad)))
-    return fit_susceptances(lines, len(position))
+    return fit_susceptances(lines, len(position), [position[bus] for bus in outside])
 
 
 def _angle_window_w(branch: Branch, susceptance_w: float, shift_w: int) -> tuple[int, int]:
@@ -598,15 +600,16 @@ def flow_limits_w(branch: Branch, susceptance_w: float, shift_w: int) -> tuple[i
     return max(low, -UNLIMITED_W), min(high, UNLIMITED_W)
 
 
-def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetwork:
+def build_dc_network(grid: Grid, convention: Convention | None = None, outside: Collection[str] = ()) -> DcNetwork:
     """Return the integer DC model of the in-service part of a grid.
 
     Without `convention`, the grid's own applies. Raise GridError if the limits of a branch contradict each other.
+    If the grid is that of one region, `outside` has the far buses of its tie-lines (see `fit_susceptances`).
     """
     position = grid.bus_position
     branches = [branch for branch in grid.branches if branch.in_service]
     physics = _PHYSICS[convention or grid.convention](branches)
-    fitted, scales = _fitted(grid, branches, physics)
+    fitted, scales = _fitted(grid, branches, physics, outside)
     susceptances, shifts, lows, highs = [], [], [], []
     for branch, w_per_rad, (_, shift_rad) in zip(branches, fitted, physics, strict=True):
         scale = scales[position[branch.from_bus]]

@@ -13,7 +13,7 @@ For the others, there are three remedies:
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
@@ -49,8 +49,16 @@ class Fitted(NamedTuple):
     angle_scales: list[float]
 
 
-def fit_susceptances(lines: Sequence[Line], bus_count: int) -> Fitted:
-    """Return susceptances in the range of the integer model. Those of `lines` may be infinite, but not zero."""
+def fit_susceptances(lines: Sequence[Line], bus_count: int, outside: Collection[int] = ()) -> Fitted:
+    """Return susceptances in the range of the integer model. Those of `lines` may be infinite, but not zero.
+
+    In the grid of one region, `outside` has the buses of the others. They count as one bus, because unknown lines may
+    join them. Their island keeps its real angles, and a tie-line gets the same value from both of its regions.
+    """
+    beyond = min(outside, default=-1)
+    if outside:
+        merged = dict.fromkeys(outside, beyond)
+        lines = [Line(merged.get(near, near), merged.get(far, far), *rest) for near, far, *rest in lines]
     if _is_ordinary(lines, bus_count):
         return Fitted([line.susceptance_w_per_rad for line in lines], [1.0] * bus_count)
     import networkx as nx  # Imported lazily: this saves node processes half a second at start-up.
@@ -62,9 +70,12 @@ def fit_susceptances(lines: Sequence[Line], bus_count: int) -> Fitted:
         if _ORDINARY_W_PER_RAD <= max(strengths[number] for number in members) <= _STRONG_W_PER_RAD:
             continue
         widest_rad = 2 * max(nx.single_source_dijkstra_path_length(graph, min(buses)).values())
-        scale = _fit_island(lines, members, strengths, widest_rad)
+        scale = _fit_island(lines, members, strengths, widest_rad, is_shared=beyond in buses)
         for bus in buses:
             scales[bus] = scale
+    for number, line in enumerate(lines if outside else ()):
+        if beyond in (line.from_bus, line.to_bus):
+            strengths[number] = min(abs(line.susceptance_w_per_rad), _STRONGEST_W_PER_RAD)
     # A weakened branch loses a negative sign, or it could cancel another weakened branch exactly.
     signed = [
         -one if one * scales[line.from_bus] == -line.susceptance_w_per_rad else one
@@ -84,7 +95,9 @@ def _is_ordinary(lines: Sequence[Line], bus_count: int) -> bool:
     return bool((is_strong_enough & (strengths <= _STRONG_W_PER_RAD)).all())
 
 
-def _fit_island(lines: Sequence[Line], members: Sequence[int], strengths: list[float], widest_rad: float) -> float:
+def _fit_island(
+    lines: Sequence[Line], members: Sequence[int], strengths: list[float], widest_rad: float, is_shared: bool
+) -> float:
     """Change the `strengths` of an island's lines, and return the scale of its angles."""
     meshed = {number for mesh in _meshes(lines, members) for number in mesh}
     strongest = max((strengths[number] for number in meshed), default=0.0)
@@ -93,6 +106,7 @@ def _fit_island(lines: Sequence[Line], members: Sequence[int], strengths: list[f
     # `widest_rad` can be far too high, so it may strengthen the lines of an island only if all of them are weak.
     finite = max((strengths[number] for number in members if strengths[number] < math.inf), default=math.inf)
     scale = 2.0 ** math.floor(math.log2(max(min(wanted, allowed), min(1.0, finite / _ORDINARY_W_PER_RAD))))
+    scale = 1.0 if is_shared else scale
     for number in members:
         strengths[number] = min(strengths[number] / scale, math.inf if number in meshed else _STRONG_W_PER_RAD)
     ceiling = _STRONGEST_W_PER_RAD

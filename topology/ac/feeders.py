@@ -5,7 +5,7 @@ A part that lies between several such buses is no feeder. Its voltages depend on
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -35,12 +35,12 @@ _SMALL_MVAR = 10.0
 """A generator with at most this much reactive power cannot hold the voltage against the grid that it hangs on."""
 
 
-def market_network(grid: Grid, convention: Convention | None = None) -> DcNetwork:
+def market_network(grid: Grid, convention: Convention | None = None, outside: Collection[str] = ()) -> DcNetwork:
     """Return the DC network of a grid, with its feeders if the market keeps their voltages. Raises GridError.
 
     In a feeder, a rating limits the current instead of the active power.
     """
-    network = build_dc_network(grid, convention)
+    network = build_dc_network(grid, convention, outside)
     if grid.voltage is None:
         return network
     feeders, limits_w = tuple(_feeders(grid, grid.voltage)), np.array([network.flow_min_w, network.flow_max_w])

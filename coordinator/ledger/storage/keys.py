@@ -26,6 +26,11 @@ def create_key(path: Path) -> Ed25519Signer:
 
 def load_key(path: Path) -> Ed25519Signer:
     """Load a key. Raises KeyFileError if it is missing or malformed, or if other users can read it."""
+    return Ed25519Signer(load_seed(path))
+
+
+def load_seed(path: Path) -> bytes:
+    """Return the private bytes of a key. Raises KeyFileError like `load_key`."""
     try:
         with path.open("rb") as stream:
             mode = stat.S_IMODE(os.fstat(stream.fileno()).st_mode)
@@ -42,4 +47,4 @@ def load_key(path: Path) -> Ed25519Signer:
         seed = b""
     if len(seed) != _SEED_SIZE:
         raise KeyFileError(f"{path}: not a private key of {_SEED_SIZE} bytes in hexadecimal; restore it from a copy")
-    return Ed25519Signer(seed)
+    return seed

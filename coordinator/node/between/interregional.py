@@ -23,7 +23,7 @@ from coordinator.node.between.hub_blocks import HubBlocks
 from coordinator.node.between.interval_engine import SIGNATURE_CHANNEL, Duty, IntervalEngine, Post, RegionSeat
 from coordinator.node.between.mailbox import Mailboxes
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions
-from coordinator.node.between.registering import members_of, register
+from coordinator.node.between.registering import members_of, register, register_outlined
 from coordinator.node.between.relay import Relay, Side
 from coordinator.node.between.turns import Absent
 from coordinator.node.chain.final_chain import Ledger
@@ -159,6 +159,7 @@ class Interregional:
                 hub = self._side(hub_id)
                 if hub_id in self._hosts:
                     tasks.create_task(register(hub.host, hub.own, self._name, members, self._log))
+                    tasks.create_task(register_outlined(hub.host, hub.own, self._name, self._home, self._log))
                 for member in members:
                     if member.chain_id in self._hosts:
                         relay = Relay(hub, self._side(member.chain_id), self._name, self._log, self._absent)

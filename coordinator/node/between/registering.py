@@ -1,13 +1,17 @@
 """Registers regions on the hub.
 
-Each validator of the hub looks for the genesis files of regions in its folder. For each region, it submits a signal: a
-transaction that requests the registration. The hub registers the region once a quorum of validators has requested it.
+For each region, a validator of the hub submits a signal: a transaction that requests the registration. The hub
+registers the region once a quorum of validators has requested it. A validator takes the facts from the region's genesis
+file. Without a seat there, it has only a public outline, and may have to ask the region's validators for the chain id.
 """
 
 from __future__ import annotations
 
+import asyncio
+from collections import Counter
 from collections.abc import Sequence
 
+from coordinator.consensus.validators import max_faulty
 from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.escrow.ledger.handlers import has_signalled
 from coordinator.escrow.ledger.registration import Registration, registration_of
@@ -16,13 +20,21 @@ from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.chain.final_chain import FinalChain
+from coordinator.node.network.access import Trust
+from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import ServiceError
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.founding.outlines import RegionOutline, read_outlines
+from coordinator.node.setup.home import Home, PeerSettings
+from coordinator.node.setup.identity import server_name
 from coordinator.node.setup.log import Log
+from protos.gridaccord.v1 import service_pb2 as pb
+
+_ASK_AGAIN_S = 1.0
+_ANSWER_S = 5.0
 
 
 def regions_of(home: Home, hub_chain_id: bytes) -> tuple[Registration, ...]:
-    """Return the hub's regions that have a genesis file in the node's folder. Raises ConfigurationError."""
+    """Return the hub's regions whose chain ids the node's folder has. Raises ConfigurationError."""
     return members_of(home, [hub_chain_id])[hub_chain_id]
 
 
@@ -34,6 +46,11 @@ def members_of(home: Home, hubs: Sequence[bytes]) -> dict[bytes, tuple[Registrat
         for hub in hubs:
             if (member := registration_of(genesis, hub)) is not None:
                 found[hub] += (member,)
+        if genesis.chain_id in found:
+            outlines = read_outlines(home.chain_folder(name))
+            found[genesis.chain_id] += tuple(
+                one.registration(bytes.fromhex(one.chain_id)) for one in outlines if one.chain_id
+            )
     return found
 
 
@@ -48,6 +65,39 @@ async def register(
                 break
             if not _is_registered(hub, region, log):
                 await new_block.wait()
+
+
+async def register_outlined(hub: FinalChain, own: Transactions, validator: str, home: Home, log: Log) -> None:
+    """Ask the hub to register the regions whose chain ids the node must find out. No region waits for another one."""
+    waiting = tuple(one for one in read_outlines(home.chain_folder(hub.genesis.name)) if not one.chain_id)
+    while waiting := tuple(one for one in waiting if hub_books(hub.durable_state).region(one.region) is None):
+        chain_ids = await asyncio.gather(*(_chain_id(one, hub.genesis.chain_id, home) for one in waiting))
+        found = [one.registration(chain_id) for one, chain_id in zip(waiting, chain_ids, strict=True) if chain_id]
+        for region in found:
+            is_due = not _is_registered(hub, region, log) and _has_to_signal(hub, region, validator)
+            if is_due and not await _signal(own, region, log):
+                waiting = tuple(one for one in waiting if one.region != region.region)
+        await asyncio.sleep(_ASK_AGAIN_S)
+
+
+async def _chain_id(region: RegionOutline, hub_chain_id: bytes, home: Home) -> bytes:
+    """Return the id of a region's chain, or nothing until more of its validators name one than can be faulty."""
+    peers = [peer for peer in home.settings.peers if peer.public_key in region.validators]
+    answers = await asyncio.gather(*(_ask(peer, region.region, hub_chain_id, home) for peer in peers))
+    faulty = max_faulty(len(region.validators))
+    return next((chain_id for chain_id, count in Counter(answers).items() if chain_id and count > faulty), b"")
+
+
+async def _ask(peer: PeerSettings, region: str, hub_chain_id: bytes, home: Home) -> bytes:
+    """Return the id that a peer has for a region of this hub, or nothing if it gives no such answer."""
+    try:
+        credentials = Trust(home).credentials_for(peer.organization)
+        async with Client(peer.address, credentials, server_name(bytes.fromhex(peer.public_key))) as client:
+            status = await client.call("GetStatus", pb.StatusRequest(), _ANSWER_S)
+    except (ServiceError, ValueError):
+        return b""
+    chain_ids: dict[str, bytes] = {chain.name: chain.chain_id for chain in status.chains}
+    return chain_ids.get(region, b"") if hub_chain_id in chain_ids.values() else b""
 
 
 def _has_to_signal(hub: FinalChain, region: Registration, validator: str) -> bool:

@@ -16,7 +16,8 @@ interval_files    reads the grid files in a node's folder
 contract_file     contracts in YAML files
 roles             the role of a chain: hub, group or region
 interval_genesis  prepares market intervals for a new consortium
-sections/         prepares the day-ahead stage and groups for a new consortium
 members           the keys of an organization, and how it joins a consortium
-consortium        creates the folders of all organizations
+sections/         prepares the day-ahead stage and groups for a new consortium
+founding/         builds a consortium from its terms and from a part for each region
+consortium        creates the folders of all organizations from one file
 """

@@ -85,8 +85,8 @@ from topology.case_files import choose_regions, read_case, regions_file
 from topology.dc import Convention
 from topology.errors import GridError, suggestion
 from topology.grid import Case, Outages, StoreRow, load_name, outage_list
-from topology.region_files import write_interconnection, write_region
-from topology.regions import RegionCut, check_feeders, cut_network
+from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
+from topology.regions import Interconnection, RegionCut, RegionGrid, check_feeders, cut_network
 from topology.units import W_PER_MW
 
 _HORIZON = 96
@@ -190,7 +190,8 @@ OptionalLimits = Annotated[ConnectionLimits | None, BeforeValidator(_rules_or_fl
 class IntervalSettings(Strict):
     """The section `intervals` of a consortium file."""
 
-    grid: File
+    grid: File | None = None
+    """The grid of all regions, for `init`. Leave it out if each region prepares its own part."""
     regions: str = "area"
     asset: str = "EUR"
     opens: AwareDatetime
@@ -252,13 +253,30 @@ class IntervalSettings(Strict):
 
 
 @dataclass(frozen=True, slots=True)
-class CutGrid:
-    """A grid that is cut into regions, with each region's secret key and its public boundary equivalent."""
+class OwnMarket:
+    """The part of a market that only the validators of one region know."""
+
+    grid: RegionGrid
+    secret: bytes
+    resources: list[dict[str, Any]]
+    contracts: list[str]
+    """The initial contracts whose meter is in this region, in encoded batches."""
+    debits: list[dict[str, Any]]
+    """The permissions that let other regions collect contract payments from accounts in this region."""
+
+    def files(self) -> dict[str, bytes]:
+        """Return the files for the region's folder. Raises GridError if a node could not read them."""
+        document = encode_region(self.grid)
+        decode_region(document, f"region {self.grid.name}")
+        return {GRID: document, SECRET: self.secret}
+
+
+@dataclass(frozen=True, slots=True)
+class PublicMarket:
+    """The part of a market that all members know."""
 
     settings: IntervalSettings
-    cut: RegionCut
-    resources: Mapping[str, list[dict[str, Any]]]
-    region_secrets: tuple[bytes, ...]
+    interconnection: Interconnection
     equivalents: tuple[bytes, ...]
     first: str
     """The default owner: the first organization in the consortium file."""
@@ -266,7 +284,7 @@ class CutGrid:
     @property
     def names(self) -> tuple[str, ...]:
         """The names of the regions in their order."""
-        return self.cut.interconnection.region_names
+        return self.interconnection.region_names
 
     def hub_sections(self) -> Sections:
         """Return the sections of the hub's genesis document."""
@@ -281,7 +299,7 @@ class CutGrid:
         return {hub_books.NAME: {**section, **self._tie_rules(), **rules, "regions": list(self.names)}}
 
     def _tie_rules(self) -> dict[str, object]:
-        meters, public = self.settings.tie_meters, self.cut.interconnection
+        meters, public = self.settings.tie_meters, self.interconnection
         capacity_w = np.maximum(np.abs(public.tie_flow_min_w), np.abs(public.tie_flow_max_w)).tolist()
         ends = zip(public.tie_names, *self._tie_ends(), capacity_w, strict=True)
         ties = [
@@ -300,13 +318,14 @@ class CutGrid:
 
     def _tie_ends(self) -> tuple[list[str], list[str]]:
         """Return the regions at the from-ends of all tie-lines, and those at the other ends."""
-        public = self.cut.interconnection
+        public = self.interconnection
         near, far = (public.boundary_region[end].tolist() for end in (public.tie_from, public.tie_to))
         return [self.names[number] for number in near], [self.names[number] for number in far]
 
-    def region_sections(self, name: str) -> Sections:
+    def region_sections(self, market: OwnMarket) -> Sections:
         """Return the sections of a region's genesis document."""
         settings = self.settings
+        name = market.grid.name
         names = ("duration_s", "gate_closure_s", "billing_delay_s")
         times = {"horizon": _HORIZON, **{name: getattr(settings, name) for name in names}}
         operator = settings.owners.get(name, self.first)
@@ -314,48 +333,31 @@ class CutGrid:
         rules = {"stepper": self._stepper(name), "operator": operator, "imbalance_spread": spread}
         suspects = None if settings.suspects is None else settings.suspects.model_dump(mode="json")
         conduct = {"suspects": suspects, "least_score": settings.least_score}
-        own = {"resources": self.resources[name], **self._ends(name), **conduct}
-        if settings.connection_limits and self.cut.regions[self.names.index(name)].network.feeders:
+        own = {"resources": market.resources, **self._ends(name), **conduct}
+        if settings.connection_limits and market.grid.network.feeders:
             own[CONNECTION_LIMITS] = asdict(settings.connection_limits.rules)
         return {
             region.NAME: {**self._common(), **times, **rules, **own},
             sealing.NAME: self._sealing(),
             recovery.NAME: {"threshold": settings.recovery_threshold},
-            contracts.NAME: self._contracts(name),
+            contracts.NAME: {
+                "grace_s": settings.grace_s,
+                "payments_per_block": _PAYMENTS,
+                "agreed": market.contracts,
+                "debits": market.debits,
+            },
             origin.NAME: {
                 "kinds": list(settings.renewable_kinds),
                 "reserve_ppm": _RESERVE_PPM,
-                "sites": sites_section(self.cut.regions[self.names.index(name)].network),
+                "sites": sites_section(market.grid.network),
                 "loss_ppm": settings.storage_loss_percent * 10_000,
             },
         }
 
-    def _contracts(self, name: str) -> dict[str, object]:
-        """Return the rules for contracts, and the initial contracts whose meter is in this region."""
-        section = {"grace_s": self.settings.grace_s, "payments_per_block": _PAYMENTS}
-        here = {resource["name"] for resource in self.resources[name]}
-        agreed = [one.terms() for one in self.settings.contracts if one.resources[0] in here]
-        parts = [tuple(agreed[first : first + CONTRACTS_MAX]) for first in range(0, len(agreed), CONTRACTS_MAX)]
-        return {**section, "agreed": [Contracts(part).encode().hex() for part in parts], "debits": self._debits(name)}
-
-    def _debits(self, name: str) -> list[dict[str, object]]:
-        """Return the permissions that let other regions collect contract payments from accounts in this region.
-
-        A contract is billed in the region of its meter, but a party may have its account here instead. Each permission
-        covers one party's account. Its limit is the amount in `settings.collateral`.
-        """
-        region_of = {one["name"]: other for other, own in self.resources.items() for one in own}
-        return [
-            {"party": party, "region": region_of[one.resources[0]], "amount": self.settings.collateral}
-            for one in self.settings.contracts
-            for party, home in ((one.payer, one.payer_region), (one.payee, one.payee_region))
-            if home == name
-        ]
-
     def _ends(self, name: str) -> dict[str, list[dict[str, Any]]]:
         """Return the tie-lines and links that join a region to others, each with the owner of this region's end."""
-        links = self.cut.interconnection.joining_links
-        ends = zip(self.cut.interconnection.tie_names, *self._tie_ends(), strict=True)
+        links = self.interconnection.joining_links
+        ends = zip(self.interconnection.tie_names, *self._tie_ends(), strict=True)
         owner = self.settings.owners.get(name, self.first)
         return {
             "ties": [{"name": tie, "owner": owner} for tie, *regions in ends if name in regions],
@@ -371,19 +373,92 @@ class CutGrid:
         opens_s = int(self.settings.opens.astimezone(datetime.UTC).timestamp())
         return {"asset": self.settings.asset, "topology": topology.hex(), "opens_s": opens_s}
 
+    def files(self) -> dict[str, bytes]:
+        """Return the files for the hub's folder. Raises GridError if a node could not read them."""
+        document = encode_interconnection(self.interconnection)
+        decode_interconnection(document, "the interconnection")
+        equivalents = {f"{EQUIVALENTS}/{number}.bin": data for number, data in enumerate(self.equivalents)}
+        return {INTERCONNECTION: document, **equivalents}
+
+
+@dataclass(frozen=True, slots=True)
+class CutGrid:
+    """A whole grid that is cut into regions, with each region's secret key and its public boundary equivalent."""
+
+    settings: IntervalSettings
+    cut: RegionCut
+    resources: Mapping[str, list[dict[str, Any]]]
+    region_secrets: tuple[bytes, ...]
+    equivalents: tuple[bytes, ...]
+    first: str
+    """The default owner: the first organization in the consortium file."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the regions in their order."""
+        return self.cut.interconnection.region_names
+
+    @property
+    def public(self) -> PublicMarket:
+        return PublicMarket(self.settings, self.cut.interconnection, self.equivalents, self.first)
+
+    def own(self, name: str) -> OwnMarket:
+        """Return the private part of a region."""
+        number = self.names.index(name)
+        return own_market(self.settings, self.cut.regions[number], self.region_secrets[number], self.resources)
+
+    def hub_sections(self) -> Sections:
+        return self.public.hub_sections()
+
+    def region_sections(self, name: str) -> Sections:
+        return self.public.region_sections(self.own(name))
+
     def write_public(self, folder: Path) -> None:
-        """Write the public files into an organization's folder for the hub."""
-        write_interconnection(self.cut.interconnection, folder / INTERCONNECTION)
-        (folder / EQUIVALENTS).mkdir(mode=0o700)
-        for number, data in enumerate(self.equivalents):
-            (folder / EQUIVALENTS / f"{number}.bin").write_bytes(data)
+        write_files(folder, self.public.files())
 
     def write_private(self, name: str, folder: Path) -> None:
-        """Write a region's files into the folder of one of its validators."""
-        number = self.names.index(name)
-        write_region(self.cut.regions[number], folder / GRID)
-        (folder / SECRET).touch(mode=0o600)
-        (folder / SECRET).write_bytes(self.region_secrets[number])
+        write_files(folder, self.own(name).files())
+
+
+def write_files(folder: Path, files: Mapping[str, bytes]) -> None:
+    """Write files by their relative paths. Only their owner can read them."""
+    for name, data in files.items():
+        for parent in reversed(Path(name).parents):
+            (folder / parent).mkdir(mode=0o700, exist_ok=True)
+        (folder / name).touch(mode=0o600)
+        (folder / name).write_bytes(data)
+
+
+def own_market(
+    settings: IntervalSettings, grid: RegionGrid, secret: bytes, resources: Mapping[str, list[dict[str, Any]]]
+) -> OwnMarket:
+    """Return the private part of a region. `resources` has those of all regions in which contracts have a meter.
+
+    A contract is billed in the region of its meter, but a party may have its account here instead. Each debit covers
+    one party's account. Its limit is the amount in `settings.collateral`.
+    """
+    known = resources.items() if settings.contracts else ()
+    region_of = {one["name"]: other for other, own in known for one in own}
+    agreed = [one.terms() for one in settings.contracts if region_of[one.resources[0]] == grid.name]
+    batches = [tuple(agreed[first : first + CONTRACTS_MAX]) for first in range(0, len(agreed), CONTRACTS_MAX)]
+    debits = [
+        {"party": party, "region": region_of[one.resources[0]], "amount": settings.collateral}
+        for one in settings.contracts
+        for party, home in ((one.payer, one.payer_region), (one.payee, one.payee_region))
+        if home == grid.name
+    ]
+    return OwnMarket(grid, secret, resources[grid.name], [Contracts(one).encode().hex() for one in batches], debits)
+
+
+def market_case(settings: IntervalSettings, base: Path, case: Case | None = None) -> Case:
+    """Return the case as the market operates it. `case` replaces the content of the grid's files. Raises GridError."""
+    if case is None:
+        if settings.grid is None:
+            remedy = "name the file of all regions, or let each member run `gridaccord prepare`"
+            raise ConfigurationError(f"intervals.grid: is missing; {remedy}")
+        case = read_case(base / settings.grid, allow_unread=settings.allow_unread)
+    case = with_parts_apart(case) if settings.split_loads else case
+    return case.operated_with(settings.security, settings.losses, settings.voltage)
 
 
 def cut_grid(
@@ -394,9 +469,7 @@ def cut_grid(
     `case` replaces the content of the grid's files. Raises ConfigurationError.
     """
     try:
-        case = case or read_case(base / settings.grid, allow_unread=settings.allow_unread)
-        case = with_parts_apart(case) if settings.split_loads else case
-        case = case.operated_with(settings.security, settings.losses, settings.voltage)
+        case = market_case(settings, base, case)
         network = market_network(case.grid, settings.convention)
         if settings.connection_limits:
             check_limitable(network)
@@ -411,6 +484,23 @@ def cut_grid(
     if sorted(cut.interconnection.region_names) != sorted(regions):
         found = ", ".join(cut.interconnection.region_names)
         raise ConfigurationError(f"intervals: the grid has regions {found}; each needs a chain with the same name")
+    check_named_regions(settings, regions)
+    resources = resources_of(case, case.grid.region_of_site(region_of_bus), settings, first)
+    check_sizes(resources, len(cut.interconnection.tie_names))
+    keys = tuple(secrets.token_bytes(SECRET_BYTES) for _ in cut.regions)
+    equivalents = [equivalent_of(own, key, settings) for own, key in zip(cut.regions, keys, strict=True)]
+    check_contracts(settings.contracts, resources)
+    PublicNetwork(cut.interconnection, equivalents)  # Refuses what the nodes could not use.
+    return CutGrid(settings, cut, resources, keys, tuple(equivalents), first)
+
+
+def equivalent_of(grid: RegionGrid, secret: bytes, settings: IntervalSettings) -> bytes:
+    """Return the boundary equivalent that a region publishes."""
+    return RegionAgent(grid, MarketRules(), secret, settings.asset).boundary_equivalent()
+
+
+def check_named_regions(settings: IntervalSettings, regions: Sequence[str]) -> None:
+    """Raise ConfigurationError if the settings name a region that does not exist."""
     steppers = settings.stepper if isinstance(settings.stepper, dict) else {}
     for key, names in (("owners", settings.owners), ("stepper", steppers)):
         unknown = [name for name in names if name not in regions]
@@ -418,20 +508,17 @@ def cut_grid(
             raise ConfigurationError(
                 f"intervals.{key}: there is no region {unknown[0]}{suggestion(unknown[0], regions)}"
             )
-    resources = _resources(case, case.grid.region_of_site(region_of_bus), settings, first)
-    _check_sizes(resources, len(cut.interconnection.tie_names))
-    keys = tuple(secrets.token_bytes(SECRET_BYTES) for _ in cut.regions)
-    pairs = zip(cut.regions, keys, strict=True)
-    equivalents = [RegionAgent(own, MarketRules(), key, settings.asset).boundary_equivalent() for own, key in pairs]
-    _check_meters(settings.contracts, {one["name"]: name for name, own in resources.items() for one in own})
-    for one in settings.contracts:
+
+
+def check_contracts(agreed: Sequence[ContractTerms], resources: Mapping[str, list[dict[str, Any]]]) -> None:
+    """Raise ConfigurationError if a contract names a resource, a bus or a region that does not exist."""
+    _check_meters(agreed, {one["name"]: name for name, own in resources.items() for one in own})
+    for one in agreed:
         own = next(own for own in resources.values() if any(entry["name"] == one.resources[0] for entry in own))
         one.check_places({entry["bus"] for entry in own}, resources)
-    PublicNetwork(cut.interconnection, equivalents)  # Refuses what the nodes could not use.
-    return CutGrid(settings, cut, resources, keys, tuple(equivalents), first)
 
 
-def _check_sizes(resources: Mapping[str, Sequence[object]], ties: int) -> None:
+def check_sizes(resources: Mapping[str, Sequence[object]], ties: int) -> None:
     """Raise ConfigurationError if a schedule or an agreement would not have room for all its rows."""
     for name, listed in resources.items():
         if len(listed) > ROWS_MAX:
@@ -454,9 +541,10 @@ def _check_meters(agreed: Sequence[ContractTerms], region_of: Mapping[str, str])
                 raise ConfigurationError(f"contract {one.name}: {problem}; write a contract for each region")
 
 
-def _resources(
+def resources_of(
     case: Case, region_of: Mapping[str, str], settings: IntervalSettings, first: str
 ) -> dict[str, list[dict[str, Any]]]:
+    """Return the resources of each region as genesis lists them, given the region of each site."""
     found: dict[str, list[dict[str, Any]]] = {name: [] for name in region_of.values()}
     units = [
         ExtraResource(name=case.grid.resource_names[unit.id], bus=unit.bus, kind=unit.kind)

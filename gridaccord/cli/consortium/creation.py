@@ -1,14 +1,15 @@
-"""`gridaccord init`: the command that creates a consortium."""
+"""`gridaccord init`, `prepare` and `assemble`: the commands that create a consortium."""
 
 from __future__ import annotations
 
 import datetime
+import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from gridaccord.cli.consortium.serve import Output
+from gridaccord.cli.consortium.serve import AsJson, Output
 from gridaccord.terminal import echo
 from gridaccord_base.text import printable
 
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from coordinator.node.setup.interval_genesis import IntervalSettings
 
 ConsortiumFile = Annotated[Path, typer.Argument(metavar="CONSORTIUM", help="The YAML file of the consortium.")]
+KeysFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder that `gridaccord member keys` created.")]
 
 
 def init(consortium: ConsortiumFile, output: Output) -> None:
@@ -35,6 +37,67 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
         echo(f"warning: {warning}", err=True)
 
 
+def prepare(
+    home: KeysFolder,
+    terms: Annotated[Path, typer.Argument(metavar="TERMS", help="The consortium file on which all members agree.")],
+    regions: Annotated[
+        list[Path] | None, typer.Argument(metavar="REGION...", help="The YAML file of each region that you operate.")
+    ] = None,
+    output: Annotated[
+        Path | None, typer.Option("-o", "--output", metavar="FILE", help="The file to write. Default: NAME.part.")
+    ] = None,
+) -> None:
+    """Prepare your part of a new consortium, and write one file for all other members.
+
+    Only a region's validators can read its grid, resources and accounts in this file. A member without a region runs
+    the command too.
+    """
+    from coordinator.ledger.storage.files import replace_file
+    from coordinator.node.setup.founding.exchange import prepare_part
+
+    prepared = prepare_part(home, terms, regions or (), datetime.datetime.now(datetime.UTC))
+    agreed = prepared.terms
+    warnings = [*prepared.warnings]
+    for name, (own, path) in prepared.regions.items():
+        echo(f"region {name}: only {', '.join(agreed.seats(agreed.regions[name]))} can read its private part")
+        if agreed.intervals is not None:
+            warnings += _unused_parts(own.market_settings(agreed.intervals), path.parent)
+    output = output or Path(f"{prepared.member}.part")
+    replace_file(output, prepared.content)
+    echo(f"{output}: send this file to all other members")
+    for warning in warnings:
+        echo(f"warning: {printable(warning)}", err=True)
+
+
+def assemble(
+    home: KeysFolder,
+    parts: Annotated[
+        list[Path] | None, typer.Argument(metavar="PART...", help="The files that the members have prepared.")
+    ] = None,
+    as_json: AsJson = False,
+) -> None:
+    """Build the consortium from the parts of all members, and complete your node's folder.
+
+    Before you start the node, compare the printed fingerprint with every other member, for example by telephone.
+    """
+    from coordinator.node.setup.founding.documents import Documents
+    from coordinator.node.setup.founding.exchange import own_member, read_parts
+    from coordinator.node.setup.founding.folders import complete_home
+
+    documents = Documents(*read_parts(home, parts or ()))
+    complete_home(home, documents, own_member(home).name, datetime.datetime.now(datetime.UTC))
+    chain_ids = {name: genesis.chain_id.hex() for name, genesis in documents.genesis.items()}
+    if as_json:
+        echo(json.dumps({"fingerprint": documents.fingerprint, "chains": chain_ids}, indent=2))
+    else:
+        for name, chain_id in chain_ids.items():
+            echo(f"chain {name}  {chain_id}")
+        echo(f"fingerprint {documents.fingerprint}")
+        echo(f"Compare the fingerprint with every other member. Then run `gridaccord serve {home}`.")
+    for warning in documents.charter.terms.warnings:
+        echo(f"warning: {warning}", err=True)
+
+
 def _unused_parts(intervals: IntervalSettings, base: Path) -> list[str]:
     """Return warnings about the grid's files, and about what they hold that the chains lack."""
     from gridaccord.scenario.day_ahead.inputs import store_name
@@ -44,6 +107,7 @@ def _unused_parts(intervals: IntervalSettings, base: Path) -> list[str]:
     from topology.plausibility import voltage_warnings
     from topology.validation import counted
 
+    assert intervals.grid is not None, "the grid has been read"
     case = read_case(base / intervals.grid, allow_unread=intervals.allow_unread)
     case = case.operated_with(intervals.security, intervals.losses, intervals.voltage)
     for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from coordinator.day_ahead import board
 from coordinator.node.setup.home import Strict
-from coordinator.node.setup.interval_genesis import CutGrid, Seconds
+from coordinator.node.setup.interval_genesis import CutGrid, PublicMarket, Seconds
 from coordinator.node.setup.roles import Sections
 
 
@@ -16,7 +16,7 @@ class DayAheadSettings(Strict):
     round_s: Seconds = 1800
     """The hub waits this long for a region's message. Allow for the slowest solver."""
 
-    def hub_sections(self, grid: CutGrid) -> Sections:
+    def hub_sections(self, grid: PublicMarket | CutGrid) -> Sections:
         """Return the sections of the hub's genesis document."""
         operators = [{"region": name, "operator": grid.settings.owners.get(name, grid.first)} for name in grid.names]
         return {board.NAME: {"operators": operators, "join_s": self.join_s, "round_s": self.round_s}}

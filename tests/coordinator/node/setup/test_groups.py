@@ -51,7 +51,7 @@ def test_a_node_follows_only_the_hubs_directly_above_its_chains(tmp_path):
     follows = {name: [chain.name for chain in home.settings.follows] for name, home in homes.items()}
     assert follows == {"alpha": ["lowland"], "beta": ["hub"], "gamma": ["lowland"]}
     known = {name: sorted(path.name for path in (home.path / "chains").iterdir()) for name, home in homes.items()}
-    assert (known["beta"], known["gamma"]) == (["hub", "lowland", "south", "west"], ["lowland", "south"])
+    assert (known["beta"], known["gamma"]) == (["hub", "lowland"], ["lowland", "south"])
     assert [hub_of(homes["alpha"], region).name for region in ("north", "west")] == ["hub", "lowland"]
 
 

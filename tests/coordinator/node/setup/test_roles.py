@@ -17,6 +17,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis, encode_genesis, machine_of, start
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.storage.keys import load_key
+from coordinator.node.between.registering import regions_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home, read_settings
@@ -62,11 +63,9 @@ def test_every_hub_validator_can_register_all_regions(tmp_path: Path) -> None:
     for name in NAMES:
         home = Home(folder / name)
         hub = home.genesis("middle")
-        south = registration_of(home.genesis("south"), hub.chain_id)
-        north = registration_of(home.genesis("north"), hub.chain_id)
-        assert north is not None
-        assert south is not None
-        assert (north.region, south.region) == ("north", "south")
+        wanted = [registration_of(Home(folder / "alpha").genesis(one), hub.chain_id) for one in ("north", "south")]
+        assert sorted(regions_of(home, hub.chain_id), key=lambda one: one.region) == wanted
+        assert home.chain_folder("south").exists() == (name in ("alpha", "beta"))
         assert registration_of(hub, hub.chain_id) is None
         assert registration_of(home.genesis("north"), bytes(32)) is None
         validates = [chain.name for chain in home.settings.chains]

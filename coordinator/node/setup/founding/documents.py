@@ -1,0 +1,247 @@
+"""Builds the genesis documents and the files of each member, in memory.
+
+A `Charter` holds all that the members share. From it, everybody builds the same documents for the public chains. The
+document of a region also needs that region's private part, so only its validators can build it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from pydantic import Field
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.day_ahead.module import DAY_AHEAD
+from coordinator.escrow.ledger.region_section import OPENERS_MAX
+from coordinator.interval.chain.region.books import IN_TREE
+from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.tree.public import PublicTree
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.founding.joining import fitted_grid, join_grids
+from coordinator.node.setup.founding.outlines import OUTLINES, RegionOutline, encode_outlines
+from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid
+from coordinator.node.setup.founding.terms import Consortium, ConsortiumChain
+from coordinator.node.setup.home import ChainSettings, NodeSettings, Strict
+from coordinator.node.setup.interval_genesis import OwnMarket, PublicMarket
+from coordinator.node.setup.members import Member, validator_of
+from coordinator.node.setup.modules import MODULES
+from coordinator.node.setup.roles import (
+    ChainRole,
+    Sections,
+    Windows,
+    hub_sections,
+    members_by_hub,
+    region_sections,
+    windows,
+)
+from coordinator.node.setup.sections.tree import tree_sections
+from gridaccord_base.stamps import Format
+
+CHARTER = "founding/charter.json"
+GENESIS = "genesis.json"
+CHARTER_FORMAT = Format("charter")
+Amend = Callable[[str, dict[str, Any]], dict[str, Any]]
+"""Takes the name of a chain and the content of its genesis document, and returns the content to use."""
+
+
+class Charter(Strict):
+    """All that the members of a consortium share. Each folder keeps it."""
+
+    terms: Consortium
+    members: tuple[Member, ...]
+    grids: tuple[PublicGrid, ...]
+    """The public part of each region, in the order of the regions' numbers. It is empty without a market."""
+    group_equivalents: dict[str, Hex] | None = None
+    """The boundary equivalents of the groups, or None if the hub is not the top of a tree."""
+    time_ms: int
+    version: int
+    seed: Hex = Field(min_length=32)
+    """Outsiders cannot guess it. If the members have prepared their own parts, it is a hash over all of these."""
+
+    def encode(self) -> bytes:
+        content = self.model_dump(mode="json", exclude_unset=True)
+        return json.dumps(CHARTER_FORMAT.stamped(content), sort_keys=True).encode() + b"\n"
+
+
+class Documents:
+    """The documents of the public chains, and of the regions whose private parts are given.
+
+    `existing` has the documents of chains that run already. Raises ConfigurationError, GridError and ProtocolError.
+    """
+
+    def __init__(
+        self,
+        charter: Charter,
+        private: Mapping[str, PrivatePart],
+        existing: Mapping[str, Genesis] | None = None,
+        amend: Amend | None = None,
+    ) -> None:
+        self.charter = charter
+        self._terms = charter.terms
+        self._members = {member.name: member for member in charter.members}
+        self._private = private
+        self._amend = amend
+        self.market = self._public_market()
+        """None if the consortium has no market."""
+        self.tree = self._public_tree()
+        """None unless the hub is the top of a tree."""
+        self.own_markets = self._own_markets()
+        """The private grids by region, with the numbers of the interconnection."""
+        self.genesis = dict(existing or {})
+        """The documents by chain."""
+        self._add_documents()
+        self._grid_files = self._all_grid_files()
+
+    def _public_market(self) -> PublicMarket | None:
+        if self._terms.intervals is None:
+            return None
+        return PublicMarket(self._terms.intervals, *join_grids(self.charter.grids), self.charter.members[0].name)
+
+    def _public_tree(self) -> PublicTree | None:
+        if self.market is None or self.charter.group_equivalents is None:
+            return None
+        public = PublicNetwork(self.market.interconnection, self.market.equivalents)
+        groups = members_by_hub({chain.name: chain for chain in self._terms.chains})
+        equivalents = {name: bytes.fromhex(data) for name, data in self.charter.group_equivalents.items()}
+        return PublicTree(public, groups, self.market.settings.asset, equivalents)
+
+    def _own_markets(self) -> dict[str, OwnMarket]:
+        found = {}
+        for public in self.charter.grids:
+            own = self._private[public.region].market if public.region in self._private else None
+            if own is not None and self.market is not None:
+                found[public.region] = replace(own, grid=fitted_grid(own.grid, public, self.market.interconnection))
+        return found
+
+    def _add_documents(self) -> None:
+        """Build the missing documents. A hub's comes first, because its members refer to it."""
+        waiting: list[tuple[ConsortiumChain, Genesis | None]]
+        waiting = [(one, None) for one in self._terms.chains if not one.is_member]
+        while waiting:
+            chain, above = waiting.pop(0)
+            if chain.name not in self.genesis and (chain.role is not ChainRole.REGION or chain.name in self._private):
+                self.genesis[chain.name] = self._document(chain, above)
+            waiting += ((member, self.genesis[chain.name]) for member in self._terms.members_of(chain))
+
+    def _document(self, chain: ConsortiumChain, above: Genesis | None) -> Genesis:
+        salt = hashlib.sha256(f"salt/{self.charter.seed}/{chain.name}".encode()).hexdigest()[:32]
+        if chain.role is ChainRole.REGION:
+            salt = self._private[chain.name].salt
+            chain = self._private[chain.name].books.added_to(chain)
+        in_tree = {IN_TREE: "true"} if self.tree is not None and chain.role is ChainRole.REGION else {}
+        named = {name: member.participant_key for name, member in self._members.items()}
+        named |= {validator_of(name): self._members[name].validator_key for name in self._terms.followers(chain)}
+        content = {
+            "format": FORMAT,
+            "name": chain.name,
+            "time_ms": self.charter.time_ms,
+            "version": self.charter.version,
+            "epoch_length": chain.epoch_length,
+            "validators": [
+                {"name": validator_of(name), "public_key": self._members[name].validator_key}
+                for name in self._terms.seats(chain)
+            ],
+            "participants": [
+                *({"name": name, "public_key": key} for name, key in named.items()),
+                *(participant.model_dump() for participant in chain.participants),
+            ],
+            "devices": [device.model_dump() for device in chain.devices],
+            "assets": [asset.model_dump() for asset in chain.assets],
+            "accounts": [account.model_dump() for account in chain.accounts],
+            "parameters": {"salt": salt, **chain.parameters, **in_tree},
+            "modules": self._sections(chain, above),
+        }
+        return checked_genesis(self._amend(chain.name, content) if self._amend else content)
+
+    def _sections(self, chain: ConsortiumChain, above: Genesis | None) -> Sections:
+        terms = self._terms
+        sections: Sections = dict(chain.modules)
+        if above is not None:
+            sections |= region_sections(chain.name, chain, above, terms.seats(chain))
+        if chain.is_hub:
+            sections |= hub_sections(chain.escrow or self._windows(chain))
+        if self.market is not None and chain.is_hub:
+            flat = self.market.hub_sections()
+            sections |= flat if self.tree is None else tree_sections(flat, self.tree, chain.name)
+            sections |= terms.day_ahead.hub_sections(self.market) if terms.day_ahead else {}
+        elif self.market is not None and chain.role is ChainRole.REGION:
+            sections |= self.market.region_sections(self.own_markets[chain.name])
+            sections |= {DAY_AHEAD.name: {}} if terms.day_ahead else {}
+        return sections
+
+    def _windows(self, hub: ConsortiumChain) -> Windows:
+        paces = [chain.pace for chain in self._terms.members_of(hub)]
+        slowest = max(paces, key=lambda pace: (pace.delay_ms, pace.minimum_interval_ms), default=hub.pace)
+        return windows(len(self._terms.seats(hub)), hub.pace, slowest)
+
+    def _all_grid_files(self) -> dict[str, dict[str, bytes]]:
+        public = {} if self.market is None else self.market.files()
+        of_hubs = {chain.name: public for chain in self._terms.chains if chain.is_hub}
+        return of_hubs | {name: own.files() for name, own in self.own_markets.items()}
+
+    @property
+    def fingerprint(self) -> str:
+        """A hash over the charter and the ids of the public chains. It is the same for all members."""
+        public = (self.genesis[one.name].chain_id for one in self._terms.chains if one.role is not ChainRole.REGION)
+        return hashlib.sha256(self.charter.encode() + b"".join(public)).hexdigest()
+
+    def settings(self, organization: str) -> NodeSettings:
+        """Return the settings of a member's node."""
+        own = self._members[organization]
+        seats = [chain for chain in self._terms.chains if organization in self._terms.seats(chain)]
+        follows = [hub for hub in self._terms.chains if organization in self._terms.followers(hub)]
+        return NodeSettings(
+            name=organization,
+            organization=organization,
+            listen=own.listen or own.address,
+            metrics=own.metrics,
+            parties=own.parties,
+            chains=tuple(ChainSettings(name=chain.name, pace=chain.pace, readers=chain.readers) for chain in seats),
+            follows=tuple(ChainSettings(name=chain.name, pace=chain.pace) for chain in follows),
+            peers=tuple(other.peer for other in self._members.values() if other is not own),
+        )
+
+    def files(self, organization: str) -> dict[str, bytes]:
+        """Return the files of the chains that a member needs, by their paths in its folder."""
+        settings = self.settings(organization)
+        seats = {chain.name for chain in settings.chains}
+        own = seats | {chain.name for chain in settings.follows}
+        files = {}
+        for chain in (one for one in self._terms.chains if one.name in own):
+            folder = f"chains/{chain.name}"
+            files[f"{folder}/{GENESIS}"] = self.genesis[chain.name].encoded
+            files |= {f"{folder}/{name}": data for name, data in self._grid_files.get(chain.name, {}).items()}
+            below = [one for one in self._terms.members_of(chain) if one.name not in own and chain.name in seats]
+            # Validators of a hub register its members. A group's document is public, but a region's is not.
+            files |= {f"chains/{one.name}/{GENESIS}": self.genesis[one.name].encoded for one in below if one.is_hub}
+            if outlines := [self.outline(one) for one in below if not one.is_hub]:
+                files[f"{folder}/{OUTLINES}"] = encode_outlines(outlines)
+        return files
+
+    def outline(self, region: ConsortiumChain) -> RegionOutline:
+        """Return the public facts with which a hub registers a region."""
+        seats = self._terms.seats(region)
+        return RegionOutline(
+            region=region.name,
+            chain_id=self.genesis[region.name].chain_id.hex() if region.name in self.genesis else "",
+            epoch_length=region.epoch_length,
+            validators=tuple(self._members[name].validator_key for name in seats),
+            limits=region.limits,
+            openers=region.openers or seats[:OPENERS_MAX],
+        )
+
+
+def checked_genesis(content: Mapping[str, Any]) -> Genesis:
+    """Return the genesis document with this content. Raises ConfigurationError unless a chain can start from it."""
+    try:
+        genesis = decode_genesis(encode_genesis(content))
+        start(genesis, machine_of(genesis, MODULES, Ed25519Scheme()))
+    except DecodeError as error:
+        raise ConfigurationError(f"chain {content['name']}: {error}") from None
+    return genesis

@@ -1,0 +1,398 @@
+"""The signed file in which a member sends its parts to the others. `gridaccord prepare` and `assemble` call this.
+
+The file has the terms, the member's public keys, and the public grid of each of its regions. A region's private part
+is encrypted with a random key. Each validator of the region gets that key in a sealed box (libsodium) for its consensus
+key. The member signs the whole content with its own consensus key.
+
+founding/own.part           the file that this member has prepared last
+founding/<region>.secret    the secret of a region that this member prepares
+"""
+
+from __future__ import annotations
+
+import base64
+import datetime
+import hashlib
+import json
+import secrets
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from nacl.exceptions import CryptoError
+from nacl.public import SealedBox
+from nacl.secret import SecretBox
+from nacl.signing import SigningKey, VerifyKey
+from pydantic import ValidationError
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.machine.genesis import GENESIS_MAX
+from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.ledger.storage.files import create_private, replace_file
+from coordinator.ledger.storage.keys import load_key, load_seed
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.errors import ProtocolError
+from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.founding.documents import Charter, Documents
+from coordinator.node.setup.founding.joining import join_grids
+from coordinator.node.setup.founding.own_region import RegionFile, RegionPart, prepare_region
+from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid
+from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks, check_consortium
+from coordinator.node.setup.home import SECRET, Key, Name, Strict, read_settings
+from coordinator.node.setup.interval_files import SECRET_BYTES
+from coordinator.node.setup.interval_genesis import OwnMarket, check_named_regions, check_sizes
+from coordinator.node.setup.members import MEMBER, Member, with_authority
+from coordinator.node.setup.roles import ChainRole
+from gridaccord_base.stamps import Format, FormatError
+from topology.errors import GridError, suggestion
+from topology.region_files import decode_region, encode_region
+
+OWN_PART = "founding/own.part"
+_FORMAT = Format("part")
+_DOMAIN = b"gridaccord/part/v1"
+_PRIVATE_MAX = 16 * GENESIS_MAX
+_CONSENSUS_KEY = "keys/validator.key"
+
+
+class SealedRegion(Strict):
+    """A region in a member's file."""
+
+    public: PublicGrid | None
+    digest: Hex
+    """The hash of the private part, so that all validators get the same. The part's secret prevents guesses."""
+    private: str
+    keys: dict[Name, Hex]
+    """The key of `private` for each validator of the region."""
+
+
+class Terms(Strict):
+    """The terms as one member has read them."""
+
+    consortium: Consortium
+    keys: dict[Name, tuple[Key, Key]]
+    """The validator's and the participant's key of each member."""
+    version: int
+    """The protocol version of the member's release."""
+
+
+class Part(Strict):
+    """The content of a member's file."""
+
+    terms: Terms
+    member: Member
+    time_ms: int
+    regions: dict[str, SealedRegion]
+
+
+class _Market(Strict):
+    grid: str
+    secret: Hex
+    resources: list[dict[str, Any]]
+    contracts: list[Hex]
+
+
+class _Private(Strict):
+    books: RegionBooks
+    salt: Hex
+    market: _Market | None
+
+
+@dataclass(frozen=True, slots=True)
+class Prepared:
+    """A member's file, and the regions in it, each with its own file if it has one."""
+
+    content: bytes
+    member: str
+    terms: Consortium
+    regions: Mapping[str, tuple[RegionFile, Path]]
+    warnings: tuple[str, ...]
+
+
+def _plain(model: Strict) -> dict[str, Any]:
+    return model.model_dump(mode="json", exclude_unset=True)
+
+
+def _canonical(content: object) -> bytes:
+    """Return JSON that does not depend on the order of keys, on line endings or on the encoding of a file."""
+    return json.dumps(content, sort_keys=True, separators=(",", ":")).encode()
+
+
+def read_terms(path: Path) -> Terms:
+    """Read the consortium file on which the members agree, and their `member.yaml` files. Raises ConfigurationError."""
+    given = read_settings(path, Consortium, refuse_repeats=True)
+    members = [read_settings(path.parent / member, Member) for member in given.members]
+    content = _plain(given) | {"organizations": [{"name": one.name, "address": one.address} for one in members]}
+    content.pop("members", None)
+    consortium = Consortium.model_validate_json(_canonical(content))
+    try:
+        if given.organizations or not members:
+            raise ConfigurationError("list the member.yaml of each organization under `members`, not `organizations`")
+        check_consortium(consortium)
+        _check_shared(consortium)
+    except ConfigurationError as error:
+        raise ConfigurationError(f"{path}: {error}") from None
+    keys = {one.name: (one.validator_key, one.participant_key) for one in members}
+    return Terms(consortium=consortium, keys=keys, version=NEWEST_VERSION)
+
+
+def _check_shared(terms: Consortium) -> None:
+    if terms.tree or any(chain.role is ChainRole.GROUP for chain in terms.chains):
+        raise ConfigurationError("one machine must compute a tree of groups; use `gridaccord init`, or remove groups")
+    market = terms.intervals
+    if market is None:
+        return
+    for key in sorted(market.model_fields_set.intersection(OWN_MARKET_KEYS)):
+        raise ConfigurationError(f"intervals.{key}: is private to a region; move it to that region's own file")
+    if market.security not in ("n-1", ()):
+        raise ConfigurationError("intervals.security: write n-1 here; each region can list its outages in its own file")
+    check_named_regions(market, [*terms.regions])
+    for region in terms.regions:
+        if region not in market.owners:
+            raise ConfigurationError(f"intervals.owners: region {region} has no owner; name its grid's operator")
+
+
+def preparer_of(terms: Consortium, region: str) -> str:
+    """Return the member that prepares a region: its owner, or else its first validator."""
+    owner = terms.intervals.owners[region] if terms.intervals else ""
+    return owner if any(one.name == owner for one in terms.organizations) else terms.seats(terms.regions[region])[0]
+
+
+def prepare_part(home: Path, terms_file: Path, region_files: Sequence[Path], now: datetime.datetime) -> Prepared:
+    """Make a member's file, and keep a copy. With unchanged inputs, the file stays the same. Raises ConfigurationError.
+
+    The call changes nothing that a running node reads.
+    """
+    terms = read_terms(terms_file)
+    member = own_member(home)
+    _check_member(member, terms, f"{terms_file}: members")
+    own = _own_regions(terms.consortium, member.name, region_files)
+    (home / OWN_PART).parent.mkdir(mode=0o700, exist_ok=True)
+    parts = {name: _region_part(home, terms.consortium, *one) for name, one in own.items()}
+    regions = {name: _sealed(terms, name, one) for name, one in parts.items()}
+    member = with_authority(home, member, now)
+    part = Part(terms=terms, member=member, time_ms=int(now.timestamp() * 1000), regions=regions)
+    _rehearse(part, parts)
+    if not _is_kept(home / OWN_PART, part):
+        content = _plain(part)
+        signature = load_key(home / _CONSENSUS_KEY).sign(_DOMAIN + _canonical(content))
+        signed = _FORMAT.stamped(content | {"signature": signature.hex()})
+        replace_file(home / OWN_PART, json.dumps(signed, indent=1).encode() + b"\n")
+    warnings = tuple(f"region {name}: {warning}" for name, one in parts.items() for warning in one.warnings)
+    return Prepared((home / OWN_PART).read_bytes(), member.name, terms.consortium, own, warnings)
+
+
+def own_member(home: Path) -> Member:
+    """Return the member whose keys are in a folder. Raises ConfigurationError."""
+    if not (home / MEMBER).exists():
+        raise ConfigurationError(f"{home}: has no {MEMBER}; make your keys with `gridaccord member keys`")
+    return read_settings(home / MEMBER, Member)
+
+
+def _check_member(member: Member, terms: Terms, place: str) -> None:
+    address = {one.name: one.address for one in terms.consortium.organizations}.get(member.name)
+    if address is None:
+        raise ConfigurationError(f"{place}: {member.name} is not a member of {terms.consortium.name}; check the file")
+    if (address, terms.keys.get(member.name)) != (member.address, (member.validator_key, member.participant_key)):
+        problem = f"the terms give {member.name} other keys or another address"
+        raise ConfigurationError(f"{place}: {problem}; all members need its current {MEMBER}")
+
+
+def _regions_by(terms: Consortium, member: str) -> list[str]:
+    return [region for region in terms.regions if preparer_of(terms, region) == member]
+
+
+def _own_regions(terms: Consortium, member: str, files: Sequence[Path]) -> dict[str, tuple[RegionFile, Path]]:
+    given: dict[str, tuple[RegionFile, Path]] = {}
+    for path in files:
+        own = read_settings(path, RegionFile, refuse_repeats=True)
+        if own.region not in terms.regions:
+            problem = f"the terms have no region {own.region}{suggestion(own.region, terms.regions)}"
+            raise ConfigurationError(f"{path}: region: {problem}")
+        if (preparer := preparer_of(terms, own.region)) != member:
+            raise ConfigurationError(f"{path}: {preparer} prepares region {own.region}, not {member}; leave it out")
+        if own.region in given:
+            raise ConfigurationError(f"{path}: {given[own.region][1]} describes region {own.region} too; give one")
+        given[own.region] = own, path
+    for region in _regions_by(terms, member):
+        if region not in given and terms.intervals is not None:
+            raise ConfigurationError(f"{member} prepares region {region}; add the file that describes this region")
+        given.setdefault(region, (RegionFile(region=region), Path(region)))
+    return given
+
+
+def _region_part(home: Path, terms: Consortium, own: RegionFile, path: Path) -> RegionPart:
+    secret = _secret(home, own.region)
+    try:
+        return prepare_region(terms, own, path.parent, secret)
+    except (ConfigurationError, GridError) as error:
+        raise ConfigurationError(f"{path}: {error}") from None
+
+
+def _secret(home: Path, region: str) -> bytes:
+    """Return the secret that a region has already, or a new one."""
+    kept = (home / OWN_PART).with_name(f"{region}.secret")
+    in_use = home / "chains" / region / SECRET
+    if not kept.exists():
+        create_private(kept, in_use.read_bytes() if in_use.exists() else secrets.token_bytes(SECRET_BYTES))
+    return kept.read_bytes()
+
+
+def _sealed(terms: Terms, region: str, part: RegionPart) -> SealedRegion:
+    own = part.private.market
+    market = own and _Market(
+        grid=encode_region(own.grid).decode(), secret=own.secret.hex(), resources=own.resources, contracts=own.contracts
+    )
+    plain = _Private(books=part.private.books, salt=part.private.salt, market=market).model_dump_json().encode()
+    key = secrets.token_bytes(SecretBox.KEY_SIZE)
+    keys = {}
+    for name in terms.consortium.seats(terms.consortium.regions[region]):
+        try:
+            box = SealedBox(VerifyKey(bytes.fromhex(terms.keys[name][0])).to_curve25519_public_key())
+        except CryptoError:
+            raise ConfigurationError(f"{name}: its validator_key is no valid key; ask for its {MEMBER} again") from None
+        keys[name] = box.encrypt(key).hex()
+    private = base64.b64encode(SecretBox(key).encrypt(zlib.compress(plain))).decode()
+    return SealedRegion(public=part.public, digest=hashlib.sha256(plain).hexdigest(), private=private, keys=keys)
+
+
+def _opened(home: Path, member: str, region: str, sealed: SealedRegion) -> PrivatePart:
+    box = SealedBox(SigningKey(load_seed(home / _CONSENSUS_KEY)).to_curve25519_private_key())
+    try:
+        packed = SecretBox(box.decrypt(bytes.fromhex(sealed.keys[member]))).decrypt(base64.b64decode(sealed.private))
+        plain = zlib.decompressobj().decompress(packed, _PRIVATE_MAX)
+        if hashlib.sha256(plain).hexdigest() != sealed.digest:
+            raise ValueError("wrong digest")
+        found = _Private.model_validate_json(plain)
+        if (found.market is None) != (sealed.public is None):
+            raise ValueError("no grid")
+    except (CryptoError, KeyError, ValueError, zlib.error):
+        raise ConfigurationError(f"region {region}: {member} cannot open its private part; ask for a new one") from None
+    if (own := found.market) is None:
+        return PrivatePart(found.books, found.salt, None)
+    grid = decode_region(own.grid.encode(), f"the private part of region {region}")
+    market = OwnMarket(grid, bytes.fromhex(own.secret), own.resources, own.contracts, [])
+    return PrivatePart(found.books, found.salt, market)
+
+
+def _rehearse(part: Part, regions: Mapping[str, RegionPart]) -> None:
+    """Build this member's chains without the other parts, so that it finds its own slips before it sends its part."""
+    keys = part.terms.keys.items()
+    members = tuple(
+        part.member.model_copy(update={"name": name, "validator_key": validator, "participant_key": participant})
+        for name, (validator, participant) in keys
+    )
+    terms = part.terms.consortium.model_copy(update={"intervals": None})
+    charter = Charter(terms=terms, members=members, grids=(), time_ms=0, version=NEWEST_VERSION, seed="00" * 16)
+
+    def with_market(chain: str, content: dict[str, Any]) -> dict[str, Any]:
+        return content | {"modules": content["modules"] | (regions[chain].trial_sections if chain in regions else {})}
+
+    Documents(charter, {name: one.private for name, one in regions.items()}, amend=with_market)
+
+
+def _is_kept(path: Path, part: Part) -> bool:
+    """Return whether the last file has the same content, apart from its time and its random keys."""
+    random = {"time_ms": True, "regions": {"__all__": {"private", "keys"}}}
+    try:
+        return _read_part(path).model_dump(exclude=random) == part.model_dump(exclude=random)  # type: ignore[arg-type]
+    except (ConfigurationError, FileNotFoundError):
+        return False
+
+
+def _read_part(path: Path) -> Part:
+    """Return the content of a file whose signature fits the member in it."""
+    remedy = "ask its member for the file that `gridaccord prepare` wrote"
+    try:
+        content = json.loads(path.read_bytes())
+        _FORMAT.check(content.pop("format"), path)
+        signature = bytes.fromhex(content.pop("signature"))
+        part = Part.model_validate(content)
+    except FormatError as error:
+        raise ConfigurationError(str(error)) from None
+    except (ValidationError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        raise ConfigurationError(f"{path}: is not a part, or is damaged; {remedy}") from None
+    if not Ed25519Scheme().verify(bytes.fromhex(part.member.validator_key), _DOMAIN + _canonical(content), signature):
+        raise ConfigurationError(f"{path}: was changed after {part.member.name} signed it; {remedy}")
+    return part
+
+
+def _differences(mine: object, other: object, place: str = "") -> Iterator[str]:
+    """Yield the places at which two JSON values differ."""
+    if isinstance(mine, list) and isinstance(other, list) and len(mine) == len(other):
+        for number, pair in enumerate(zip(mine, other, strict=True)):
+            yield from _differences(*pair, f"{place}[{number}]")
+    elif isinstance(mine, dict) and isinstance(other, dict):
+        for key in sorted(mine.keys() | other.keys()):
+            yield from _differences(mine.get(key), other.get(key), f"{place}.{key}")
+    elif _canonical(mine) != _canonical(other):
+        yield place.removeprefix(".").removeprefix("consortium.")
+
+
+def _all_parts(home: Path, files: Sequence[Path]) -> tuple[Part, list[Part]]:
+    """Return this member's part, and the part of each member in the order of the terms."""
+    if not (home / OWN_PART).exists():
+        raise ConfigurationError(f"{home}: has no part of its own; run `gridaccord prepare` first")
+    own = _read_part(home / OWN_PART)
+    found = {own.member.name: (own, home / OWN_PART)}
+    for path in files:
+        part = _read_part(path)
+        name = part.member.name
+        _check_member(part.member, own.terms, str(path))
+        known, other = found.setdefault(name, (part, path))
+        if known != part:
+            older, newer = (path, other) if part.time_ms < known.time_ms else (other, path)
+            raise ConfigurationError(f"{older}: {name} has a newer part, {newer}; all members need that one")
+        for place in _differences(_plain(own.terms), _plain(part.terms)):
+            same = "release" if place == "version" else "terms"
+            remedy = f"agree on the {same}; each member that had others must prepare again"
+            raise ConfigurationError(f"{path}: the terms of {name} differ from yours in {place}; {remedy}")
+        _check_content(part, path)
+    names = [one.name for one in own.terms.consortium.organizations]
+    if missing := [name for name in names if name not in found]:
+        raise ConfigurationError(f"the part of {', '.join(missing)} is missing; give the file of every member")
+    return own, [found[name][0] for name in names]
+
+
+def _check_content(part: Part, path: Path) -> None:
+    terms = part.terms.consortium
+    wanted = {region: region if terms.intervals else None for region in _regions_by(terms, part.member.name)}
+    if {name: one.public and one.public.region for name, one in part.regions.items()} != wanted:
+        raise ConfigurationError(f"{path}: has other regions than the terms give {part.member.name}; ask for a new one")
+    try:
+        part.member.own_authority()
+    except PeerRefused as error:
+        raise ConfigurationError(f"{path}: {error}") from None
+
+
+def read_parts(home: Path, files: Sequence[Path]) -> tuple[Charter, dict[str, PrivatePart]]:
+    """Return the charter, and the private parts of the regions that a member validates. Raises ConfigurationError."""
+    own, parts = _all_parts(home, files)
+    terms = own.terms.consortium
+    regions = {name: one for part in parts for name, one in part.regions.items()}
+    charter = Charter(
+        terms=terms,
+        members=tuple(part.member for part in parts),
+        grids=tuple(grid for name in terms.regions if (grid := regions[name].public) is not None),
+        # A time in the future would keep the chains from starting, so one wrong clock must not decide.
+        time_ms=min(part.time_ms for part in parts),
+        version=own.terms.version,
+        seed=hashlib.sha256(_canonical([_plain(part) for part in parts])).hexdigest(),
+    )
+    if terms.intervals is not None:
+        _check_market(charter.grids, terms.intervals.voltage, terms.intervals.connection_limits is not None)
+    me = own.member.name
+    seats = [name for name, chain in terms.regions.items() if me in terms.seats(chain)]
+    return charter, {name: _opened(home, me, name, regions[name]) for name in seats}
+
+
+def _check_market(grids: Sequence[PublicGrid], has_voltage: bool, has_limits: bool) -> None:
+    try:
+        public = PublicNetwork(*join_grids(grids))
+    except ProtocolError as error:
+        raise ConfigurationError(f"the regions {', '.join(one.region for one in grids)} do not fit: {error}") from None
+    check_sizes({}, len(public.interconnection.tie_ids))
+    if (has_voltage or has_limits) and not any(public.states_rows):
+        key = "voltage" if has_voltage else "connection_limits"
+        raise ConfigurationError(f"intervals.{key}: no region has a feeder whose voltages count; remove this key")

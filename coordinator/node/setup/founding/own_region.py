@@ -1,0 +1,196 @@
+"""Makes a region's part from its own files.
+
+    region: north                      # the name of the region's chain in the terms
+    grid: north-grid                   # the region's own grid, with its tie-lines and their far buses
+    rename_branches: {"12": AB1}       # if the file has other ids for tie-lines than the agreed ones
+    accounts: [{owner: alpha, asset: EUR, balance: 50000000000}]
+
+Each far bus has the name of its region as its area. The grid needs nothing else of the neighbours.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from pydantic import Field
+
+from coordinator.interval.connections.limits import check_limitable
+from coordinator.node.setup.contract_file import ContractTerms
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.founding.parts import PrivatePart, PublicGrid, public_grid
+from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks
+from coordinator.node.setup.home import ChainName, File
+from coordinator.node.setup.interval_genesis import (
+    Connection,
+    ExtraResource,
+    IntervalSettings,
+    OutageList,
+    PublicMarket,
+    check_contracts,
+    check_sizes,
+    equivalent_of,
+    market_case,
+    own_market,
+    resources_of,
+)
+from coordinator.node.setup.roles import Sections
+from topology.ac.feeders import market_network
+from topology.case_files import BY_AREA, regions_file
+from topology.composites import BACK
+from topology.dc import DcNetwork
+from topology.errors import counted, suggestion
+from topology.grid import Case, Grid
+from topology.regions import cut_network, regions_by_area, regions_from_file
+
+_GRID_KEYS = (*OWN_MARKET_KEYS, "security", "rename_branches", "rename_links")
+
+
+class RegionFile(RegionBooks):
+    """The file in which a region describes itself for `gridaccord prepare`. Only its validators learn the content."""
+
+    region: ChainName
+    """The name of the region's chain in the terms."""
+    grid: File | None = None
+    """The region's grid, with its tie-lines and their far buses."""
+    regions: str = BY_AREA
+    """The source of each bus's region: `area`, or a CSV file with the columns `bus` and `region`."""
+    rename_branches: dict[str, str] = Field(default_factory=dict)
+    """Maps ids in the grid to the agreed ids. Both regions of a tie-line must use the same id."""
+    rename_links: dict[str, str] = Field(default_factory=dict)
+    """The same for controllable links."""
+    security: OutageList = "n-1"
+    """If the terms have `security: n-1`, a list of branch ids limits the region's outages to these."""
+    allow_unread: bool = False
+    split_loads: bool = False
+    resources: tuple[ExtraResource, ...] = ()
+    connections: dict[str, Connection] = Field(default_factory=dict)
+    contracts: tuple[ContractTerms, ...] = ()
+
+    def market_settings(self, agreed: IntervalSettings) -> IntervalSettings:
+        """Return the agreed settings of the market, with the region's own keys."""
+        own = {key: getattr(self, key) for key in OWN_MARKET_KEYS}
+        return agreed.model_copy(update=own | {"security": self.security if agreed.security else ()})
+
+
+@dataclass(frozen=True, slots=True)
+class RegionPart:
+    """Both parts of a region, and warnings about what its files hold in vain. Without a market, `public` is None."""
+
+    public: PublicGrid | None
+    private: PrivatePart
+    warnings: tuple[str, ...] = ()
+    trial_sections: Sections = field(default_factory=dict)
+    """The market's sections of the region's genesis document, apart from the ids that depend on the other regions."""
+
+
+def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes) -> RegionPart:
+    """Return a region's part. Paths are relative to `base`. Raises ConfigurationError and GridError."""
+    salt = hashlib.sha256(b"gridaccord/genesis-salt" + secret).hexdigest()[:32]
+    if terms.intervals is None:
+        for key in sorted(own.model_fields_set.intersection(_GRID_KEYS)):
+            raise ConfigurationError(f"{key}: the terms have no market; remove this key, or agree on `intervals`")
+        return RegionPart(None, PrivatePart(RegionBooks.of(own), salt, None))
+    _check_keys(own, terms.intervals)
+    settings = own.market_settings(terms.intervals)
+    case = market_case(settings, base)
+    region_of_bus = _regions_of_buses(case.grid, own, base, [*terms.regions])
+    cut = cut_network(_network(case.grid, settings, own, region_of_bus), region_of_bus)
+    grid = cut.regions[cut.interconnection.region_names.index(own.region)]
+    if settings.connection_limits and grid.network.feeders:
+        check_limitable(replace(cut.network, feeders=grid.network.feeders))
+    resources, foreign = _own_resources(case, settings, own, region_of_bus)
+    check_sizes(resources, 0)
+    check_contracts(own.contracts, resources)
+    market = own_market(settings, grid, secret, resources)
+    public = public_grid(cut.interconnection, grid.index, equivalent_of(grid, secret, settings))
+    unused = [counted("units and loads in other regions, which are left out", foreign)] if foreign else []
+    trial = PublicMarket(settings, cut.interconnection, (), "").region_sections(market)
+    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(unused), trial)
+
+
+def _check_keys(own: RegionFile, agreed: IntervalSettings) -> None:
+    if own.grid is None:
+        raise ConfigurationError("grid: is missing; name the region's grid, with its tie-lines and their far buses")
+    if "security" in own.model_fields_set and not (agreed.security and own.security):
+        raise ConfigurationError("security: the terms decide whether outages count; list some only if they have n-1")
+    for one in own.contracts:
+        if one.payer_region or one.payee_region:
+            remedy = "propose it after the start, with `gridaccord contract propose`"
+            raise ConfigurationError(f"contract {one.name}: an account in another region needs its consent; {remedy}")
+
+
+def _regions_of_buses(grid: Grid, own: RegionFile, base: Path, regions: Sequence[str]) -> tuple[str, ...]:
+    file = regions_file(own.regions)
+    if file is None and own.regions != BY_AREA:
+        raise ConfigurationError("regions: a number divides only a whole grid; give `area` or a CSV file")
+    region_of_bus = regions_by_area(grid) if file is None else regions_from_file(grid, base / file)
+    for bus, region in zip(grid.buses, region_of_bus, strict=True):
+        if region not in regions:
+            raise ConfigurationError(f"bus {bus.id}: the terms have no region {region}{suggestion(region, regions)}")
+    if own.region not in region_of_bus:
+        raise ConfigurationError(f"grid: no bus is in region {own.region}; give its buses this area")
+    return region_of_bus
+
+
+def _network(grid: Grid, settings: IntervalSettings, own: RegionFile, region_of_bus: Sequence[str]) -> DcNetwork:
+    outside = {bus.id for bus, region in zip(grid.buses, region_of_bus, strict=True) if region != own.region}
+    # An outage that cuts off only idle buses does not count. A neighbour is not idle.
+    buses = tuple(replace(bus, demand_mw=1.0) if bus.id in outside else bus for bus in grid.buses)
+    return _renamed(market_network(replace(grid, buses=buses), settings.convention, outside), own)
+
+
+def _renamed(network: DcNetwork, own: RegionFile) -> DcNetwork:
+    """Return a network with the agreed ids of its branches and links."""
+    backward = {old + BACK: new + BACK for old, new in own.rename_links.items() if old + BACK in network.link_ids}
+    link_ids = _new_ids("rename_links", network.link_ids, own.rename_links | backward)
+    branch_ids = _new_ids("rename_branches", network.branch_ids, own.rename_branches)
+    new_id = dict(zip(network.branch_ids, branch_ids, strict=True))
+
+    def renamed(branches: Sequence[str]) -> tuple[str, ...]:
+        return tuple(new_id.get(branch, branch) for branch in branches)
+
+    labels = zip(network.branch_labels, network.branch_ids, strict=True)
+    return replace(
+        network,
+        link_ids=link_ids,
+        branch_ids=branch_ids,
+        branch_labels=tuple(label.replace(f"branch {old} ", f"branch {new_id[old]} ", 1) for label, old in labels),
+        sums=tuple(replace(one, branches=renamed(one.branches)) for one in network.sums),
+        joint_outages=tuple(replace(one, choices=tuple(map(renamed, one.choices))) for one in network.joint_outages),
+        feeders=tuple(
+            replace(
+                one,
+                branch_ids=renamed(one.branch_ids),
+                taps=tuple(tap._replace(branch=new_id[tap.branch]) for tap in one.taps),
+            )
+            for one in network.feeders
+        ),
+    )
+
+
+def _new_ids(key: str, ids: Sequence[str], renaming: Mapping[str, str]) -> tuple[str, ...]:
+    new_ids = tuple(renaming.get(one, one) for one in ids)
+    for old, new in renaming.items():
+        if old not in ids:
+            raise ConfigurationError(f"{key}: the grid has no {old} in service{suggestion(old, ids)}")
+        if new_ids.count(new) > 1:
+            raise ConfigurationError(f"{key}: the id {new} would be used twice; choose another one")
+    return new_ids
+
+
+def _own_resources(
+    case: Case, settings: IntervalSettings, own: RegionFile, region_of_bus: Sequence[str]
+) -> tuple[dict[str, list[dict[str, Any]]], list[str]]:
+    """Return the region's resources under its name, and the names of those that its file has in other regions."""
+    found = resources_of(case, case.grid.region_of_site(region_of_bus), settings, "")
+    resources = {own.region: found.pop(own.region)}
+    foreign = {one["name"]: one for others in found.values() for one in others}
+    for name in sorted(foreign.keys() & {*own.connections, *(one.name for one in own.resources)}):
+        raise ConfigurationError(f"resource {name}: its bus {foreign[name]['bus']} is in another region; remove it")
+    # The model of a link with losses has a unit at each end.
+    lossy = {one.id for one in case.grid.converters if one.from_bus in case.grid.link_ends}
+    return resources, [name for name, one in foreign.items() if one["bus"] not in lossy]
