@@ -7,6 +7,7 @@ member_alerts   absent nodes, uncoupled regions, refused offers and convicted va
 batch_intake    receives meter readings from gateways
 recent_results  the results of the latest blocks, for followers
 queries         answers queries about a chain
+quorum_guard    refuses a change of seats or keys that would stop the chain
 submitting      queues the transactions of a call, and waits for their outcomes
 server          the methods of the API
 own_nodes       submits transactions for the organization's other nodes

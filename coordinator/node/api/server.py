@@ -123,7 +123,11 @@ class LedgerService:
     async def submit(self, request: pb.SubmitRequest, context: Any) -> pb.SubmitReply:
         """Queue a transaction and send it to all peers. With `wait`, reply once it is final."""
         host = await self._host(request.chain_id, context)
-        return (await submit_all(host, [request.transaction], request.wait, context))[0]
+        connected = None if request.force else self._connected
+        return (await submit_all(host, [request.transaction], request.wait, context, connected))[0]
+
+    def _connected(self) -> set[bytes]:
+        return {key for key, link in self._transport.links.items() if link.session is not None}
 
     async def submit_many(self, request: pb.SubmitManyRequest, context: Any) -> pb.SubmitManyReply:
         """Queue several transactions in their order. With `wait`, reply once all are final."""
@@ -131,7 +135,8 @@ class LedgerService:
         if not 0 < count <= TRANSACTIONS_PER_CALL:
             reason = f"the call has {count} transactions; send 1 to {TRANSACTIONS_PER_CALL}"
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, reason)
-        return pb.SubmitManyReply(replies=await submit_all(host, request.transactions, request.wait, context))
+        replies = await submit_all(host, request.transactions, request.wait, context, self._connected)
+        return pb.SubmitManyReply(replies=replies)
 
     async def submit_readings(self, parts: AsyncIterator[pb.ReadingsPart], context: Any) -> pb.SubmitReply:
         """Receive a batch of readings, and submit its hash in a transaction. Reply once the transaction is final."""

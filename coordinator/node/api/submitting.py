@@ -15,6 +15,7 @@ from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.transaction import Transaction, decode_transaction
 from coordinator.ledger.machine.handlers import READINGS, VERSION
 from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.node.api.quorum_guard import Connected, check_quorum
 from coordinator.node.between.own_transactions import outcome_of
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.errors import ServiceError
@@ -27,8 +28,13 @@ _BETWEEN_PAUSES = 64
 """After this many transactions, the node lets its other work go first."""
 
 
-async def submit_all(host: ChainHost, encoded: Sequence[bytes], wait: bool, context: Any) -> list[pb.SubmitReply]:
-    """Queue transactions and send them to all peers. Abort the call at the first one that the node refuses."""
+async def submit_all(
+    host: ChainHost, encoded: Sequence[bytes], wait: bool, context: Any, connected: Connected | None = None
+) -> list[pb.SubmitReply]:
+    """Queue transactions and send them to all peers. Abort the call at the first one that the node refuses.
+
+    With `connected`, the node also refuses a change after which the connected validators would be no quorum.
+    """
     replies, waiting = [], []
     with ExitStack() as unwanted:
         for number, data in enumerate(encoded):
@@ -36,6 +42,8 @@ async def submit_all(host: ChainHost, encoded: Sequence[bytes], wait: bool, cont
             try:
                 transaction = decode_transaction(data).transaction
                 _check_client_transaction(host, transaction)
+                if connected is not None:
+                    await check_quorum(host, transaction, connected)
                 digest = host.submit(data)
             except (InvalidTransaction, DecodeError) as error:
                 host.metrics.refused_transactions.inc()

@@ -31,14 +31,17 @@ class Attendance:
         self._config = config
         self._clocks: dict[bytes, _Clock] = {}
         self._voted_at_heights: dict[bytes, int] = {}
+        self._heard: set[bytes] = set()
 
     def forget(self, peer: bytes) -> None:
         """Forget a peer that has connected anew. It may have lost its disk or changed its clock."""
         self._clocks.pop(peer, None)
         self._voted_at_heights.pop(peer, None)
+        self._heard.discard(peer)
 
     def note(self, peer: bytes, message: Message, height: int, at_s: float, utc_s: float) -> None:
         """Take a message that arrives at this node's final `height`, at the monotonic time `at_s`."""
+        self._heard.add(peer)
         if isinstance(message, Proposal):
             ahead_s = utc_s - message.header.time_ms / 1000
             self._read_clock(peer, message, at_s, ahead_s)
@@ -60,6 +63,10 @@ class Attendance:
             clock.read_at_s = at_s
             clock.ahead_s = ahead_s
 
+    def runs_chain(self, peer: bytes) -> bool:
+        """Return whether a peer has sent any message of this chain since it last connected."""
+        return peer in self._heard
+
     def has_voted(self, peer: bytes, since_height: int) -> bool:
         """Return whether a peer has voted for a block since this height, and since it last connected."""
         return peer in self._voted_at_heights and self._voted_at_heights[peer] >= since_height
@@ -67,4 +74,6 @@ class Attendance:
     def clock_ahead_s(self, peers: Container[bytes], since_s: float) -> float:
         """Return by how much this node's clock is ahead of those of these peers, in their proposals since a time."""
         clocks = (clock for peer, clock in self._clocks.items() if peer in peers)
-        return median([one.ahead_s for one in clocks if one.read_at_s is not None and one.read_at_s >= since_s] or [0.0])
+        return median(
+            [one.ahead_s for one in clocks if one.read_at_s is not None and one.read_at_s >= since_s] or [0.0]
+        )

@@ -16,7 +16,7 @@ import math
 import secrets
 import time
 from collections import deque
-from collections.abc import Callable, Container, Coroutine, Sequence
+from collections.abc import Callable, Container, Coroutine, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -63,7 +63,7 @@ from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from coordinator.ledger.machine.genesis import Genesis, machine_of
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, PREVIOUS, committee
+from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.store import Finalized
@@ -159,9 +159,7 @@ class ChainHost:
         self._reminder: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
-        self._is_public = region_section(genesis) is None
-        self.has_lost_seat = False
-        """True if this node had a seat in an earlier epoch, and has none now or in the coming epochs."""
+        self._is_region = region_section(genesis) is not None
         self._attendance = Attendance(self._config)
         self.idleness: Idleness
         self._woke_at = self.final_at
@@ -271,14 +269,27 @@ class ChainHost:
         since_s = time.monotonic() - len(self._seated) * (self.pace.stalled_after_s + self.idleness.rest_s)
         return self._attendance.clock_ahead_s(self._seated, since_s)
 
-    def voters(self, connected: Container[bytes]) -> list[str]:
-        """Return this epoch's validators that are connected and have voted lately. This node may be one of them."""
+    def present(self, keys: Iterable[bytes], connected: Container[bytes]) -> set[bytes]:
+        """Return those of these keys whose nodes vote now, or could if they had a seat."""
         state = self.execution.delivered
-        members = committee(state.view, CURRENT).members
+        seated = committee(state.view, CURRENT).public_keys
         # A slow validator votes only for its own proposals, so each gets two turns as the leader.
-        since_height = state.header.height - 2 * len(members)
-        keys = {key for _, key in members if key in connected and self._attendance.has_voted(key, since_height)}
-        return [name for name, key in members if key in keys or (key == self._signer.public_key and self.may_vote)]
+        since_height = state.header.height - 2 * len(seated)
+
+        def is_present(key: bytes) -> bool:
+            if key == self._signer.public_key:
+                return self.may_vote
+            if key in seated:
+                return key in connected and self._attendance.has_voted(key, since_height)
+            # A follower of a public chain takes its seat by itself. For a region, a node first needs the files.
+            return key in connected and (not self._is_region or self._attendance.runs_chain(key))
+
+        return set(filter(is_present, keys))
+
+    def stir(self) -> None:
+        """Let an idle chain make a few blocks, so that this node sees who votes."""
+        self.idleness.stir()
+        self._report_idle()
 
     @property
     def may_vote(self) -> bool:
@@ -293,10 +304,6 @@ class ChainHost:
     def _note_seats(self) -> None:
         configs = self.execution.delivered.epoch_configs()
         self._seated = frozenset(key for config in configs for key in config.validators.public_keys)
-        view, own = self.execution.delivered.view, self._signer.public_key
-        had_seat = self.has_lost_seat or (configs[0].epoch > 0 and own in committee(view, PREVIOUS).public_keys)
-        keeps_seat = any(own in committee(view, slot).public_keys for slot in (CURRENT, NEXT, PENDING))
-        self.has_lost_seat = had_seat and not keeps_seat
 
     # Input.
 
@@ -324,8 +331,7 @@ class ChainHost:
         self.add_input(PeerConnected(peer))
         self._attendance.forget(peer)
         if self.serves(peer):
-            self.idleness.stir()
-            self._report_idle()
+            self.stir()
 
     def waiting_transactions(self) -> list[bytes]:
         """Return the queued transactions, so that they can be sent to a peer that may have missed them."""
@@ -532,12 +538,8 @@ class ChainHost:
         self.new_block.set()
         self.new_block = Notice()
 
-    def _may_read(self, peer: bytes) -> bool:
-        """Return whether a peer may fetch blocks. A validator that was away thus learns that it has lost its seat."""
-        return self._is_public or self.serves(peer)
-
     def _serve(self, to: bytes, serve: Callable[..., Message | None], *arguments: object) -> None:
-        if self._may_read(to):
+        if self.serves(to):
             self._spawn(self._serve_apart(to, serve, *arguments))
 
     async def _serve_apart(self, to: bytes, serve: Callable[..., Message | None], *arguments: object) -> None:
@@ -547,8 +549,7 @@ class ChainHost:
 
     async def _serve_payload(self, effect: ServePayload) -> None:
         async with self._serving:
-            may_read = self._may_read(effect.to)
-            payload = await asyncio.wrap_future(self.writer.payload(effect.digest)) if may_read else None
+            payload = await asyncio.wrap_future(self.writer.payload(effect.digest)) if self.serves(effect.to) else None
             if payload is not None:
                 self._post(effect.to, encode(Payload(payload)))
 

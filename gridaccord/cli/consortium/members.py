@@ -13,6 +13,7 @@ import typer
 from pydantic import ValidationError
 
 from coordinator.consensus.signing import Signer
+from coordinator.consensus.validators import quorum
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCE
 from coordinator.interval.chain.region_records import NamedResource
@@ -48,6 +49,7 @@ from gridaccord.cli.consortium.serve import (
     VALID_BLOCKS,
     Address,
     ChainName,
+    Force,
     HomePath,
     carry_out,
     chain_of,
@@ -109,6 +111,7 @@ def admit(
     snapshot: Annotated[
         bool, typer.Option("--snapshot", help="Add snapshots to DIR, so that the node need not begin at genesis.")
     ] = False,
+    force: Force = False,
 ) -> None:
     """Admit a new organization, or accept an existing member's new keys.
 
@@ -135,13 +138,16 @@ def admit(
             echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
         # Even without a seat on a chain, the member needs registered keys there to hold money and to relay to the hub.
         for name in own:
-            await _register(client, opened, name, new)
+            await register_member(client, opened, name, new, force=force)
         for name in chains:
             if name not in own:
                 echo(f"{name}: not signalled, because this node votes only on {', '.join(own)}")
                 continue
             seated, voter = _next_seats(opened, name), validator_of(new.name)
-            await _signal_seats(client, opened, name, seated if voter in seated else (*seated, voter), new)
+            wanted = seated if voter in seated else (*seated, voter)
+            await _signal_seats(client, opened, name, wanted, new, force=force)
+            if voter not in seated and quorum(len(wanted)) == len(wanted):
+                echo(f"{name}: once {new.name} has its seat, the chain makes no block without its node", err=True)
 
     with_client(home, address, "gateway", work)
     # The folder is written last, so that the operator can repeat a command that has failed.
@@ -269,6 +275,7 @@ def dismiss(
     organization: Annotated[str, typer.Argument(help="The organization that loses its seat.")],
     chain: Chains = None,
     address: Address = "",
+    force: Force = False,
 ) -> None:
     """Signal that an organization should lose its seat.
 
@@ -282,7 +289,7 @@ def dismiss(
     async def work(client: Client, opened: Home) -> None:
         for name in chains:
             remaining = tuple(one for one in _next_seats(opened, name) if one != voter)
-            await _signal_seats(client, opened, name, remaining)
+            await _signal_seats(client, opened, name, remaining, force=force)
 
     with_client(home, address, "gateway", work)
 
@@ -295,6 +302,7 @@ def signal(
     ],
     chain: ChainName = "",
     address: Address = "",
+    force: Force = False,
 ) -> None:
     """Signal that your organization wants a change. The chain makes it when a quorum has signalled the same change.
 
@@ -309,7 +317,7 @@ def signal(
         if kind == VERSION:
             await _signal_version(client, opened, _own_chains(opened, [chain] if chain else None), encoded)
             return
-        await carry_out(client, opened, chain_of(opened, chain), SIGNAL, encoded)
+        await carry_out(client, opened, chain_of(opened, chain), SIGNAL, encoded, force=force)
 
     with_client(home, address, "gateway", work)
 
@@ -327,7 +335,7 @@ def _next_seats(home: Home, chain: str) -> tuple[str, ...]:
     return registry.committee(view_of(home, chain), registry.PENDING).names
 
 
-async def _register(client: Client, home: Home, chain: str, new: Member) -> None:
+async def register_member(client: Client, home: Home, chain: str, new: Member, *, force: bool = False) -> None:
     """Register a member's keys. If it already has other keys, signal a change: only a quorum can replace them."""
     view, replaced = view_of(home, chain), []
     for name, (public_key, proof) in new.keys.items():
@@ -340,26 +348,26 @@ async def _register(client: Client, home: Home, chain: str, new: Member) -> None
             replaced.append(message)
     if replaced:
         echo(f"{chain}: this replaces the current keys of {new.name}")
-        await _signal_change(client, home, chain, "participants", pb.Participants(participants=replaced))
+        await _signal_change(client, home, chain, "participants", pb.Participants(participants=replaced), force=force)
 
 
 async def _signal_seats(
-    client: Client, home: Home, chain: str, names: tuple[str, ...], new: Member | None = None
+    client: Client, home: Home, chain: str, names: tuple[str, ...], new: Member | None = None, *, force: bool
 ) -> None:
     """Signal a new set of validators for a chain, unless a quorum has already chosen this set.
 
     Then print whether a quorum agrees to these validators, and to the keys of a new member.
     """
     if _next_seats(home, chain) != names:
-        await _signal_change(client, home, chain, "validators", pb.Validators(validators=names))
+        await _signal_change(client, home, chain, "validators", pb.Validators(validators=names), force=force)
     view = view_of(home, chain)
     known = [registry.participant_of(view, name) for name in (new.keys if new else ())]
     has_keys = new is None or [one and one.public_key for one in known] == [key for key, _ in new.keys.values()]
     if has_keys and registry.committee(view, registry.PENDING).names == names:
         echo(f"{chain}: a quorum agrees; after the next epoch, {len(names)} organizations vote")
     else:
-        quorum = registry.committee(view, registry.CURRENT).quorum
-        echo(f"{chain}: signalled; it takes effect if {quorum} organizations signal the same change")
+        needed = registry.committee(view, registry.CURRENT).quorum
+        echo(f"{chain}: signalled; it takes effect if {needed} organizations signal the same change")
 
 
 async def _signal_version(client: Client, home: Home, chains: list[str], encoded: bytes) -> None:
@@ -376,5 +384,5 @@ async def _signal_version(client: Client, home: Home, chains: list[str], encoded
         echo(f"{chain}: {'a quorum agrees on' if is_chosen(chain) else 'signalled'} version {version}{state}")
 
 
-async def _signal_change(client: Client, home: Home, chain: str, kind: str, message: Message) -> None:
-    await carry_out(client, home, chain, SIGNAL, Change(kind, message.SerializeToString()).encode())
+async def _signal_change(client: Client, home: Home, chain: str, kind: str, message: Message, *, force: bool) -> None:
+    await carry_out(client, home, chain, SIGNAL, Change(kind, message.SerializeToString()).encode(), force=force)

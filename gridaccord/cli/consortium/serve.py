@@ -43,6 +43,9 @@ Output = Annotated[Path, typer.Option("-o", "--output", metavar="DIR", help="A n
 ChainName = Annotated[str, typer.Option("--chain", help="Name of the chain. Default: the first chain of the node.")]
 Address = Annotated[str, typer.Option(help="HOST:PORT of the node to call. Default: the node of the folder.")]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
+Force = Annotated[
+    bool, typer.Option("--force", help="Change seats or keys even if the connected validators would be no quorum.")
+]
 SubmitKey = Annotated[
     str,
     typer.Option(
@@ -159,6 +162,7 @@ def submit(
     chain: ChainName = "",
     address: Address = "",
     as_json: AsJson = False,
+    force: Force = False,
 ) -> None:
     """Sign a transaction, such as a payment on one chain, submit it, and wait until it is final.
 
@@ -175,7 +179,7 @@ def submit(
     async def send(client: Client, opened: Home) -> None:
         genesis = opened.genesis(chain_of(opened, chain))
         whole = _sealed(kind, encoded, opened, genesis) if kind in SEALED_KINDS else encoded
-        show_outcome(await submit_once(client, opened, genesis, kind, whole, key), as_json)
+        show_outcome(await submit_once(client, opened, genesis, kind, whole, key, force=force), as_json)
 
     with_client(home, address, "gateway", send)
 
@@ -206,6 +210,7 @@ async def submit_once(
     purpose: bytes = b"",
     tries: int = 8,
     by_validator: bool = False,
+    force: bool = False,
 ) -> pb.SubmitReply:
     """Sign a transaction, print its digest, submit it, and return the reply once it is final.
 
@@ -217,7 +222,8 @@ async def submit_once(
     attempt. In that case, pass a `purpose` that stays the same. The call then compares `purpose`, not the content.
 
     A node signs statements with the validator's key too. If one takes the sequence number, the call signs again,
-    up to `tries` times in all. With `by_validator`, that key signs a transaction of any kind.
+    up to `tries` times in all. With `by_validator`, that key signs a transaction of any kind. With `force`, the node
+    accepts a change that may stop the chain.
     """
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
     from coordinator.ledger.storage.files import replace_file
@@ -251,14 +257,14 @@ async def submit_once(
     echo(f"transaction {digest.hex()}", err=True)
     deadline_s = asyncio.get_running_loop().time() + 1.25 * FINAL_WITHIN_S
     try:
-        request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
+        request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True, force=force)
         reply: pb.SubmitReply = await client.call("Submit", request, FINAL_WITHIN_S)
         return reply
     except CallFailed as error:
         if error.is_invalid and not was_sent_before:
             raise
         if by_validator and tries > 1 and await _was_displaced(client, chain_id, signed, deadline_s):
-            return await submit_once(client, home, genesis, kind, content, key, purpose, tries - 1, by_validator)
+            return await submit_once(client, home, genesis, kind, content, key, purpose, tries - 1, by_validator, force)
         until = signed.transaction.valid_until_height
         again = f"with --key {key}" if key else f"only if the transaction is still not final after height {until}"
         raise CallFailed(
@@ -281,11 +287,13 @@ async def _was_displaced(client: Client, chain_id: bytes, signed: SignedTransact
     return False
 
 
-async def carry_out(client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "") -> None:
+async def carry_out(
+    client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "", *, force: bool = False
+) -> None:
     """Submit a transaction, and wait until it is final. Raises CallFailed for any refusal code except `harmless`."""
     from coordinator.node.setup.errors import CallFailed
 
-    reply = await submit_once(client, home, home.genesis(chain), kind, content, "")
+    reply = await submit_once(client, home, home.genesis(chain), kind, content, "", force=force)
     if reply.code not in ("", harmless):
         raise CallFailed(f"chain {chain} refused the transaction of kind {kind}: {reply.code}: {reply.detail}")
 
