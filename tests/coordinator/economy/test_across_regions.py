@@ -25,9 +25,11 @@ from coordinator.ledger.machine.accounts import balance
 from gridaccord.results.checks.economy import check_shipped_money
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.hub_history import Shipments
+from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.economy.economy_support import MODULES, Region, history_of, hour, objections
 from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
 from tests.coordinator.interval.test_interval_hub import HOUR, NAMES, Net
+from tests.coordinator.ledger.test_changes import signal
 
 FEE = Terms("fee", "bob", "carol", ("unit-A",), 3600, 7200, "700", payer_region="B", payee_region="C")
 
@@ -196,3 +198,23 @@ def test_only_the_new_pseudonym_allows_debits_of_its_account() -> None:
         batch = Batch(number, 0, (Shipment(Cargo.DEBIT, "B", "key-old", 700, HOUR),))
         assert region.state(batch.topic, batch.encode()) == ""
         assert queued(region) == [(Cargo.MONEY, "key-old", 700)] * number
+
+
+def debit_bob(region: Region, number: int) -> list[int]:
+    """Deliver region B's request for 700 micro-units of Bob's money. Return all amounts that were sent so far."""
+    batch = Batch(number, 0, (Shipment(Cargo.DEBIT, "B", "bob", 700, HOUR),))
+    assert region.state(batch.topic, batch.encode()) == ""
+    return [amount for _, _, amount in queued(region)]
+
+
+def test_an_allowance_caps_the_sum_of_all_debits() -> None:
+    region = Region()
+    assert region.chain.block((ALLOW, Allowance("B", 1000).encode()), signer="bob") == [""]
+    assert [debit_bob(region, number) for number in range(3)] == [[700], [700, 300], [700, 300]]
+
+
+def test_another_region_cannot_debit_a_frozen_party() -> None:
+    region = Region()
+    assert region.chain.block((ALLOW, Allowance("B", 1000).encode()), signer="bob") == [""]
+    assert not any(signal(region.chain, "frozen", pb.Freeze(participant="bob", frozen=True)))
+    assert debit_bob(region, 0) == []

@@ -230,6 +230,19 @@ def test_a_region_votes_no_on_a_wrong_signature_or_an_unknown_asset() -> None:
     assert all(record is not None and record.verdict is Verdict.NO for record in records)
 
 
+def test_a_frozen_owner_cannot_pay_into_another_region() -> None:
+    ledgers = Ledgers()
+    freeze = Signalled("frozen", pb.Freeze(participant="alice", frozen=True).SerializeToString()).encode()
+    for validator in VALIDATORS[:3]:
+        assert ledgers.regions["A"].block(("signal", freeze), signer=validator) == [""]
+    assert ledgers.hub.block(("escrow_open", ledgers.opening().encoded)) == [""]
+    ledgers.relay("A")
+    (sid,) = ledgers.region_books("A").sids()
+    record = ledgers.region_books("A").record(sid)
+    assert record is not None
+    assert (record.verdict, ledgers.balances()) == (Verdict.NO, (START, START))
+
+
 def test_a_transaction_that_violates_a_rule_is_rejected() -> None:
     ledgers = Ledgers()
     opening = ledgers.opening(LIMIT + 1)

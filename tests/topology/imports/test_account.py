@@ -203,6 +203,19 @@ def test_the_circuits_of_a_line_fail_alone(tmp_path):
     assert len(read_case(tmp_path / "net.json", as_before=True).grid.branches) == 1
 
 
+def test_a_pypsa_network_clears_at_its_optimum(tmp_path):
+    """The line carries 100 of the 300 MW from coal at 20, and gas at 70 gives the rest."""
+    network = network_at()
+    network.add("Bus", ["a", "b"], v_nom=220)
+    network.add("Generator", ["coal", "gas"], bus=["a", "b"], p_nom=500, marginal_cost=[20, 70])
+    network.add("Load", "town", bus="b", p_set=300)
+    network.add("Line", "ab", bus0="a", bus1="b", x=40, s_nom=100)
+    network.export_to_csv_folder(tmp_path)
+    cleared = gridaccord("clear", tmp_path, "--prices", "--json").json
+    assert cleared["objective"] == pytest.approx(100 * 20 + 200 * 70)
+    assert [price["lmp"] for price in cleared["prices"]] == pytest.approx([20, 70])
+
+
 @pytest.mark.slow
 def test_pypsa_has_resistances_and_circuits(tmp_path):
     case = read_case(path := pypsa(tmp_path, math.nan, num_parallel=2))

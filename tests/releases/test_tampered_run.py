@@ -1,0 +1,19 @@
+"""The report of a stored run notices a changed ledger. `results/test_verification.py` has the slow cases."""
+
+import json
+
+from tests.gridaccord.support import gridaccord
+from tests.releases.stored import RELEASE_0_4
+from tests.releases.test_format_2 import change
+
+
+def test_a_run_with_a_forged_signature_is_not_verified(work_in):
+    work_in(RELEASE_0_4)
+    ledger = "plain/consortium/alpha/chains/west/ledger.sqlite"
+    change(ledger, "UPDATE certificates SET certificate = flipped(certificate) WHERE height = 3")
+    ran = gridaccord("report", "plain", "--json", "--quiet")
+    report = json.loads(ran.out)
+    assert (ran.code, report["verified"]) == (1, False)
+    assert report["failures"] == [
+        "audits: west: table certificates, height 3, certificate: the signature of validator 3 is not valid"
+    ]
