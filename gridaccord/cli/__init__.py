@@ -41,6 +41,7 @@ PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
 GOVERN, DEVICES = "Change members, rules and certificates", "Connect meters and devices"
 ACCOUNTS, PROOFS = "Bills, payments and contracts", "Prove and audit"
 CUSTOMERS = "Invoices and customers"
+FOUND = "Found a consortium, and give it new terms"
 COMMANDS = {
     "example": (PLAN, "gridaccord.cli.example"),
     "validate": (PLAN, "gridaccord.study.command"),
@@ -54,9 +55,10 @@ COMMANDS = {
     "sweep": (RESEARCH, "gridaccord.sweep.command"),
     "compare": (RESEARCH, "gridaccord.compare.command"),
     "simulate-faults": (RESEARCH, "gridaccord.cli.simulate"),
-    "init": (OPERATE, "gridaccord.cli.consortium.creation"),
-    "prepare": (OPERATE, "gridaccord.cli.consortium.creation"),
-    "assemble": (OPERATE, "gridaccord.cli.consortium.creation"),
+    "init": (FOUND, "gridaccord.cli.consortium.creation"),
+    "prepare": (FOUND, "gridaccord.cli.consortium.creation"),
+    "assemble": (FOUND, "gridaccord.cli.consortium.creation"),
+    "amend": (FOUND, "gridaccord.cli.consortium.amending"),
     "serve": (OPERATE, "gridaccord.cli.consortium.serve"),
     "status": (OPERATE, "gridaccord.cli.consortium.serve"),
     "grid": (OPERATE, "gridaccord.cli.consortium.grid"),

@@ -13,7 +13,7 @@ from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import GRID, Home
+from coordinator.node.setup.home import Home
 from gridaccord.gateway.adapters.connections import Control, MeterConnection
 from gridaccord.gateway.alerts import Alerts, when
 from gridaccord.gateway.bidding.bidding import Bidding
@@ -24,6 +24,7 @@ from gridaccord.gateway.offering import checked_curve, next_open, offered_interv
 from gridaccord.gateway.settings import DeviceSettings, GatewaySettings
 from gridaccord.planning.planner import planned_region
 from gridaccord.planning.timetable import Timetable
+from gridaccord.results.run_ledgers import latest_grid_file
 from topology.region_files import read_region
 
 ALERT = "ALERT: "
@@ -38,7 +39,7 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
     ledger = RegionLedger(home, settings.chain)
     resources, interval = ledger.resources(), next_open(ledger.parameters, time.time())
     rules, lines = ledger.limit_rules, list[str]()
-    feeders = read_region(home.chain_folder(settings.chain) / GRID).network.feeders if rules else ()
+    feeders = read_region(latest_grid_file(home, settings.chain)).network.feeders if rules else ()
     limited = {bus for feeder in feeders for bus in feeder.bus_ids[1:]}
     alerts = Alerts()
     offered = {} if is_start else asyncio.run(_trial(settings, folder, ledger, home, alerts))

@@ -19,7 +19,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
 from coordinator.interval.chain.region.books import GATE_KEY, PARAMETERS_PREFIX, PREFIX
 from coordinator.interval.party.region_party import RegionKnowledge
-from coordinator.ledger.formats.records import PROTOCOL
+from coordinator.ledger.formats.records import PARAMETER, PROTOCOL
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.view import View
 from coordinator.node.network.day_ahead_calls import (
@@ -33,7 +33,7 @@ from coordinator.node.network.day_ahead_calls import (
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed, ConfigurationError
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.interval_files import read_terms, region_files, region_knowledge
+from coordinator.node.setup.interval_files import FIRST_TERMS, files_of_region, read_terms, region_knowledge
 from gridaccord.planning.course import Course
 from gridaccord.planning.day import Begin, DayInPlanning, Request, Result, Views
 from gridaccord.results.run_ledgers import LEDGER, open_view
@@ -79,7 +79,8 @@ class Planner:
     async def views(self) -> Views:
         """Read the two chains. If no validator of the hub answers, the copy in the node's folder serves."""
         changes = PREFIX + region_grids.PLANNED_KEY
-        region = await self.calls.view(PROTOCOL, PARAMETERS_PREFIX, RESOURCES_PREFIX, PREFIX + GATE_KEY, changes)
+        of_terms = PROTOCOL, PARAMETERS_PREFIX, PARAMETER + FIRST_TERMS.encode()
+        region = await self.calls.view(*of_terms, RESOURCES_PREFIX, PREFIX + GATE_KEY, changes)
         with suppress(TimeoutError):
             async with asyncio.timeout(_HUB_ANSWER_S):
                 return Views(region, await self.hub.view(*_HUB_PREFIXES))
@@ -135,7 +136,7 @@ class Planner:
         terms = on_hub.terms(start_s)
         if terms is not None and self.region not in terms.members:
             raise ConfigurationError(f"region {self.region} does not trade at the start of this day; plan another day")
-        files = region_files(views.hub, views.region, start_s)
+        files = files_of_region(views.hub, self.region, views.region, start_s)
         public = read_terms(self.home.chain_folder(self.hub.genesis.name), views.hub, files)
         known = region_knowledge(views.region, public, self.home.chain_folder(self.region), files)
         return replace(known, rules=on_hub.market_rules(known.rules))

@@ -19,13 +19,16 @@ from coordinator.escrow.ledger.handlers import ESCROW_GROUP
 from coordinator.format2.state import TranslatedState
 from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.statements.grids import FOREVER_S
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.state_tree import StateTree, tree_of
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import is_format_2, open_database, snapshot, translate_errors
 from coordinator.ledger.storage.store import read_genesis
-from coordinator.node.setup.home import Home
+from coordinator.node.between.paying import hub_of
+from coordinator.node.setup.home import GRID, Home
+from coordinator.node.setup.interval_files import LATER_TERMS, files_of_region, grid_file
 from gridaccord.results.errors import RunError
 
 CONSORTIUM, LEDGER = "consortium", "ledger.sqlite"
@@ -121,6 +124,20 @@ def region_ledgers(home: Home) -> list[Path]:
     """Return the ledger files of the regions that a node validates."""
     files = [home.chain_folder(chain.name) / LEDGER for chain in home.settings.chains]
     return [file for file in files if file.exists() and is_region(file)]
+
+
+def node_views(home: Path) -> dict[str, View]:
+    """Return the latest state of each chain that has a ledger in a node's folder."""
+    return {path.parent.name: read_ledger(path) for path in sorted(home.glob(f"chains/*/{LEDGER}"))}
+
+
+def latest_grid_file(home: Home, name: str) -> Path:
+    """Return the grid file of one of a node's regions, under the latest terms to which a quorum has agreed."""
+    folder = home.chain_folder(name)
+    if not (folder / LATER_TERMS).exists():
+        return folder / GRID
+    with open_view(home.chain_folder(hub_of(home).name) / LEDGER) as hub, open_view(folder / LEDGER) as own:
+        return grid_file(folder, own, files_of_region(hub, name, own, FOREVER_S))
 
 
 def scores_of(home: Home, owner: str) -> dict[str, int]:

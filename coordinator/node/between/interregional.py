@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
 
 from coordinator.consensus.signing import Scheme, Signer
 from coordinator.escrow.ledger.registration import is_hub, member_section, region_section
@@ -11,12 +13,15 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.metering.witness import Witness
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.region_duty import RegionDuty
+from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.tree.group_duty import GroupDuty
 from coordinator.interval.party.tree.member_duty import MemberDuty
 from coordinator.interval.party.tree.round import GroupKnowledge
 from coordinator.interval.party.tree.top_duty import TopDuty
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.view import View
+from coordinator.market.coupling.public import PublicNetwork
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.between.hub_blocks import HubBlocks
@@ -33,7 +38,14 @@ from coordinator.node.network.transport import Chain
 from coordinator.node.network.waiting import first_error
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.interval_files import PublicFiles, has_intervals, hub_knowledge, region_knowledge
+from coordinator.node.setup.interval_files import (
+    PublicFiles,
+    first_files,
+    has_intervals,
+    hub_knowledge,
+    read_terms,
+    region_knowledge,
+)
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import NodeMetrics
@@ -94,14 +106,19 @@ class Interregional:
         """Create the engine of a hub. Raises ConfigurationError if the grid's files are missing or do not match."""
         view, genesis = hub.host.durable_state.view, hub.host.genesis
         public, tree = self._grid.read(self._home.chain_folder(genesis.name), view)
+        public_under = partial(read_terms, self._home.chain_folder(genesis.name), view)
         seats, transcript = [], Transcript()
         for region in self._members[genesis.chain_id]:
             host = self._hosts.get(region.chain_id)
             if host is not None and has_intervals(host.genesis) and not is_hub(host.genesis):
-                folder = self._home.chain_folder(host.genesis.name)
-                known = region_knowledge(host.durable_state.view, public, folder)
-                own = RegionDuty(known, transcript) if tree is None else MemberDuty(known, tree, transcript)
-                witness = Witness(host.durable_state.view, known.grid, public.interconnection, own.grid_in)
+                state, folder = host.durable_state.view, self._home.chain_folder(host.genesis.name)
+                under = partial(_knowledge_under, state, folder, public_under)
+                first = first_files(state)
+                known = under(first) if first else region_knowledge(state, public, folder)
+                own = (
+                    RegionDuty(known, transcript, None, under) if tree is None else MemberDuty(known, tree, transcript)
+                )
+                witness = Witness(state, known.grid, known.public.interconnection, own.grid_in)
                 seats.append(RegionSeat(self._side(region.chain_id), own, witness))
         duty: Duty | None = None
         above = self._above(genesis) if genesis.chain_id in self._hosts else None
@@ -109,7 +126,7 @@ class Interregional:
             duty = GroupDuty(GroupKnowledge(tree, genesis.name), transcript, above.transcript)
         elif genesis.chain_id in self._hosts:
             duty = (
-                HubDuty(hub_knowledge(view, public), transcript)
+                HubDuty(hub_knowledge(view, public), transcript, public_under)
                 if tree is None
                 else TopDuty(GroupKnowledge(tree, genesis.name), transcript)
             )
@@ -191,7 +208,7 @@ class Interregional:
             if running is None:
                 metrics.set_coupling(host.genesis.name, 0, 0, len(books.absent))
             else:
-                metrics.set_coupling(host.genesis.name, running.attempt + 1, running.round, len(running.excluded))
+                metrics.set_coupling(host.genesis.name, running.attempt + 1, running.round, len(books.missing(running)))
 
     async def close(self) -> None:
         """Release the files."""
@@ -199,6 +216,12 @@ class Interregional:
             await asyncio.to_thread(engine.close)
         for reader in self.readers.values():
             await asyncio.to_thread(reader.close)
+
+
+def _knowledge_under(
+    region: View, folder: Path, public_under: Callable[[bytes], PublicNetwork], files: bytes
+) -> RegionKnowledge:
+    return region_knowledge(region, public_under(files), folder, files)
 
 
 def _settles(genesis: Genesis) -> bool:

@@ -299,6 +299,7 @@ class IntervalEngine:
         hub, state = self._hub.state.view, seat.state
         region = state.view
         seat.duty.advance(hub, region)
+        seat.witness.follow_terms(region, seat.duty.known.grid, seat.duty.known.public.interconnection)
         for reason in (one for one in seat.duty.skipped if one not in seat.skipped):
             self._log.warning("change of the grid skipped", region=seat.side.host.genesis.name, reason=reason)
         seat.skipped = seat.duty.skipped

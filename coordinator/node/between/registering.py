@@ -22,7 +22,7 @@ from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.chain.final_chain import FinalChain
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client
-from coordinator.node.setup.errors import ServiceError
+from coordinator.node.setup.errors import ConfigurationError, ServiceError
 from coordinator.node.setup.founding.outlines import RegionOutline, read_outlines
 from coordinator.node.setup.home import Home, PeerSettings
 from coordinator.node.setup.identity import server_name
@@ -68,16 +68,30 @@ async def register(
 
 
 async def register_outlined(hub: FinalChain, own: Transactions, validator: str, home: Home, log: Log) -> None:
-    """Ask the hub to register the regions whose chain ids the node must find out. No region waits for another one."""
-    waiting = tuple(one for one in read_outlines(home.chain_folder(hub.genesis.name)) if not one.chain_id)
-    while waiting := tuple(one for one in waiting if hub_books(hub.durable_state).region(one.region) is None):
+    """Ask the hub to register the regions whose chain ids the node must find out. Run until cancelled.
+
+    No region waits for another one. New terms can add a region at any time.
+    """
+    folder = home.chain_folder(hub.genesis.name)
+    refused = set[bytes]()
+    while True:
+        unknown = (one for one in read_outlines(folder) if not one.chain_id)
+        waiting = [one for one in unknown if hub_books(hub.durable_state).region(one.region) is None]
+        home = _with_new_peers(home) if waiting else home
         chain_ids = await asyncio.gather(*(_chain_id(one, hub.genesis.chain_id, home) for one in waiting))
         found = [one.registration(chain_id) for one, chain_id in zip(waiting, chain_ids, strict=True) if chain_id]
         for region in found:
             is_due = not _is_registered(hub, region, log) and _has_to_signal(hub, region, validator)
-            if is_due and not await _signal(own, region, log):
-                waiting = tuple(one for one in waiting if one.region != region.region)
+            if is_due and region.content not in refused and not await _signal(own, region, log):
+                refused.add(region.content)
         await asyncio.sleep(_ASK_AGAIN_S)
+
+
+def _with_new_peers(home: Home) -> Home:
+    try:
+        return home.refreshed()
+    except ConfigurationError:
+        return home  # The node has an alert for this.
 
 
 async def _chain_id(region: RegionOutline, hub_chain_id: bytes, home: Home) -> bytes:

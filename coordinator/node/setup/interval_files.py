@@ -98,12 +98,15 @@ def first_files(region: View) -> bytes:
     return bytes.fromhex(parameter(region, FIRST_TERMS) or "")
 
 
-def region_files(hub: View, region: View, start_s: int) -> bytes:
+def files_of_region(hub: View, name: str, region: View, start_s: int) -> bytes:
     """Return the digest of the grid files with which a region computes in an interval, or last did before it."""
-    on_hub = HubIntervals.of(hub)
-    name = RegionIntervals.of(region).escrow.region
-    own = [terms for terms in on_hub.all_terms() if terms.from_s <= start_s and name in terms.members]
+    own = [terms for terms in HubIntervals.of(hub).all_terms() if terms.from_s <= start_s and name in terms.members]
     return own[-1].files if own else first_files(region)
+
+
+def grid_file(folder: Path, region: View, files: bytes) -> Path:
+    """Return a region's grid file under some terms, given its folder and state."""
+    return terms_folder(folder, b"" if files == first_files(region) else files) / GRID
 
 
 def write_groups(tree: PublicTree, hub: Path) -> None:
@@ -152,7 +155,8 @@ class PublicFiles:
 def hub_knowledge(view: View, public: PublicNetwork) -> HubKnowledge:
     """Return what a validator of the hub knows of the grid. Raises ConfigurationError."""
     books, rules, ties = HubIntervals.of(view), Exchanges.of(view).rules, public.interconnection.tie_names
-    parameters, named = books.parameters, books.outages.ties()
+    parameters = books.parameters
+    named = () if books.all_terms() else books.outages.ties()
     metered = ties if rules is None else tuple(line.name for line in rules.lines)
     if metered != ties or (named and set(named) != {*ties, *public.interconnection.joining_links}):
         raise ConfigurationError("the hub's genesis and the topology have different tie-lines; run init again")
@@ -165,7 +169,7 @@ def region_knowledge(view: View, public: PublicNetwork, folder: Path, files: byt
     `files` is the digest of later terms, to which `public` belongs.
     """
     parameters = RegionIntervals.of(view).parameters
-    file = terms_folder(folder, files) / GRID
+    file = grid_file(folder, view, files)
     if not files and parameters.topology != public.topology_id:
         raise ConfigurationError(
             f"{folder}: the region and the hub have different topologies in their genesis files; copy both files again"

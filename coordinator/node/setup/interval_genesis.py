@@ -195,6 +195,7 @@ class IntervalSettings(Strict):
     regions: str = "area"
     asset: str = "EUR"
     opens: AwareDatetime
+    """The start of the market's first interval. For `amend`, it is the first interval under the new terms."""
     duration_s: Seconds = 3600
     gate_closure_s: Annotated[int, Field(ge=0, le=GATE_CLOSURE_MAX_S)] = 0
     billing_delay_s: Annotated[int, Field(ge=0, le=BILLING_DELAY_MAX_S)] = 3600
@@ -375,10 +376,15 @@ class PublicMarket:
 
     def files(self) -> dict[str, bytes]:
         """Return the files for the hub's folder. Raises GridError if a node could not read them."""
-        document = encode_interconnection(self.interconnection)
-        decode_interconnection(document, "the interconnection")
-        equivalents = {f"{EQUIVALENTS}/{number}.bin": data for number, data in enumerate(self.equivalents)}
-        return {INTERCONNECTION: document, **equivalents}
+        files = public_files(self.interconnection, self.equivalents)
+        decode_interconnection(files[INTERCONNECTION], "the interconnection")
+        return files
+
+
+def public_files(interconnection: Interconnection, equivalents: Sequence[bytes]) -> dict[str, bytes]:
+    """Return the public grid files by their paths in the hub's folder."""
+    numbered = {f"{EQUIVALENTS}/{number}.bin": data for number, data in enumerate(equivalents)}
+    return {INTERCONNECTION: encode_interconnection(interconnection), **numbered}
 
 
 @dataclass(frozen=True, slots=True)

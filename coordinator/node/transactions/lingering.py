@@ -165,7 +165,7 @@ def _expected(hub: HubIntervals, now_s: float) -> int:
     if hub.absent and (running is None or running.waiting_for is Step.COMMIT):
         return 0
     if running is None:
-        return len(hub.parameters.regions) - len(hub.ready())
+        return len(hub.members(hub.first_open_s)) - len(hub.ready())
     if now_s + _MARGIN_S > running.since.time_ms / 1000 + hub.parameters.step_s:
         return 0
     return len(hub.taking_part(running)) - len(hub.received_from())

@@ -3,6 +3,7 @@
 contents      encodes the JSON that users give to `submit` and `signal`
 serve         `gridaccord serve`, `status`, `submit`
 creation      `gridaccord init`, `prepare`, `assemble`
+amending      `gridaccord amend`
 members       `gridaccord member`, `signal`
 certificates  `gridaccord tls`
 grid_file     the file with a change of a region's grid

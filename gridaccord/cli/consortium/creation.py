@@ -47,15 +47,16 @@ def prepare(
         Path | None, typer.Option("-o", "--output", metavar="FILE", help="The file to write. Default: NAME.part.")
     ] = None,
 ) -> None:
-    """Prepare your part of a new consortium, and write one file for all other members.
+    """Prepare your part of a new consortium or of new terms, and write one file for all other members.
 
     Only a region's validators can read its grid, resources and accounts in this file. A member without a region runs
     the command too.
     """
     from coordinator.ledger.storage.files import replace_file
     from coordinator.node.setup.founding.exchange import prepare_part
+    from gridaccord.results.run_ledgers import node_views
 
-    prepared = prepare_part(home, terms, regions or (), datetime.datetime.now(datetime.UTC))
+    prepared = prepare_part(home, terms, regions or (), datetime.datetime.now(datetime.UTC), node_views(home))
     agreed = prepared.terms
     warnings = [*prepared.warnings]
     for name, (own, path) in prepared.regions.items():

@@ -20,9 +20,10 @@ from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChan
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import GRID, Home, read_settings
-from coordinator.node.setup.interval_files import read_terms, region_files, terms_folder
+from coordinator.node.setup.interval_files import files_of_region, grid_file, read_terms
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
+from gridaccord.results.run_ledgers import latest_grid_file
 from gridaccord.terminal import echo
 from topology.dc import PU_BITS, UNLIMITED_W
 from topology.errors import suggestion
@@ -117,9 +118,9 @@ class _Region:
             raise ConfigurationError(f"{home.path}: the node neither validates nor follows the hub; use another node")
         self._views = {name: view_of(home, name) for name in (self.name, hub)}
         self._books = books = RegionIntervals.of(self._views[self.name])
-        files = region_files(self._views[hub], self._views[self.name], books.first_open_s)
+        files = files_of_region(self._views[hub], self.name, self._views[self.name], books.first_open_s)
         self._public = read_terms(home.chain_folder(hub), self._views[hub], files)
-        self._first = read_region(terms_folder(home.chain_folder(self.name), files) / GRID)
+        self._first = read_region(grid_file(home.chain_folder(self.name), self._views[self.name], files))
         self._own = without_secret(self._first, self._public, books.parameters.asset)
         self.open_s, self.planned = books.first_open_s, books.grids.planned()
         latest = {one.change.name: one.change for one in self.planned}
@@ -167,7 +168,7 @@ class _Region:
         """Raise ConfigurationError if another region of this node has a new name. One report must show both."""
         new_branches = {one.id for one in given.branches if one.from_bus is not None}
         for other in {*_regions(self._home)} - {self.name}:
-            network = read_region(self._home.chain_folder(other) / GRID).network
+            network = read_region(latest_grid_file(self._home, other)).network
             changes = [one.change for one in RegionIntervals.of(view_of(self._home, other)).grids.planned()]
             buses = {*network.site_ids, *(bus for one in changes for bus in one.buses)}
             branches = {*network.branch_ids, *(branch.id for one in changes for branch in one.branches if branch.model)}

@@ -72,8 +72,8 @@ def test_a_region_repays_only_once_and_not_while_a_repayment_is_pending() -> Non
 def test_a_repayment_with_another_amount_or_interval_is_rejected() -> None:
     net = net_without("A")
     assert repay(net, "A", -8) == "other_message"
-    early = net.regions["A"].statement(Topic(NEXT, Step.REPAY), Amount(-7).encode())
-    assert net.regions["A"].block(early) == ["unexpected"], "its gate is not closed"
+    early = Topic(NEXT, Step.REPAY), Amount(-7).encode()
+    assert net.relay("A", *early) == "unexpected", "the hub has not ended this interval"
     assert net.books.escrow.claim("A", "EUR") == 7
 
 

@@ -7,7 +7,6 @@ document of a region also needs that region's private part, so only its validato
 from __future__ import annotations
 
 import hashlib
-import json
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
@@ -23,9 +22,11 @@ from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, 
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.founding.differences import canonical
 from coordinator.node.setup.founding.joining import fitted_grid, join_grids
 from coordinator.node.setup.founding.outlines import OUTLINES, RegionOutline, encode_outlines
 from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid
+from coordinator.node.setup.founding.running import Running
 from coordinator.node.setup.founding.terms import Consortium, ConsortiumChain
 from coordinator.node.setup.home import ChainSettings, NodeSettings, Strict
 from coordinator.node.setup.interval_genesis import OwnMarket, PublicMarket
@@ -41,17 +42,14 @@ from coordinator.node.setup.roles import (
     windows,
 )
 from coordinator.node.setup.sections.tree import tree_sections
-from gridaccord_base.stamps import Format
 
-CHARTER = "founding/charter.json"
 GENESIS = "genesis.json"
-CHARTER_FORMAT = Format("charter")
 Amend = Callable[[str, dict[str, Any]], dict[str, Any]]
 """Takes the name of a chain and the content of its genesis document, and returns the content to use."""
 
 
 class Charter(Strict):
-    """All that the members of a consortium share. Each folder keeps it."""
+    """All that the members of a consortium share."""
 
     terms: Consortium
     members: tuple[Member, ...]
@@ -63,10 +61,16 @@ class Charter(Strict):
     version: int
     seed: Hex = Field(min_length=32)
     """Outsiders cannot guess it. If the members have prepared their own parts, it is a hash over all of these."""
+    running: Running | None = None
+    """The consortium to which these are new terms, or None if they found one."""
+    revoked: tuple[str, ...] = ()
+    """The lists of revoked certificates in that consortium."""
 
-    def encode(self) -> bytes:
-        content = self.model_dump(mode="json", exclude_unset=True)
-        return json.dumps(CHARTER_FORMAT.stamped(content), sort_keys=True).encode() + b"\n"
+    def public_market(self) -> PublicMarket | None:
+        """Return the joined public parts, or None if there is no market. Raises ConfigurationError, ProtocolError."""
+        if self.terms.intervals is None:
+            return None
+        return PublicMarket(self.terms.intervals, *join_grids(self.grids), self.members[0].name)
 
 
 class Documents:
@@ -87,7 +91,7 @@ class Documents:
         self._members = {member.name: member for member in charter.members}
         self._private = private
         self._amend = amend
-        self.market = self._public_market()
+        self.market = charter.public_market()
         """None if the consortium has no market."""
         self.tree = self._public_tree()
         """None unless the hub is the top of a tree."""
@@ -97,11 +101,6 @@ class Documents:
         """The documents by chain."""
         self._add_documents()
         self._grid_files = self._all_grid_files()
-
-    def _public_market(self) -> PublicMarket | None:
-        if self._terms.intervals is None:
-            return None
-        return PublicMarket(self._terms.intervals, *join_grids(self.charter.grids), self.charter.members[0].name)
 
     def _public_tree(self) -> PublicTree | None:
         if self.market is None or self.charter.group_equivalents is None:
@@ -126,14 +125,19 @@ class Documents:
         while waiting:
             chain, above = waiting.pop(0)
             if chain.name not in self.genesis and (chain.role is not ChainRole.REGION or chain.name in self._private):
-                self.genesis[chain.name] = self._document(chain, above)
+                self.genesis[chain.name] = checked_genesis(self.content(chain, above))
             waiting += ((member, self.genesis[chain.name]) for member in self._terms.members_of(chain))
 
-    def _document(self, chain: ConsortiumChain, above: Genesis | None) -> Genesis:
+    def with_books(self, chain: ConsortiumChain) -> ConsortiumChain:
+        """Return a chain of the terms, with its private keys if it is a region."""
+        return self._private[chain.name].books.added_to(chain) if chain.role is ChainRole.REGION else chain
+
+    def content(self, chain: ConsortiumChain, above: Genesis | None) -> dict[str, Any]:
+        """Return the content of a chain's genesis document. `above` is the document of its hub."""
         salt = hashlib.sha256(f"salt/{self.charter.seed}/{chain.name}".encode()).hexdigest()[:32]
         if chain.role is ChainRole.REGION:
             salt = self._private[chain.name].salt
-            chain = self._private[chain.name].books.added_to(chain)
+        chain = self.with_books(chain)
         in_tree = {IN_TREE: "true"} if self.tree is not None and chain.role is ChainRole.REGION else {}
         named = {name: member.participant_key for name, member in self._members.items()}
         named |= {validator_of(name): self._members[name].validator_key for name in self._terms.followers(chain)}
@@ -157,7 +161,7 @@ class Documents:
             "parameters": {"salt": salt, **chain.parameters, **in_tree},
             "modules": self._sections(chain, above),
         }
-        return checked_genesis(self._amend(chain.name, content) if self._amend else content)
+        return self._amend(chain.name, content) if self._amend else content
 
     def _sections(self, chain: ConsortiumChain, above: Genesis | None) -> Sections:
         terms = self._terms
@@ -189,7 +193,8 @@ class Documents:
     def fingerprint(self) -> str:
         """A hash over the charter and the ids of the public chains. It is the same for all members."""
         public = (self.genesis[one.name].chain_id for one in self._terms.chains if one.role is not ChainRole.REGION)
-        return hashlib.sha256(self.charter.encode() + b"".join(public)).hexdigest()
+        charter = canonical(self.charter.model_dump(mode="json", exclude_unset=True))
+        return hashlib.sha256(charter + b"".join(public)).hexdigest()
 
     def settings(self, organization: str) -> NodeSettings:
         """Return the settings of a member's node."""

@@ -1,4 +1,4 @@
-"""The signed file in which a member sends its parts to the others. `gridaccord prepare` and `assemble` call this.
+"""The signed file in which a member sends its parts to the others. `prepare` writes it; `assemble` and `amend` read it.
 
 The file has the terms, the member's public keys, and the public grid of each of its regions. A region's private part
 is encrypted with a random key. Each validator of the region gets that key in a sealed box (libsodium) for its consensus
@@ -16,8 +16,9 @@ import hashlib
 import json
 import secrets
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -34,11 +35,14 @@ from coordinator.ledger.storage.files import create_private, replace_file
 from coordinator.ledger.storage.keys import load_key, load_seed
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import ProtocolError
+from coordinator.node.setup.authorities import REVOKED
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.founding.differences import canonical, differences
 from coordinator.node.setup.founding.documents import Charter, Documents
 from coordinator.node.setup.founding.joining import join_grids
 from coordinator.node.setup.founding.own_region import RegionFile, RegionPart, prepare_region
-from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid
+from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid, departed_grid
+from coordinator.node.setup.founding.running import Running, Views, check_chains, check_market, describe_running
 from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks, check_consortium
 from coordinator.node.setup.home import SECRET, Key, Name, Strict, read_settings
 from coordinator.node.setup.interval_files import SECRET_BYTES
@@ -84,6 +88,10 @@ class Part(Strict):
     member: Member
     time_ms: int
     regions: dict[str, SealedRegion]
+    running: Running | None = None
+    """The consortium in which the member's node takes part already."""
+    revoked: str = ""
+    """The lists of revoked certificates in that consortium. Their authorities have signed them."""
 
 
 class _Market(Strict):
@@ -114,18 +122,13 @@ def _plain(model: Strict) -> dict[str, Any]:
     return model.model_dump(mode="json", exclude_unset=True)
 
 
-def _canonical(content: object) -> bytes:
-    """Return JSON that does not depend on the order of keys, on line endings or on the encoding of a file."""
-    return json.dumps(content, sort_keys=True, separators=(",", ":")).encode()
-
-
 def read_terms(path: Path) -> Terms:
     """Read the consortium file on which the members agree, and their `member.yaml` files. Raises ConfigurationError."""
     given = read_settings(path, Consortium, refuse_repeats=True)
     members = [read_settings(path.parent / member, Member) for member in given.members]
     content = _plain(given) | {"organizations": [{"name": one.name, "address": one.address} for one in members]}
     content.pop("members", None)
-    consortium = Consortium.model_validate_json(_canonical(content))
+    consortium = Consortium.model_validate_json(canonical(content))
     try:
         if given.organizations or not members:
             raise ConfigurationError("list the member.yaml of each organization under `members`, not `organizations`")
@@ -159,7 +162,9 @@ def preparer_of(terms: Consortium, region: str) -> str:
     return owner if any(one.name == owner for one in terms.organizations) else terms.seats(terms.regions[region])[0]
 
 
-def prepare_part(home: Path, terms_file: Path, region_files: Sequence[Path], now: datetime.datetime) -> Prepared:
+def prepare_part(
+    home: Path, terms_file: Path, region_files: Sequence[Path], now: datetime.datetime, views: Views
+) -> Prepared:
     """Make a member's file, and keep a copy. With unchanged inputs, the file stays the same. Raises ConfigurationError.
 
     The call changes nothing that a running node reads.
@@ -167,20 +172,33 @@ def prepare_part(home: Path, terms_file: Path, region_files: Sequence[Path], now
     terms = read_terms(terms_file)
     member = own_member(home)
     _check_member(member, terms, f"{terms_file}: members")
+    running = describe_running(home, views)
+    left_out = [] if running is None else _check_new_terms(terms, terms_file, running, views)
     own = _own_regions(terms.consortium, member.name, region_files)
     (home / OWN_PART).parent.mkdir(mode=0o700, exist_ok=True)
     parts = {name: _region_part(home, terms.consortium, *one) for name, one in own.items()}
     regions = {name: _sealed(terms, name, one) for name, one in parts.items()}
     member = with_authority(home, member, now)
     part = Part(terms=terms, member=member, time_ms=int(now.timestamp() * 1000), regions=regions)
+    if running is not None:
+        revoked = (home / REVOKED).read_text(encoding="ascii") if (home / REVOKED).exists() else ""
+        part = part.model_copy(update={"running": running, "revoked": revoked})
     _rehearse(part, parts)
     if not _is_kept(home / OWN_PART, part):
         content = _plain(part)
-        signature = load_key(home / _CONSENSUS_KEY).sign(_DOMAIN + _canonical(content))
+        signature = load_key(home / _CONSENSUS_KEY).sign(_DOMAIN + canonical(content))
         signed = _FORMAT.stamped(content | {"signature": signature.hex()})
         replace_file(home / OWN_PART, json.dumps(signed, indent=1).encode() + b"\n")
     warnings = tuple(f"region {name}: {warning}" for name, one in parts.items() for warning in one.warnings)
-    return Prepared((home / OWN_PART).read_bytes(), member.name, terms.consortium, own, warnings)
+    return Prepared((home / OWN_PART).read_bytes(), member.name, terms.consortium, own, (*left_out, *warnings))
+
+
+def _check_new_terms(terms: Terms, path: Path, running: Running, views: Views) -> list[str]:
+    try:
+        check_market(terms.consortium, running)
+        return check_chains(terms.consortium, terms.keys, views)
+    except ConfigurationError as error:
+        raise ConfigurationError(f"{path}: {error}") from None
 
 
 def own_member(home: Path) -> Member:
@@ -313,21 +331,9 @@ def _read_part(path: Path) -> Part:
         raise ConfigurationError(str(error)) from None
     except (ValidationError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         raise ConfigurationError(f"{path}: is not a part, or is damaged; {remedy}") from None
-    if not Ed25519Scheme().verify(bytes.fromhex(part.member.validator_key), _DOMAIN + _canonical(content), signature):
+    if not Ed25519Scheme().verify(bytes.fromhex(part.member.validator_key), _DOMAIN + canonical(content), signature):
         raise ConfigurationError(f"{path}: was changed after {part.member.name} signed it; {remedy}")
     return part
-
-
-def _differences(mine: object, other: object, place: str = "") -> Iterator[str]:
-    """Yield the places at which two JSON values differ."""
-    if isinstance(mine, list) and isinstance(other, list) and len(mine) == len(other):
-        for number, pair in enumerate(zip(mine, other, strict=True)):
-            yield from _differences(*pair, f"{place}[{number}]")
-    elif isinstance(mine, dict) and isinstance(other, dict):
-        for key in sorted(mine.keys() | other.keys()):
-            yield from _differences(mine.get(key), other.get(key), f"{place}.{key}")
-    elif _canonical(mine) != _canonical(other):
-        yield place.removeprefix(".").removeprefix("consortium.")
 
 
 def _all_parts(home: Path, files: Sequence[Path]) -> tuple[Part, list[Part]]:
@@ -344,7 +350,8 @@ def _all_parts(home: Path, files: Sequence[Path]) -> tuple[Part, list[Part]]:
         if known != part:
             older, newer = (path, other) if part.time_ms < known.time_ms else (other, path)
             raise ConfigurationError(f"{older}: {name} has a newer part, {newer}; all members need that one")
-        for place in _differences(_plain(own.terms), _plain(part.terms)):
+        for place, _ in differences(_plain(own.terms), _plain(part.terms)):
+            place = place.removeprefix("consortium.")
             same = "release" if place == "version" else "terms"
             remedy = f"agree on the {same}; each member that had others must prepare again"
             raise ConfigurationError(f"{path}: the terms of {name} differ from yours in {place}; {remedy}")
@@ -371,23 +378,46 @@ def read_parts(home: Path, files: Sequence[Path]) -> tuple[Charter, dict[str, Pr
     own, parts = _all_parts(home, files)
     terms = own.terms.consortium
     regions = {name: one for part in parts for name, one in part.regions.items()}
+    running = _running(parts)
     charter = Charter(
         terms=terms,
         members=tuple(part.member for part in parts),
-        grids=tuple(grid for name in terms.regions if (grid := regions[name].public) is not None),
+        grids=_grids(terms, regions, running.numbered if running else ()),
+        running=running,
+        revoked=tuple(dict.fromkeys(part.revoked for part in parts if part.revoked)),
         # A time in the future would keep the chains from starting, so one wrong clock must not decide.
         time_ms=min(part.time_ms for part in parts),
         version=own.terms.version,
-        seed=hashlib.sha256(_canonical([_plain(part) for part in parts])).hexdigest(),
+        seed=hashlib.sha256(canonical([_plain(part) for part in parts])).hexdigest(),
     )
     if terms.intervals is not None:
-        _check_market(charter.grids, terms.intervals.voltage, terms.intervals.connection_limits is not None)
+        _check_grids(charter.grids, terms.intervals.voltage, terms.intervals.connection_limits is not None)
     me = own.member.name
     seats = [name for name, chain in terms.regions.items() if me in terms.seats(chain)]
     return charter, {name: _opened(home, me, name, regions[name]) for name in seats}
 
 
-def _check_market(grids: Sequence[PublicGrid], has_voltage: bool, has_limits: bool) -> None:
+def _running(parts: Sequence[Part]) -> Running | None:
+    """Return the consortium that runs already. All members that know it must describe it alike."""
+    described = [(part.member.name, part.running) for part in parts if part.running is not None]
+    for (name, running), (other, others) in pairwise(described):
+        for place, _ in differences(_plain(running), _plain(others)):
+            problem = f"the nodes of {name} and {other} differ about the hub ({place.partition('.')[0]})"
+            raise ConfigurationError(f"{problem}; both must prepare again when their nodes have caught up")
+    return described[0][1] if described else None
+
+
+def _grids(terms: Consortium, regions: Mapping[str, SealedRegion], numbered: Sequence[str]) -> tuple[PublicGrid, ...]:
+    """Return the public grids. Regions that have a number keep it, also if they have left."""
+    given = {name: grid for name in terms.regions if (grid := regions[name].public) is not None}
+    if terms.intervals is None:
+        return ()
+    like = next(iter(given.values()))
+    names = dict.fromkeys((*numbered, *given))
+    return tuple(given.get(name) or departed_grid(name, terms.intervals.asset, like) for name in names)
+
+
+def _check_grids(grids: Sequence[PublicGrid], has_voltage: bool, has_limits: bool) -> None:
     try:
         public = PublicNetwork(*join_grids(grids))
     except ProtocolError as error:

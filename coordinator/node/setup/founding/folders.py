@@ -3,37 +3,35 @@
 from __future__ import annotations
 
 import datetime
+import os
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
-from pydantic import ValidationError
+from cryptography import x509
 
-from coordinator.node.setup.authorities import REVOKED, TRUSTED, trust
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.founding.documents import CHARTER, CHARTER_FORMAT, GENESIS, Charter, Documents
-from coordinator.node.setup.home import INTERCONNECTION
+from coordinator.ledger.storage.files import install_replacement, write_replacement
+from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations, trust
+from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.founding.amendment import Amendment
+from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
+from coordinator.node.setup.founding.outlines import OUTLINES, encode_outlines, read_outlines
+from coordinator.node.setup.home import INTERCONNECTION, Home, NodeSettings
 from coordinator.node.setup.interval_files import write_groups
 from coordinator.node.setup.interval_genesis import write_files
 from coordinator.node.setup.members import certify_self, write_settings
 
 _SETTINGS = "node.yaml"
+_LEDGER = "ledger.sqlite"
 
 
 def write_home(home: Path, documents: Documents, organization: str) -> None:
-    """Write the chains, the charter and the settings of a member. The settings come last, because a node needs them."""
-    write_files(home, documents.files(organization) | {CHARTER: documents.charter.encode()})
+    """Write the chains and the settings of a member. The settings come last, because a node needs them."""
+    write_files(home, documents.files(organization))
     if documents.tree is not None:
         for public in home.glob(f"chains/*/{INTERCONNECTION}"):
             write_groups(documents.tree, public.parent)
     write_settings(home / _SETTINGS, documents.settings(organization))
-
-
-def read_charter(home: Path) -> Charter:
-    """Return the charter from which a folder was built. Raises ConfigurationError, FormatError and OSError."""
-    try:
-        return Charter.model_validate(CHARTER_FORMAT.read_json(home / CHARTER))
-    except ValidationError:
-        raise ConfigurationError(f"{home / CHARTER}: is damaged; copy it from another member") from None
 
 
 def certificate_days(charter: Charter, organization: str) -> int:
@@ -57,12 +55,14 @@ def complete_home(home: Path, documents: Documents, organization: str, now: date
 
     The call can be repeated after a crash. Until the node first starts, it also replaces an earlier consortium.
     """
+    if documents.charter.running is not None:
+        raise ConfigurationError("these parts give new terms to a consortium that runs; use `gridaccord amend`")
     files = documents.files(organization)
     wanted = {name: data for name, data in files.items() if name.endswith(f"/{GENESIS}")}
     present = {path.relative_to(home).as_posix(): path.read_bytes() for path in home.glob(f"chains/*/{GENESIS}")}
     if (home / _SETTINGS).exists() and present == wanted:
         return
-    for ledger in sorted(home.glob("chains/*/ledger.sqlite")):
+    for ledger in sorted(home.glob(f"chains/*/{_LEDGER}")):
         remedy = "it cannot be assembled again; use a new folder for another consortium"
         raise ConfigurationError(f"{ledger}: this node has already run, so {remedy}")
     (home / _SETTINGS).unlink(missing_ok=True)
@@ -72,3 +72,65 @@ def complete_home(home: Path, documents: Documents, organization: str, now: date
         (home / name).unlink(missing_ok=True)
     trust_members(home, documents.charter, organization, now)
     write_home(home, documents, organization)
+
+
+def amend_home(home: Path, amendment: Amendment, organization: str, now: datetime.datetime) -> None:
+    """Add new terms to a member's folder, also while its node runs. A newcomer's folder is then complete.
+
+    The call can be repeated after a crash. It changes no file on which a ledger rests. Raises ConfigurationError.
+    """
+    files = changed_files(home, amendment, organization)
+    earlier = {name: data for name, data in amendment.earlier_files().items() if not (home / name).exists()}
+    for name, data in (earlier | files).items():
+        _write_whole(home, Path(name), data)
+    hub = Path("chains", amendment.hub.name)
+    if new := amendment.outlines(organization):
+        outlines = {one.region: one for one in (*read_outlines(home / hub), *new)}
+        _write_whole(home, hub / OUTLINES, encode_outlines([*outlines.values()]))
+    if amendment.running.authority and not (home / _SETTINGS).exists():
+        trust(home, [x509.load_pem_x509_certificate(amendment.running.authority.encode())])
+    trust_members(home, amendment.charter, organization, now)
+    for revoked in amendment.charter.revoked:
+        # A list is useless if this node does not trust its authority.
+        with suppress(PeerRefused):
+            add_revocations(home, revoked.encode())
+    settings = _amended_settings(home, amendment, organization)
+    if not (home / _SETTINGS).exists() or settings != Home(home).settings:
+        write_settings(home / _SETTINGS, settings)
+
+
+def _write_whole(home: Path, name: Path, data: bytes) -> None:
+    """Write a file that only its owner can read. A running node never sees a part of it."""
+    for parent in reversed(name.parents):
+        (home / parent).mkdir(mode=0o700, exist_ok=True)
+    os.close(write_replacement(home / name, data))
+    install_replacement(home / name)
+
+
+def changed_files(home: Path, amendment: Amendment, organization: str) -> dict[str, bytes]:
+    """Return the files of new terms that a folder lacks. Raises ConfigurationError if a ledger rests on another one."""
+    changed = {}
+    for name, data in amendment.files(organization).items():
+        path = home / name
+        if path.exists() and path.read_bytes() == data:
+            continue
+        if path.exists() and (home.joinpath(*Path(name).parts[:2]) / _LEDGER).exists():
+            remedy = "use the parts from which it was made, or agree on terms that change a line"
+            raise ConfigurationError(f"{path}: the chain has run, and these parts would change this file; {remedy}")
+        changed[name] = data
+    return changed
+
+
+def _amended_settings(home: Path, amendment: Amendment, organization: str) -> NodeSettings:
+    """Return a node's settings with the new regions and members. The node keeps all that it has."""
+    wanted = amendment.documents.settings(organization)
+    is_new = not (home / _SETTINGS).exists()
+    own = wanted.model_copy(update={"chains": (), "follows": (), "peers": ()}) if is_new else Home(home).settings
+    known = {chain.name for chain in (*own.chains, *own.follows)}
+    peers = {peer.organization for peer in own.peers}
+    added = {
+        "chains": (*own.chains, *(one for one in wanted.chains if one.name in {*amendment.joining} - known)),
+        "follows": (*own.follows, *(one for one in wanted.follows if one.name not in known)),
+        "peers": (*own.peers, *(one for one in wanted.peers if one.organization not in peers)),
+    }
+    return own.model_copy(update=added)

@@ -11,10 +11,13 @@ from typing import Annotated
 from pydantic import Field
 
 from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.merkle import MerkleTree
 from coordinator.node.setup.founding.terms import RegionBooks
 from coordinator.node.setup.home import ChainName, Strict
 from coordinator.node.setup.interval_genesis import OwnMarket
+from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import FlowSum, JointOutage
+from topology.grid import ELECTRICITY
 from topology.regions import Interconnection
 
 Hex = Annotated[str, Field(pattern="^([0-9a-f]{2})*$")]
@@ -94,6 +97,20 @@ def public_grid(whole: Interconnection, region: int, equivalent: bytes) -> Publi
         sums=whole.sums,
         joint_outages=whole.joint_outages,
     )
+
+
+def departed_grid(region: str, asset: str, like: PublicGrid) -> PublicGrid:
+    """Return an island without lines, which keeps the number of a region that has left."""
+    equivalent = pb.BoundaryEquivalent(
+        scope=pb.Scope(carrier=ELECTRICITY, asset=asset),
+        boundary_bus=[f"departed region {region}"],
+        internal_component=[0],
+        laplacian_fine=[0],
+        topology_root=MerkleTree(()).root,
+        loss_bus=[0] if like.has_losses else [],
+    )
+    empty = dict.fromkeys(("ties", "links", "sums", "joint_outages"), ())
+    return like.model_copy(update={"region": region, "equivalent": equivalent.SerializeToString().hex(), **empty})
 
 
 def _tie_line(whole: Interconnection, tie: int) -> TieLine:

@@ -1,0 +1,172 @@
+"""Derives from the members' parts what new terms change in a running consortium.
+
+The chains that run keep their genesis documents and their books. Only a region that joins gets a new chain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from coordinator.interval.chain import hub_books, region
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.changes import MarketTerms, NewEnds, TieLine
+from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.view import View
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.founding.differences import differences
+from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
+from coordinator.node.setup.founding.outlines import RegionOutline
+from coordinator.node.setup.founding.parts import PrivatePart
+from coordinator.node.setup.founding.running import Views, check_chains, check_market
+from coordinator.node.setup.founding.terms import ConsortiumChain
+from coordinator.node.setup.home import GRID
+from coordinator.node.setup.interval_files import FIRST_TERMS, files_digest, terms_folder
+from coordinator.node.setup.interval_genesis import PublicMarket
+from topology.errors import counted
+
+_FOLLOW_THE_TERMS = ("topology", "opens_s", "regions", "ties", "links", "operators", FIRST_TERMS)
+_OF_GENESIS = ("format", "time_ms", "version", "salt", "hub_chain_id", "hub_validators", "hub_epoch_length")
+_CHECKED_APART = ("validators", "participants", "resources")
+
+
+class Amendment:
+    """New terms, with the private parts that one member can read. Raises ConfigurationError and GridError."""
+
+    def __init__(self, charter: Charter, private: Mapping[str, PrivatePart]) -> None:
+        if charter.running is None:
+            raise ConfigurationError("no part comes from a running node; found a consortium with `gridaccord assemble`")
+        check_market(charter.terms, charter.running)
+        self.charter = charter
+        self.running = charter.running
+        self.hub = self.running.hub
+        known = {*self.running.registered, *self.running.numbered}
+        self.joining = tuple(name for name in charter.terms.regions if name not in known)
+        """The regions that get a new chain."""
+        market = charter.public_market()
+        self.terms = None if market is None else self._market_terms(market)
+        """The change for the hub, or None if there is no market."""
+        self.documents = Documents(charter, private, {self.hub.name: self.hub}, self._with_first_terms)
+
+    def _market_terms(self, market: PublicMarket) -> MarketTerms:
+        public = PublicNetwork(market.interconnection, market.equivalents)
+        section = market.hub_sections()[hub_books.NAME]
+        new = [name for name in market.names if name not in self.running.numbered]
+        return MarketTerms(
+            from_s=section["opens_s"],
+            files=files_digest(public),
+            topology=public.topology_id,
+            regions=market.names,
+            departed=tuple(name for name in market.names if name not in self.charter.terms.regions),
+            ties=tuple(TieLine(one["name"], one["from"], one["to"], one["limit_w"]) for one in section["ties"]),
+            links=tuple(TieLine(one["name"], one["from"], one["to"], 0) for one in section["links"]),
+            operators=tuple((name, market.settings.owners[name]) for name in new if self.charter.terms.day_ahead),
+        )
+
+    def _with_first_terms(self, chain: str, content: dict[str, Any]) -> dict[str, Any]:
+        """Let a new region begin with the new grid. Its nonces need the topology of the hub's genesis."""
+        market = self.running.market
+        if self.terms is not None and market is not None and chain in self.charter.terms.regions:
+            content["parameters"][FIRST_TERMS] = self.terms.files.hex()
+            content["modules"][region.NAME]["topology"] = market["topology"]
+        return content
+
+    def files(self, organization: str) -> dict[str, bytes]:
+        """Return the files that a member needs under the new terms, by their paths in its folder."""
+        hub = Path("chains", self.hub.name)
+        files = {hub / GENESIS: self.hub.encoded}
+        digest = b"" if self.terms is None else self.terms.files
+        if self.documents.market is not None:
+            files |= {terms_folder(hub, digest) / name: data for name, data in self.documents.market.files().items()}
+        for name in self.seats(organization):
+            folder = Path("chains", name)
+            own = self.documents.own_markets[name].files() if self.terms else {}
+            if name in self.joining:
+                files |= {folder / file: data for file, data in own.items()}
+                files[folder / GENESIS] = self.documents.genesis[name].encoded
+            elif own:
+                files[terms_folder(folder, digest) / GRID] = own[GRID]
+        return {path.as_posix(): data for path, data in files.items()}
+
+    def earlier_files(self) -> dict[str, bytes]:
+        """Return the hub's grid files of earlier terms, which a newcomer needs to follow the hub."""
+        return {f"chains/{self.hub.name}/{name}": bytes.fromhex(data) for name, data in self.running.files.items()}
+
+    def seats(self, organization: str) -> list[str]:
+        """Return the regions that a member validates."""
+        terms = self.charter.terms
+        return [name for name, chain in terms.regions.items() if organization in terms.seats(chain)]
+
+    def outlines(self, organization: str) -> list[RegionOutline]:
+        """Return the facts about the new regions in which a member has no seat."""
+        unseated = (name for name in self.joining if name not in self.seats(organization))
+        return [self.documents.outline(self.charter.terms.regions[name]) for name in unseated]
+
+    def new_ends(self, name: str, view: View) -> NewEnds | None:
+        """Return the change `ties` for a region's chain, or None if the chain knows all its ends."""
+        if self.terms is None or name not in self.terms.members:
+            return None
+        ties, links = (
+            tuple(line.name for line in lines if name in (line.from_region, line.to_region))
+            for lines in (self.terms.ties, self.terms.links)
+        )
+        known = RegionIntervals.of(view).ties
+        return None if all(map(known.breaker_owner, (*ties, *links))) else NewEnds(ties, links)
+
+    def agreed_from_s(self, hub: View) -> int | None:
+        """Return the time from which the hub has these terms, or None if no quorum has agreed to them."""
+        books = HubIntervals.of(hub)
+        latest = next(reversed(books.all_terms()), None)
+        if self.terms is None or latest is None or latest.files != self.terms.files:
+            return None
+        return latest.from_s if latest.from_s <= max(self.terms.from_s, books.first_open_s) else None
+
+    def check(self, views: Views, documents: Mapping[str, Genesis]) -> list[str]:
+        """Compare the terms with a node's chains, and return warnings. Raises ConfigurationError."""
+        terms = self.charter.terms
+        keys = {one.name: (one.validator_key, one.participant_key) for one in self.charter.members}
+        warnings = check_chains(terms, keys, views)
+        for chain in terms.chains:
+            if chain.role is None:
+                warnings.append(f"chain {chain.name}: is not used, because new terms cover only the hub and regions")
+            elif chain.name in views and chain.name in self.documents.genesis and chain.name not in self.joining:
+                whole = self.documents.with_books(chain)
+                wanted = self.documents.content(chain, self.hub if chain.is_member else None)
+                if kept := sorted({*_kept_keys(whole, wanted, documents[chain.name], views[chain.name])}):
+                    problem = f"new terms do not change its {', '.join(kept)}"
+                    warnings.append(f"chain {chain.name}: {problem}; `gridaccord signal` changes a running chain")
+                warnings += self._check_resources(chain.name, views[chain.name])
+        hub = views.get(self.hub.name)
+        is_pending = hub is not None and self.agreed_from_s(hub) is None
+        if hub is not None and is_pending and self.terms and self.terms.from_s < HubIntervals.of(hub).first_open_s:
+            warnings.append("intervals.opens has passed, so the terms begin as soon as a quorum has signalled them")
+        return warnings
+
+    def _check_resources(self, name: str, view: View) -> list[str]:
+        own = self.documents.own_markets.get(name)
+        if own is None:
+            return []
+        books = RegionIntervals.of(view)
+        registered = books.resources()
+        sites = {*own.grid.network.site_ids, *(bus for one in books.grids.planned() for bus in one.change.buses)}
+        for resource, entry in registered.items():
+            if entry.bus not in sites:
+                problem = f"its new grid lacks the bus {entry.bus} of resource {resource}"
+                raise ConfigurationError(f"region {name}: {problem}; its operator must prepare again with that bus")
+        new = [one["name"] for one in own.resources if one["name"] not in registered]
+        problem = "resources that still need `gridaccord contract connect`"
+        return [f"region {name}: {counted(problem, new)}"] if new else []
+
+
+def _kept_keys(chain: ConsortiumChain, wanted: Mapping[str, Any], genesis: Genesis, view: View) -> Iterator[str]:
+    """Yield the keys to which the terms give another value than a chain's genesis did."""
+    if any(participant_of(view, one.name) is None for one in chain.participants):
+        yield "participants"
+    for place, value in differences(dict(wanted), dict(genesis.content)):
+        keys = {part.partition("[")[0] for part in place.split(".")}
+        if value not in (None, [], {}, "") and keys.isdisjoint((*_FOLLOW_THE_TERMS, *_OF_GENESIS, *_CHECKED_APART)):
+            yield place.partition("[")[0].rpartition(".")[2]

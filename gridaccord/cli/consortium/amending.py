@@ -1,0 +1,119 @@
+"""`gridaccord amend`: the command that gives a running consortium new terms."""
+
+from __future__ import annotations
+
+import datetime
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.interval.chain.amending.terms import TERMS
+from coordinator.interval.chain.region.books import NEW_ENDS
+from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
+from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.node.network.client import Client
+from coordinator.node.setup.founding.amendment import Amendment
+from coordinator.node.setup.founding.exchange import own_member, read_parts
+from coordinator.node.setup.founding.folders import amend_home, changed_files
+from coordinator.node.setup.founding.running import Views
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.members import validator_of
+from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
+from gridaccord.results.run_ledgers import node_views
+from gridaccord.terminal import echo
+from gridaccord_base.text import printable
+from protos.gridaccord.v1 import ledger_pb2 as pb
+
+
+def amend(
+    home: HomePath,
+    parts: Annotated[
+        list[Path] | None, typer.Argument(metavar="PART...", help="The files that the members have prepared.")
+    ] = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the new terms, and change nothing.")] = False,
+    address: Address = "",
+    as_json: AsJson = False,
+) -> None:
+    """Agree to new terms: a region joins or leaves, or tie-lines and links change.
+
+    Every member runs this command with the parts of all members, before the terms begin. It is safe to repeat.
+    A newcomer starts its node afterwards. The other nodes keep running.
+    """
+    me = own_member(home).name
+    amendment = Amendment(*read_parts(home, parts or ()))
+    views = node_views(home)
+    changed_files(home, amendment, me)
+    for warning in amendment.check(views, {name: Home(home).genesis(name) for name in views}):
+        echo(f"warning: {printable(warning)}", err=True)
+    if not dry_run:
+        amend_home(home, amendment, me, datetime.datetime.now(datetime.UTC))
+        if seats := _seats(amendment, views, me):
+            with_client(home, address, "gateway", lambda client, opened: _signal(client, opened, amendment, seats))
+    hub = amendment.hub.name
+    agreed_s = amendment.agreed_from_s(view_of(Home(home), hub)) if hub in views else None
+    if as_json:
+        echo(json.dumps(_summary(amendment, agreed_s), indent=2))
+        return
+    for line in _described(amendment):
+        echo(printable(line))
+    if agreed_s is not None:
+        echo(f"a quorum agrees; the terms apply from {_time(agreed_s)}")
+    elif dry_run:
+        echo("Compare the fingerprint with every other member. Then repeat the command without --dry-run.")
+    elif hub not in views:
+        echo(f"Start your node with `gridaccord serve {home}`.")
+    elif amendment.terms is not None:
+        quorum = committee(views[hub], CURRENT).quorum
+        echo(f"the terms apply from {_time(amendment.terms.from_s)} if {quorum} validators of the hub run this command")
+
+
+def _seats(amendment: Amendment, views: Views, me: str) -> list[str]:
+    """Return the running chains on which a member votes. The hub comes last, so that the regions are ready first."""
+    names = [name for name in (*amendment.charter.terms.regions, amendment.hub.name) if name in views]
+    return [name for name in names if validator_of(me) in committee(views[name], CURRENT).names]
+
+
+async def _signal(client: Client, home: Home, amendment: Amendment, seats: list[str]) -> None:
+    for chain in (name for name in seats if name not in amendment.joining):
+        view = view_of(home, chain)
+        for name, (key, proof) in (entry for member in amendment.charter.members for entry in member.keys.items()):
+            if participant_of(view, name) is None:
+                new = pb.NewParticipant(participant=name, public_key=key, possession=proof).SerializeToString()
+                # Another member may register the same key at the same time.
+                await carry_out(client, home, chain, "register_participant", new, "name_taken")
+        if ends := amendment.new_ends(chain, view):
+            await carry_out(client, home, chain, SIGNAL, Change(NEW_ENDS, ends.encode()).encode())
+        if chain == amendment.hub.name and amendment.terms is not None and amendment.agreed_from_s(view) is None:
+            await carry_out(client, home, chain, SIGNAL, Change(TERMS, amendment.terms.encode()).encode())
+
+
+def _summary(amendment: Amendment, agreed_s: int | None) -> dict[str, object]:
+    terms = amendment.terms
+    return {
+        "fingerprint": amendment.documents.fingerprint,
+        "regions": [*amendment.charter.terms.regions],
+        "joining": amendment.joining,
+        "departed": terms.departed if terms else (),
+        "ties": [line.name for line in terms.ties] if terms else [],
+        "links": [line.name for line in terms.links] if terms else [],
+        "from_s": terms.from_s if terms and agreed_s is None else agreed_s,
+        "agreed": agreed_s is not None,
+    }
+
+
+def _described(amendment: Amendment) -> Iterator[str]:
+    terms = amendment.terms
+    for name in amendment.charter.terms.regions:
+        yield f"region {name} {'joins' if name in amendment.joining else 'trades'}"
+    for name in terms.departed if terms else ():
+        yield f"region {name} no longer trades"
+    for line in (*terms.ties, *terms.links) if terms else ():
+        yield f"{line.name} joins {line.from_region} and {line.to_region}"
+    yield f"fingerprint {amendment.documents.fingerprint}"
+
+
+def _time(time_s: int) -> str:
+    return f"{datetime.datetime.fromtimestamp(time_s, datetime.UTC):%Y-%m-%d %H:%M:%S} UTC"
