@@ -5,7 +5,7 @@ nodes come back from backups of any age. Lost, Byzantine and absent validators t
 
 The members then recover in the worst order, while the faults go on. They get each other's reports late or not at all,
 are killed between two steps, and start their nodes in between. Byzantine members lie about their position, and pledge
-whatever their reader would like. An absent member keeps running its node, but takes no part.
+whatever their reader would like, or a forged block. An absent member keeps running its node, but takes no part.
 
 Then the faults end, and the Byzantine nodes stop. The members finish the recovery, and the chain must go on. Each run
 has two disasters.
@@ -19,8 +19,9 @@ from dataclasses import dataclass, replace
 from coordinator.consensus.core.rejoin import NEVER
 from coordinator.consensus.disaster.decision import Recovery, Status, journal_after
 from coordinator.consensus.disaster.reports import Ledger, Proof, Report, Standing, pledge_bytes, standing_of
-from coordinator.consensus.journal import ERA_VIEWS, CertificateRecord, FloorRecord, PledgeRecord, Record
+from coordinator.consensus.journal import ERA_VIEWS, CertificateRecord, FloorRecord, Plan, PledgeRecord, Record
 from coordinator.consensus.signing import Signer
+from coordinator.simulation.chain import Chain
 from coordinator.simulation.disk import Disk, StoredBlock
 from coordinator.simulation.errors import LivenessFailure
 from coordinator.simulation.node import Node
@@ -57,14 +58,14 @@ class DisasterOutcome:
 
 
 class Disaster:
-    """A run of one seed."""
+    """A run of one seed. A directed run gives its own chain, and calls the phases itself."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, chain: Chain | None = None) -> None:
         self._rng = random.Random(f"disaster {seed}")
         options = options_of(seed, ALL_FAULTS, self._rng.choice((2, 3, 4, 4, 4, 4, 5, 7)))
         options = replace(options, lost_sync=0.0, bit_flip=0.0, lost_disk=0.0, full_disk=0.0, real_signatures=False)
-        self.world = World(random.Random(f"run {seed}"), Trace(None))
-        self.chain = make_chain(self.world, "chain", options, seed)
+        self.chain = chain or make_chain(World(random.Random(f"run {seed}"), Trace(None)), "chain", options, seed)
+        self.world = self.chain.world
         self._absent: list[Node] = []
         self._shared: Folder = {}
         self._needs_consent = False
@@ -82,7 +83,7 @@ class Disaster:
             self._await_moment()
             self._strike()
             self._recover_in_disorder()
-            self._finish()
+            self.finish()
             self.chain.oracle.check_hidden_finality()
             if self._needs_consent or not self._are_all_recovered():
                 break
@@ -113,10 +114,14 @@ class Disaster:
         may_miss_one = len(chain.byzantine_nodes) < chain.options.max_faulty and len(victims) > 1
         self._absent = [victims.pop()] if may_miss_one and rng.random() < 0.3 else []
         for node in victims:
-            self._stop(node)
-            blocks = _certified(node.disk.all_blocks()[: rng.randint(0, node.height)])
-            payloads = {one.header.payload_digest: node.disk.payloads[one.header.payload_digest] for one in blocks}
-            node.disk = Disk([FloorRecord(0, NEVER, rng.getrandbits(63))], 1, blocks=blocks, payloads=payloads)
+            self.restore(node, rng.randint(0, node.height))
+
+    def restore(self, node: Node, height: int) -> None:
+        """Replace a node's disk by a backup from this height."""
+        self._stop(node)
+        blocks = _certified(node.disk.all_blocks()[:height])
+        payloads = {one.header.payload_digest: node.disk.payloads[one.header.payload_digest] for one in blocks}
+        node.disk = Disk([FloorRecord(0, NEVER, self._rng.getrandbits(63))], 1, blocks=blocks, payloads=payloads)
 
     def _recover_in_disorder(self) -> None:
         """Let random members take random numbers of steps. Their folders may have reports of an earlier disaster."""
@@ -130,12 +135,12 @@ class Disaster:
             folder.update({key: report for key, report in self._shared.items() if rng.random() < 0.7})
             for liar in liars:
                 folder.update(self._lie(liar, folder))
-            self._command(node, folder, left_out, rng.randint(1, 3))
+            self.command(node, folder, left_out, rng.randint(1, 3))
             if rng.random() < 0.5:
                 node.boot()
             self._run_for(rng.random() * 3)
 
-    def _finish(self) -> None:
+    def finish(self) -> None:
         """End the faults, let the members finish the recovery, and require that the chain goes on."""
         chain, world = self.chain, self.world
         liars = [node for node in chain.nodes if not node.is_honest]
@@ -146,7 +151,7 @@ class Disaster:
         for _ in range(_ATTEMPTS):
             folder: Folder = {}
             for _ in range(_PASSES):
-                statuses = [self._command(node, folder, self._absent + liars, 4) for node in self._taking_part()]
+                statuses = [self.command(node, folder, self._absent + liars, 4) for node in self._taking_part()]
             for node in chain.honest:
                 if node.core is None:
                     node.boot()
@@ -173,7 +178,7 @@ class Disaster:
             node.crash()
         node.disk.recover(self.chain.application.length)
 
-    def _command(self, node: Node, folder: Folder, left_out: list[Node], steps: int) -> Status:
+    def command(self, node: Node, folder: Folder, left_out: list[Node], steps: int) -> Status:
         """Stop a node, and do what `gridaccord recover` does until it is killed after some steps."""
         self._stop(node)
         chain = self.chain
@@ -228,13 +233,15 @@ class Disaster:
         return standing_of(signer or self._signer(node), ledger, _records(node.disk))
 
     def _lie(self, liar: Node, folder: Folder) -> Folder:
-        """Return the report of a witness that is still at genesis, and that has pledged any plan in the folder."""
+        """Return the report of a witness that is still at genesis, and that has pledged any plan or a forged one."""
         signer = self._signer(liar)
         genesis = self.chain.application.genesis.header
         report = Report(signer.public_key, genesis, Proof(genesis, None), (), (), None, None, b"")
         plans = [one.pledge.plan for one in folder.values() if one.pledge is not None]
         if plans:
             plan = self._rng.choice(plans)
+            if self._rng.random() < 0.3:
+                plan = Plan(plan.epoch, plan.parent_view + 1, replace(plan.header, state_root=bytes(32)))
             losses = tuple(one.loss for one in folder.values() if one.loss is not None)
             report = replace(report, pledge=PledgeRecord(plan, losses), signature=signer.sign(pledge_bytes(plan)))
         return {report.key: report}

@@ -214,6 +214,14 @@ class Oracle:
     def on_pledge(self, node: Watched, plan: Plan) -> None:
         """Check a durable pledge after a disaster. It stands for both a notarize and a finalize vote in its view."""
         value = (plan.parent_view, plan.header.digest)
+        if plan.parent_view:
+            ballots = self._ballots.get((plan.epoch, plan.parent_view), Ballots())
+            values = [voted for voted in ballots.notarize if voted[1] == plan.header.digest]
+            is_valid = any(self._possible(plan.epoch, plan.parent_view, VoteKind.NOTARIZE, voted) for voted in values)
+        else:
+            last = self.finalizations.get(plan.epoch * self._application.length)
+            is_valid = plan.header.digest == (last.digest if last and plan.epoch else self.finalized[0].digest)
+        require(is_valid, f"node {node.number} pledged a block that cannot have been notarized")
         cast = self.votes.setdefault((plan.epoch, plan.view, node.number), NodeVotes())
         require(cast.finalize in (None, value), f"node {node.number} pledged two blocks in epoch {plan.epoch}")
         cast.finalize = value

@@ -9,7 +9,7 @@ groups:
       - alert: GridAccordChainStalled
         expr: gridaccord_healthy == 0
         for: 2m
-        annotations: {summary: "{{ $labels.chain }} has no new blocks on {{ $labels.instance }}: see `gridaccord status`"}
+        annotations: {summary: "{{ $labels.chain }} has no new blocks on {{ $labels.instance }}: see `gridaccord status`; lost disks need `gridaccord recover`"}
       - alert: GridAccordRenewalDue
         expr: gridaccord_alerts{kind=~"certificate|authority"} > 0
         for: 5m

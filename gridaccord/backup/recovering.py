@@ -25,14 +25,17 @@ from gridaccord.terminal import echo
 WAITING_CODE = 3
 _LOOK_S = 0.5
 _WAITING = (Status.NEEDS_REPORTS, Status.NEEDS_PLEDGES)
-_SET_ASIDE = "move ledger.sqlite*, index.sqlite*, escrow.sqlite*, consensus.journal and sign.guard out of chains/{chain}"
+_SET_ASIDE = (
+    "move ledger.sqlite*, index.sqlite*, escrow.sqlite*, consensus.journal and sign.guard out of chains/{chain}"
+)
 _TEXTS = {
     Status.READY: "{names} can vote, which is a quorum; start the node",
     Status.NO_LOSS: "no validator reports a loss so far; {names} have not reported",
     Status.NEEDS_REPORTS: "waiting for the reports of {names}; to go on without a member, all give --without NAME",
     Status.NEEDS_PLEDGES: "to go on from block {height}, waiting for the signatures of {names}",
-    Status.TOO_FEW_KEYS: "without {names}, fewer than {quorum} keys remain, and no command can replace a quorum of "
-    "keys; restore more nodes, from backups of any age",
+    Status.TOO_FEW_KEYS: "without {names}, fewer than {quorum} keys remain, so this chain cannot go on; restore more "
+    "nodes, from any backup with the current key; if there is none, keep this ledger, prove its balances with "
+    "`gridaccord prove`, and found a new consortium with them",
     Status.TOO_FEW_WITNESSES: "too few validators have all their records ({names}), so blocks after {height} may be "
     "final and known to other nodes; compare with their heights, and give --accept-loss to drop such blocks",
     Status.VOTED_BEYOND: "others have signed for block {height}, but this node has voted for a later one, which may be "
@@ -42,7 +45,8 @@ _TEXTS = {
     Status.LEDGER_BEYOND: "this ledger has final blocks that the others would drop by going on from block {height}; "
     f"to follow them, {_SET_ASIDE}, and repeat this command",
     Status.FORKED: "the ledgers of {names} contradict this one; agree on one branch, which must be in the latest "
-    f"epoch; members on the other branch {_SET_ASIDE}, and repeat this command",
+    f"epoch; members on the other branch {_SET_ASIDE}, and repeat this command; if a report is false, give "
+    "--without NAME",
 }
 
 

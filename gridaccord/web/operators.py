@@ -71,7 +71,10 @@ def alerts(status: pb.StatusReply) -> Iterator[Json]:
                 f"The chain {chain.name} is no longer followed: {chain.fault}", "Ask for an audit of the chain."
             )
         elif not chain.healthy:
-            remedy = "Too few validators answer in time. Check the connections, and the load of the machine and disk."
+            remedy = (
+                "Too few validators answer in time. Check the connections, and the load of the machine and disk."
+                " If too many have lost their disks, all run `gridaccord recover`."
+            )
             yield _alert(f"The chain {chain.name} has no new blocks.", remedy)
         if any(chain.time_ms - one.since_ms > _IN_DOUBT_MS for one in chain.in_doubt):
             problem = f"Money of {chain.name} has waited for the hub's decision for over 15 minutes."

@@ -8,7 +8,15 @@ from __future__ import annotations
 from coordinator.consensus.core import guards, propose, rejoin, voting
 from coordinator.consensus.core.round import Round, Value
 from coordinator.consensus.core.state import State
-from coordinator.consensus.journal import (ERA_VIEWS, CertificateRecord, CertifiedRecord, FloorRecord, PledgeRecord, Record, VoteRecord)
+from coordinator.consensus.journal import (
+    ERA_VIEWS,
+    CertificateRecord,
+    CertifiedRecord,
+    FloorRecord,
+    PledgeRecord,
+    Record,
+    VoteRecord,
+)
 from coordinator.consensus.messages import Proposal
 from coordinator.consensus.signing import VoteKind
 

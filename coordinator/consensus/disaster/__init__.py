@@ -22,18 +22,22 @@ Rules
          must name its loss, which proves that the pledge was made after the loss.
     D4   The pledge replaces the floor of a lost validator, unless the plan's block ends an epoch. The next epoch then
          needs an agreement of its own validators.
+    D5   A validator pledges only a block whose notarization or finalization it has checked. So a plan adds no block.
 
 Safety, if at most f validators are faulty and f + 1 honest witnesses take part
+    A validator that loses its records after a pledge counts as faulty, unless the other signers had the plan's
+    certificate by then. Nobody could prove what it has signed in the new era.
+
     1. If a certificate has no honest lost signer, it shares an honest witness with every quorum, as usual. Otherwise,
        f + 1 honest witnesses have pledged (D3), and every quorum includes one of them.
-    2. Take any block that becomes final in an old view, before or after the agreement. One of these witnesses voted to
-       finalize it. It did so before it pledged, so the plan's position is at least that view (D2).
-    3. By step 5 of the main argument, the plan's block is this block or descends from it. So no final block is lost,
-       and the old views finalize nothing beside the plan.
-    4. Two rival plans cannot both get a certificate. A witness that pledged the lower plan or a still lower one is
-       among the signers of the higher plan (step 1), and D1 forbids this.
-    5. A lost validator has never voted in the new era. It has never voted in a later epoch either, because the last
-       block of this epoch was not final after its loss (D3, D4). So it contradicts no forgotten vote.
+    2. Take the last old view that ever gets a final block, before or after the agreement. One of these witnesses voted
+       to finalize it. It did so before it pledged, so the plan's position is at least that view (D2).
+    3. The plan's block is notarized (D5). By step 5 of the main argument, it is this block or descends from it. So no
+       final block is lost, and the old views finalize nothing beside the plan.
+    4. Two rival plans cannot both get a certificate, because their quorums share an honest validator (D1).
+    5. An honest lost validator has never voted in the new era: a witness that had the era's certificate would not have
+       pledged again (D3). It has never voted in a later epoch either, because the last block of this epoch was not
+       final after its loss (D3, D4). So it contradicts no forgotten vote.
 
 Where the rules would stop a chain for ever, a member may accept the loss of blocks. The argument then does not hold.
 

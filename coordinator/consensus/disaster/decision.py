@@ -83,12 +83,12 @@ class Recovery:
                 valid.append(report)
         self._reports = {report.key: report for report in valid if report.key not in without}
         self._agreement = self._highest_agreement({report.key: report for report in valid}.values())
-        proofs = [report.best for report in self._reports.values()]
+        proofs = [own.report.best]
+        proofs += [report.best for report in self._reports.values() if self._committees.checks(report.best)]
         if self._agreement is not None:
             proofs.append(Proof(self._agreement[0].header, self._agreement[1]))
-        # The own proof comes first and wins a tie, because proofs from earlier epochs are not checked.
-        top = max(proofs, key=lambda proof: proof.position(self._length))
-        self._top_plan = Plan(*top.position(self._length), top.header)
+        self._proven = [Plan(*proof.position(self._length), proof.header) for proof in proofs]
+        self._top_plan = max(self._proven, key=lambda plan: (plan.epoch, plan.parent_view))
         self.validators = self._committees.of(self._top_plan.epoch)
         self._taking_part = tuple(key for key in self.validators.public_keys if key not in without)
         self._seated = [self._reports[key] for key in self._taking_part if key in self._reports]
@@ -156,7 +156,10 @@ class Recovery:
 
     def _chosen_plan(self) -> Plan:
         """Return the highest plan that the pledges so far leave possible. If there is none, return the highest."""
-        rivals = [plan for plan in _plans(self._seated) if plan.round == self._top_plan.round]
+        proven = [*self._proven, *_plans([self._own.report])]
+        rivals = [
+            plan for plan in _plans(self._seated) if plan.round == self._top_plan.round and is_proven(plan, proven)
+        ]
         rivals.sort(key=lambda plan: plan.parent_view, reverse=True)
         return next(filter(self._is_possible, (self._top_plan, *rivals)), self._top_plan)
 
@@ -243,3 +246,8 @@ def unbound(witnesses: Sequence[Report], plan: Plan, loss: int) -> tuple[bytes, 
 def may_replace_floor(ends_epoch: bool) -> bool:
     """D4: keep the floor if the plan's block ends an epoch, because the validator may have voted in the next one."""
     return not ends_epoch
+
+
+def is_proven(plan: Plan, proven: Collection[Plan]) -> bool:
+    """D5: return whether this validator has checked a certificate for a plan. A faulty one can pledge any block."""
+    return plan in proven

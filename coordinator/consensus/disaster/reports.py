@@ -167,16 +167,17 @@ class Committees:
         latest = max(known for known in self._keys if known <= epoch)
         return ValidatorSet(self._chain_id, epoch, self._keys[latest])
 
-    def learn(self, report: Report) -> None:
-        """Check a report's certificates and learn its changes of validators. Raises InvalidCertificate.
+    def checks(self, proof: Proof) -> bool:
+        """Return False for a proof from before the ledger's epoch. It cannot be above the node's own position."""
+        return proof.certificate is not None and proof.certificate.epoch >= self._first_epoch
 
-        Certificates from before the ledger's epoch are skipped: they cannot be above the node's own position.
-        """
+    def learn(self, report: Report) -> None:
+        """Check a report's certificates and learn its changes of validators. Raises InvalidCertificate."""
         sets = (ValidatorSet(self._chain_id, 0, keys) for keys in report.committees)
         by_root = {one.root: one.public_keys for one in sets}
         for proof in (*report.handovers, report.best):
             header, certificate = proof.header, proof.certificate
-            if certificate is None or certificate.epoch < self._first_epoch:
+            if certificate is None or not self.checks(proof):
                 continue
             if certificate.kind is VoteKind.NULLIFY or certificate.digest != header.digest:
                 raise InvalidCertificate("it belongs to another block")

@@ -5,12 +5,16 @@ import sqlite3
 from contextlib import closing
 from datetime import UTC, datetime
 
+import pytest
+
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.storage.store import Store
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.home import Home
+from coordinator.node.setup.interval_files import terms_folder
 from coordinator.node.setup.modules import MODULES
+from tests.coordinator.node.setup.three_regions import OWNERS, Founding
 from tests.gridaccord.support import gridaccord
 
 LEDGER = "chains/x/ledger.sqlite"
@@ -44,6 +48,23 @@ def test_a_backup_has_the_committed_data_of_a_gateway_and_cannot_be_started(tmp_
         assert reader.execute("SELECT * FROM t").fetchall() == [(1,)]
     assert Home(again).credentials() == Home(home).credentials()
     assert backup.stat().st_mode & 0o077 == again.stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.slow
+def test_a_founding_member_gets_back_its_secrets_its_authority_and_later_terms(tmp_path):
+    founding = Founding(tmp_path).prepare_all()
+    owner = next(iter(OWNERS.values()))
+    founding.fingerprint(owner)
+    home = founding.folder / owner
+    terms = terms_folder(home / "chains/hub", bytes(range(32)))
+    terms.mkdir(parents=True)
+    (terms / "interconnection.json").write_text("{}")
+    assert gridaccord("backup", home, "-o", tmp_path / "backup").code == 0
+    assert gridaccord("restore", tmp_path / "backup", tmp_path / "again").code == 0
+    files = [path.relative_to(home) for path in home.rglob("*") if path.is_file()]
+    for pattern in ("founding/own.part", "founding/*.secret", "authority/*.key", "hub/regions.json", "terms/*/*"):
+        assert any(file.match(pattern) for file in files), pattern
+    assert [file for file in files if (tmp_path / "again" / file).read_bytes() != (home / file).read_bytes()] == []
 
 
 def test_mistakes_and_damage_change_nothing(tmp_path):

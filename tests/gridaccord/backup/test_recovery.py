@@ -2,22 +2,31 @@
 
 import asyncio
 import json
+import re
 import shutil
+import sqlite3
 import subprocess
 import sys
+from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from benchmarks.cluster import ORGANIZATIONS, Cluster
-from coordinator.consensus.journal import ERA_VIEWS, CertificateRecord, PledgeRecord, decode_record
+from coordinator.consensus.certificate import Certificate
+from coordinator.consensus.disaster.reports import pledge_bytes
+from coordinator.consensus.journal import ERA_VIEWS, CertificateRecord, Plan, PledgeRecord, decode_record
+from coordinator.consensus.signing import VoteKind
 from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import Store
+from coordinator.ledger.verification.proof_file import decode_proof_file
 from coordinator.node.setup.home import Home
 from gridaccord.backup import recovering, report_files
 from gridaccord.backup.stopped_chain import StoppedChain
+from tests.coordinator.ledger.support import VALIDATORS, Chain
 from tests.coordinator.node.test_cluster import PACE, balance, check_audits, pay
 from tests.gridaccord.backup.test_folders import node, refused
 from tests.gridaccord.support import gridaccord
@@ -38,6 +47,8 @@ def agree(homes, folder, *options):
     """Let the members take turns until all may start their nodes."""
     for _ in range(5):
         results = [gridaccord("recover", home, folder, *options) for home in homes]
+        if not any(one.code for one in results):
+            break
     assert [one.code for one in results] == [0] * len(homes), [one.out + one.err for one in results]
 
 
@@ -87,6 +98,7 @@ def test_restored_members_sign_last_and_each_is_told_what_is_missing(tmp_path):
     assert all(members.has(name, PledgeRecord) and members.has(name, CertificateRecord) for name in "abcd")
 
 
+@pytest.mark.slow
 def test_a_chain_with_a_quorum_is_left_alone(tmp_path):
     members = Members(tmp_path, lost="d")
     assert members.turns("abcdabcd") == ("ready", "abc")
@@ -104,7 +116,47 @@ def test_a_minority_gets_no_certificate(tmp_path):
     assert not any(members.has(name, PledgeRecord | CertificateRecord) for name in "cd")
 
 
+@pytest.mark.parametrize(
+    ("signers", "size", "is_accepted"), [((0, 1, 3), 4, True), ((0, 1), 4, False), ((0, 1), 2, False)]
+)
+def test_verifiers_accept_a_plan_only_from_a_quorum(tmp_path, signers, size, is_accepted):
+    ledger = tmp_path / "chains/north/ledger.sqlite"
+    ledger.parent.mkdir(parents=True)
+    chain = Chain(path=ledger)
+    chain.add(chain.pay("alice", "bob", 5))
+    chain.store.close()
+    plan = Plan(0, 4, chain.state.header)
+    vote = (plan.epoch, plan.view, plan.parent_view, plan.header.digest)
+    pledges = tuple(chain.signer(VALIDATORS[number]).sign(pledge_bytes(plan)) for number in signers)
+    certificate = Certificate(VoteKind.FINALIZE, chain.chain_id, *vote, size, signers, pledges).encode()
+
+    file = tmp_path / "proof.json"
+    assert gridaccord("prove", tmp_path, "account", "bob", "EUR", "-o", file).code == 0
+    proof = decode_proof_file(file.read_bytes())
+    file.write_text(replace(proof, finality=replace(proof.finality, certificate=certificate)).to_json())
+    with closing(sqlite3.connect(ledger)) as connection, connection:
+        connection.execute("UPDATE certificates SET certificate = ?", (certificate,))
+
+    script = subprocess.run([sys.executable, VERIFY, file], capture_output=True, text=True, check=False)
+    results = [gridaccord("audit", ledger), gridaccord("verify", file)]
+    outcomes = [(script.returncode, script.stdout + script.stderr), *((one.code, one.err) for one in results)]
+    for code, text in outcomes:
+        assert (code == 0) if is_accepted else (code == 1 and re.search("certificate|finality", text)), text
+
+
+@pytest.mark.slow
+def test_members_without_a_quorum_of_keys_can_prove_their_balances(tmp_path):
+    home = unpack(RELEASE_0_4, tmp_path) / "interrupted/consortium/alpha"
+    equip(home.parent)
+    ran = gridaccord("recover", home, tmp_path / "shared", "--without", "gamma", "--without", "delta")
+    assert ran.code == 1
+    assert all("cannot go on" in line and "gridaccord prove" in line for line in ran.out.splitlines())
+    assert gridaccord("prove", home, "account", "alpha", "EUR", "--chain", "1", "-o", tmp_path / "proof.json").code == 0
+    assert gridaccord("verify", tmp_path / "proof.json").code == 0
+
+
 @pytest.mark.parametrize(("names", "lost", "witnesses"), [("abcd", "bcd", "a"), ("a", "a", "")])
+@pytest.mark.slow
 def test_too_few_intact_members_need_the_consent_of_each(tmp_path, names, lost, witnesses):
     members = Members(tmp_path, lost, names)
     assert members.turns(names * 2) == ("too_few_intact", witnesses)
@@ -112,6 +164,7 @@ def test_too_few_intact_members_need_the_consent_of_each(tmp_path, names, lost, 
     agree(members.homes.values(), members.shared, "--accept-loss")
 
 
+@pytest.mark.slow
 def test_signatures_from_before_a_loss_do_not_let_a_member_vote(tmp_path):
     members = Members(tmp_path, lost="cd")
     agree(members.homes.values(), members.shared)
@@ -120,6 +173,7 @@ def test_signatures_from_before_a_loss_do_not_let_a_member_vote(tmp_path):
     assert not members.has("d", PledgeRecord)
 
 
+@pytest.mark.slow
 def test_a_kill_after_any_write_can_be_repeated(tmp_path, monkeypatch):
     members = Members(tmp_path, lost="cd")
     write = StoppedChain.write
@@ -183,7 +237,7 @@ def test_a_market_of_release_0_4_goes_on_after_the_loss_of_two_disks(tmp_path, m
     equip(consortium)
     Path("interrupted/logs").mkdir()
     alpha = consortium / "alpha"
-    before = gridaccord("prove", alpha, "alpha", "EUR", "--chain", "1", "-o", "before.json")
+    before = gridaccord("prove", alpha, "account", "alpha", "EUR", "--chain", "1", "-o", "before.json")
     assert before.code == 0, before.err
     for name in MEMBERS[2:]:
         lose_disk(consortium / name, tmp_path / f"backup-{name}")
@@ -196,6 +250,6 @@ def test_a_market_of_release_0_4_goes_on_after_the_loss_of_two_disks(tmp_path, m
         assert gridaccord("audit", chain, "--json").json["valid"]
         with Store.open(chain / "ledger.sqlite", read_only=True) as store:
             assert store.certificate(store.state.header.height).view > ERA_VIEWS
-    assert gridaccord("prove", alpha, "alpha", "EUR", "--chain", "1", "-o", "after.json").code == 0
+    assert gridaccord("prove", alpha, "account", "alpha", "EUR", "--chain", "1", "-o", "after.json").code == 0
     for proof in ("before.json", "after.json"):
         subprocess.run([sys.executable, VERIFY, proof], check=True)
