@@ -105,6 +105,13 @@ def test_a_chain_with_a_quorum_is_left_alone(tmp_path):
     assert not any(members.has(name, PledgeRecord) for name in "abcd")
 
 
+@pytest.mark.slow
+def test_a_quorum_goes_on_without_a_member_that_has_no_backup(tmp_path):
+    members = Members(tmp_path, lost="cd")
+    agree([members.homes[name] for name in "abd"], members.shared, "--without", "c")
+    assert all(members.has(name, PledgeRecord) and members.has(name, CertificateRecord) for name in "abd")
+
+
 def test_a_minority_gets_no_certificate(tmp_path):
     members = Members(tmp_path, lost="cd")
     assert members.turns("cdcd", "--without", "a", "--without", "b", "--accept-loss") == ("too_few_keys", "ab")
