@@ -112,21 +112,25 @@ def create_report(
         if ac:
             counts |= write_ac_check(record, show_progress)
     finally:
-        write_report(run, verification.unchecked, verification.unseen)
+        write_report(run, verification.unchecked, verification.unseen, is_apart=verification.is_apart)
     return verification, counts
 
 
-def write_report(run: Path, unchecked: Sequence[str] = (), unseen: Sequence[str] = ()) -> Path:
+def write_report(
+    run: Path, unchecked: Sequence[str] = (), unseen: Sequence[str] = (), *, is_apart: bool = False
+) -> Path:
     """Write RUN/report.html from the tables in the run's folder, and return its path."""
     file = run / REPORT
     tables = read_tables(run / FOLDER)
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
-    network = None if unseen else network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
+    is_apart = is_apart or bool(unseen)
+    network = None if is_apart else network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
     found = figures(tables) | {"network": network, "ac": ac_summary(tables), "day_ahead": day_ahead_figures(tables)}
     found["two_stages"] = two_stage_figures(tables)
     found["feeders"] = feeder_figures(tables)
     found["stores"] = store_figures(tables)
     found["unseen"] = list(unseen)
+    found["apart"] = is_apart
     found["warnings"] = read_warnings(run)
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
@@ -212,11 +216,11 @@ def show(verification: Verification, file: Path) -> None:
         )
         echo(f"{label:<16} {'unknown' if total is None else f'{total:,.2f} {unit}'}")
     heading = "verified" if verification.passed else "NOT verified"
-    if verification.passed and verification.unseen:
+    if verification.passed and verification.is_apart:
         heading = "verified in part"
     echo(f"{heading:<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:")
     answers = {question: f"yes: {answer}" for question, answer in _ANSWERS.items()}
-    if verification.unseen:
+    if verification.is_apart:
         answers |= {question: f"in part: {answer}" for question, answer in _ANSWERS_FOR_OWN_REGIONS.items()}
     whole = [check for check in verification.checks if check.name == "complete" and check.checked]
     if not whole:

@@ -27,7 +27,7 @@ function showHead() {
   const failed = DATA.failures.length, checked = sum(DATA.checks.map((check) => check.checked));
   const verdict = document.getElementById("verdict");
   verdict.className = `verdict ${failed || !checked ? "bad" : "good"}`;
-  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified${DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : ""}: ${number(checked)} conditions hold`);
+  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified${DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : DATA.apart ? " in part" : ""}: ${number(checked)} conditions hold`);
 }
 
 function showWarnings() {

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import NamedTuple
+from functools import partial
+from typing import NamedTuple, TypeVar
 
 import numpy as np
 
@@ -49,7 +50,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.tree.public import PublicTree
-from coordinator.node.setup.interval_files import hub_knowledge
+from coordinator.node.setup.interval_files import hub_knowledge, read_terms
 from coordinator.treasury.bank import BANK_PAYMENT
 from gridaccord.results.errors import RunError
 from gridaccord.results.ledger_blocks import LedgerBlock, read_blocks, replay
@@ -59,6 +60,7 @@ from topology.arrays import IntArray
 
 HUB_SENDER = "hub"
 _CLOCK_ERROR_MS = 60_000
+_Value = TypeVar("_Value")
 _TiesOut = Callable[[Interval], tuple[str, ...]]
 
 
@@ -108,10 +110,12 @@ class EndedInterval:
     """The tie-lines inside groups that were excluded. The coupling ignored their limits."""
     last_agreed_w: Mapping[int, IntArray] = field(default_factory=dict)
     """With the fallback `held`, each region's exports before this interval. It may hold them without the hub."""
+    of_terms: PublicNetwork | None = None
+    """The public network of the interval's terms. None stands for that of genesis."""
 
     def public(self, first: PublicNetwork) -> PublicNetwork:
         """Return the interval's public network with all tie-lines, given that of genesis."""
-        return changed_public(first, self.summaries).network
+        return changed_public(self.of_terms or first, self.summaries).network
 
 
 class Purpose(StrEnum):
@@ -244,6 +248,20 @@ class HubHistory:
         """The history of each chain that settles payments. The top hub has the name `HUB`."""
         return self.parts or {HUB: self}
 
+    def members(self, interval: Interval) -> tuple[int, ...]:
+        """Return the numbers of the regions that trade in an interval."""
+        if self.view is None or self.parts:
+            return tuple(range(len(self.parameters.regions)))
+        return HubIntervals.of(self.view).members(interval.start_s)
+
+    def by_region(self, values: Sequence[_Value]) -> dict[str, _Value]:
+        """Return values by the names of the regions. A region that joined later has none."""
+        return dict(zip(self.parameters.regions[: len(values)], values, strict=True))
+
+    def tie_rules_in(self, interval: Interval) -> TieRules | None:
+        """Return the rules for metered exchange, with the tie-lines of an interval's terms."""
+        return self.tie_rules if self.view is None or self.parts else Exchanges.of(self.view).rules_in(interval)
+
     def hub_of(self, region: str) -> HubHistory:
         """Return the history of the chain that settles a region's payments."""
         return next(one for one in self.hubs.values() if region in one.parameters.regions)
@@ -262,7 +280,7 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
         _read_format_2(run, record)
         return record
     transcript = Transcript()
-    duty = HubDuty(hub_knowledge(view, run.public), transcript)
+    duty = HubDuty(hub_knowledge(view, run.public), transcript, partial(read_terms, run.hub.path.parent, view))
     reader = _HubReader(record, duty, record.parameters.topology)
     held: dict[int, bytes] = {}
     for entry, applied in replay(run.hub):
@@ -274,7 +292,11 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
         known = len(record.ended)
         reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
         for place in range(known, len(record.ended)):
-            ended = replace(record.ended[place], summaries=books.grids.summaries(record.ended[place].interval.start_s))
+            interval = record.ended[place].interval
+            ended = replace(record.ended[place], summaries=books.summaries(interval.start_s))
+            if run.later:
+                ended = replace(ended, of_terms=run.public_in(interval))
+                held = held if not place or record.ended[place - 1].of_terms is ended.of_terms else {}
             if held:
                 public = ended.public(run.public).without_ties(ended.ties_out)
                 held_w = {k: fixed_injection_w(k, public, record.parameters.asset, held[k]) for k in held}
@@ -381,7 +403,7 @@ class _HubReader:
 
     def add_block(self, entry: LedgerBlock, chains: Sequence[bytes], ties_out: _TiesOut) -> None:
         """Add the next block. `chains` has the chain id of each region."""
-        self._names = dict(zip(chains, self.record.parameters.regions, strict=True))
+        self._names = {chain: name for name, chain in self.record.by_region(chains).items()}
         for statement, receipt in _statements(entry):
             if statement.chain_id == entry.header.chain_id:
                 self._add_message(entry, statement, self._name)

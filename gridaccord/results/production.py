@@ -8,7 +8,7 @@ their emissions, and the forecasts.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -207,13 +207,22 @@ def store_rows(run: Path, regions: Sequence[RegionHistory], intervals: Sequence[
 
 
 def production_rows(
-    run: Path, network: DcNetwork, costs: Costs, regions: Sequence[RegionHistory], intervals: Sequence[Interval]
+    run: Path,
+    network: DcNetwork,
+    costs: Costs,
+    regions: Sequence[RegionHistory],
+    intervals: Sequence[Interval],
+    members: Callable[[Interval], Sequence[RegionHistory]] | None = None,
 ) -> dict[Interval, Row]:
-    """Return the columns `PRODUCTION` of each interval for which every region has a schedule."""
-    known = [interval for interval in intervals if all(interval in region.schedules for region in regions)]
+    """Return the columns `PRODUCTION` of each interval for which every region has a schedule.
+
+    If regions join or leave, `members` returns those that trade in an interval.
+    """
+    trading = {interval: regions if members is None else members(interval) for interval in intervals}
+    known = [interval for interval in intervals if all(interval in region.schedules for region in trading[interval])]
     choices, site_of = stored_choices(RunFolder(run)), sites_of(regions)
     if choices is None or choices.forecast is None:
-        prices = expected_prices(network, site_of, (offers_at_cost(regions, one, costs) for one in known))
+        prices = expected_prices(network, site_of, (offers_at_cost(trading[one], one, costs) for one in known))
     else:
         prices = {name: choices.forecast.get(site, ()) for name, site in site_of.items()}
     stores = {store.name: store for store in RunFolder(run).stores()}
@@ -229,7 +238,7 @@ def production_rows(
     rows: dict[Interval, Row] = {}
     switching_micro = _switching_micro(regions)
     for interval in known:
-        dispatched = list(_dispatched(regions, interval, costs))
+        dispatched = list(_dispatched(trading[interval], interval, costs))
         done, worth = operation(dispatched, stores), None
         if all(name in stores for name, _, _ in dispatched if name.startswith(STORES)):
             worth = gained[interval] * SECONDS_PER_HOUR / interval.duration_s

@@ -5,8 +5,9 @@ Everything is read from the folder of one organization: the hub's chain and the 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -16,20 +17,29 @@ from coordinator.interval.statements.grids import Announced, GridChange, Planned
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.tree.public import PublicTree
-from coordinator.node.setup.home import GRID
-from coordinator.node.setup.interval_files import PublicFiles
-from gridaccord.results.errors import RunError
+from coordinator.node.setup.interval_files import PublicFiles, first_files, grid_file, read_terms
 from gridaccord.results.ledger_blocks import read_blocks
 from gridaccord.results.run_ledgers import ChainFile, chains_folder, complete_chains, open_view
+from gridaccord.results.whole_grid import numbered_together
 from topology.region_files import check_same_cut, read_region
 from topology.regions import RegionGrid
+
+
+@dataclass(frozen=True, slots=True)
+class LaterGrids:
+    """The grids under new terms. `own` has those of the organization's regions that trade, by their numbers."""
+
+    from_s: int
+    public: PublicNetwork
+    own: Mapping[int, OwnGrid]
 
 
 @dataclass(frozen=True, slots=True)
 class RunLedgers:
     """The chains of one organization in a run, and the grid. `regions` are in the order of the interconnection.
 
-    `public` and `grids` are those of genesis. `changes` has an entry for each region, unless no grid has changed.
+    `public` and `grids` are those of genesis. `changes` has an entry for each region, unless no grid has changed and
+    the market has no new terms.
     """
 
     path: Path
@@ -41,6 +51,8 @@ class RunLedgers:
     changes: tuple[tuple[OwnGrid, tuple[Planned, ...]], ...] = ()
     groups: tuple[ChainFile, ...] = ()
     tree: PublicTree | None = None
+    later: tuple[LaterGrids, ...] = ()
+    """One entry for each of the market's new terms, in the order of time."""
 
     @property
     def chains(self) -> tuple[ChainFile, ...]:
@@ -51,11 +63,25 @@ class RunLedgers:
     def unseen(self) -> tuple[str, ...]:
         """The regions whose ledgers and grids the organization lacks."""
         seen = {chain.name for chain in self.regions}
-        return tuple(name for name in self.public.interconnection.region_names if name not in seen)
+        latest = self.later[-1].public if self.later else self.public
+        return tuple(name for name in latest.interconnection.region_names if name not in seen)
+
+    @property
+    def is_apart(self) -> bool:
+        """True if the grids do not join into one for all intervals. Each region is then checked against the hub."""
+        sites = [site for grid in self.grids for site in grid.network.site_ids]
+        branches = [branch for grid in self.grids for branch in grid.network.branch_ids]
+        return bool(self.unseen or self.later) or any(len({*ids}) < len(ids) for ids in (sites, branches))
+
+    def public_in(self, interval: Interval) -> PublicNetwork:
+        """Return the public grid of an interval's terms."""
+        return next((one.public for one in reversed(self.later) if one.from_s <= interval.start_s), self.public)
 
     def version(self, number: int, interval: Interval) -> Version:
         """Return a region's grid in an interval, as its validators derive it. The run must have `changes`."""
         own, planned = self.changes[self._place(number)]
+        for later in self.later:
+            own = later.own.get(number, own) if later.from_s <= interval.start_s else own
         return own.version(changes_at(planned, interval.start_s))
 
     def grid_in(self, number: int, interval: Interval) -> RegionGrid:
@@ -69,23 +95,39 @@ class RunLedgers:
 def open_run(run: Path) -> RunLedgers:
     """Return the ledgers and the grid of a run. Raises RunError if no organization has every chain."""
     found = complete_chains(run)
-    with open_view(found.hub.path) as last:
-        if HubIntervals.of(last).all_terms():
-            remedy = "use `gridaccord audit`, `gridaccord bills` and `gridaccord trace`"
-            raise RunError(f"{run}: a report cannot span new terms of a market; {remedy}")
     folder = chains_folder(run, found.organization)
     view, files = found.hub.view(), PublicFiles()
     parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(folder / found.hub.name, view)
     for group in found.groups:
         files.read(folder / group.name, group.view())
-    regions = tuple(sorted(found.regions, key=lambda chain: public.interconnection.region_names.index(chain.name)))
-    grids = tuple(read_region(folder / chain.name / GRID) for chain in regions)
-    for grid in grids:
-        check_same_cut(grid, public.interconnection, str(folder / grid.name / GRID))
-    planned, asset = [tuple(_planned(chain)) for chain in regions], parameters.asset
-    changes = tuple((without_secret(grid, public, asset), own) for grid, own in zip(grids, planned, strict=True))
-    changes = changes if any(planned) else ()
-    return RunLedgers(run, found.organization, found.hub, regions, public, grids, changes, found.groups, tree)
+    names = public.interconnection.region_names if tree else parameters.regions
+    regions = tuple(sorted(found.regions, key=lambda chain: names.index(chain.name)))
+    public_under = cache(lambda files: read_terms(folder / found.hub.name, view, files) if files else public)
+    firsts = [_grid_under(chain, None, public_under) for chain in regions]
+    grids = numbered_together([grid for grid, _ in firsts], len(public.interconnection.tie_ids))
+    later = []
+    for terms in (one for one in HubIntervals.of(view).all_terms() if one.files):
+        members = (_grid_under(chain, terms.files, public_under) for chain in regions if chain.name in terms.members)
+        own = {grid.index: without_secret(grid, under, parameters.asset) for grid, under in members}
+        later.append(LaterGrids(terms.from_s, public_under(terms.files), own))
+    planned = [tuple(_planned(chain)) for chain in regions]
+    versions = (without_secret(grid, under, parameters.asset) for grid, (_, under) in zip(grids, firsts, strict=True))
+    changes = tuple(zip(versions, planned, strict=True)) if any(planned) or later else ()
+    return RunLedgers(
+        run, found.organization, found.hub, regions, public, grids, changes, found.groups, tree, (*later,)
+    )
+
+
+def _grid_under(
+    chain: ChainFile, files: bytes | None, public_under: Callable[[bytes], PublicNetwork]
+) -> tuple[RegionGrid, PublicNetwork]:
+    """Return a region's own and the public grid under some terms. None stands for the region's first terms."""
+    with open_view(chain.path) as view:
+        files = first_files(view) if files is None else files
+        file = grid_file(chain.path.parent, view, files)
+    grid = read_region(file)
+    check_same_cut(grid, public_under(files).interconnection, str(file))
+    return grid, public_under(files)
 
 
 def _planned(chain: ChainFile) -> Iterator[Planned]:

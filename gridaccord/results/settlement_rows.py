@@ -43,7 +43,7 @@ def settlement_rows(public: PublicNetwork, hub: HubHistory, regions: Sequence[Re
                 yield _row(ended.interval, "positions", (item.name, item.name, INTERCONNECTION), more.amount)
         for exchange in hub.exchanges:
             if exchange.interval == ended.interval:
-                for name, amount in zip(hub.parameters.regions, exchange.amounts, strict=True):
+                for name, amount in hub.by_region(exchange.amounts).items():
                     yield _row(ended.interval, "exchange", (name, name, INTERCONNECTION), amount)
         for name, one in hub.hubs.items():
             for netting in one.nettings.values():

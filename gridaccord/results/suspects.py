@@ -38,14 +38,21 @@ def misfit_rows(
     rules = RegionIntervals.of(region.view).suspects.rules
     if rules is None:
         return
-    check = GridCheck(grid, public, rules)
-    check.read_meters(region.view)
+    check = None
     for interval in sorted(region.schedules):
+        own = grid if run is None else run.grid_in(grid.index, interval)
+        then = public if run is None else run.public_in(interval).interconnection
+        if grid.index >= then.region_count:
+            continue  # The region has not joined yet.
+        if check is None or then is not public:
+            public = then
+            check = GridCheck(own, public, rules)
+            check.read_meters(region.view)
         before, after = (registers_wh.get(at_s, {}) for at_s in (interval.start_s, interval.end_s))
         increase_wh = {name: after[name] - before[name] for name in before.keys() & after.keys()}
         stated = hub.tie_meters.get(interval, {})
         far_wh = {row.resource: row.energy_wh for name in stated.keys() - {region.name} for row in stated[name]}
-        check.use_grid(grid if run is None else run.grid_in(grid.index, interval), region.view)
+        check.use_grid(own, region.view)
         for one in check.misfits(interval, increase_wh, far_wh):
             found = (one.missing_wh / _WH_PER_MWH, one.significance, one.blame)
             yield (1000 * interval.start_s, region.name, one.place, one.bus, *found)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, fields, replace
+from typing import Any
 
 import numpy as np
 
@@ -88,6 +89,18 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
     return WholeGrid(network, region_of_bus, region_of_branch, tuple(regions), public, ties)
 
 
+def numbered_together(regions: Sequence[RegionGrid], ties: int) -> tuple[RegionGrid, ...]:
+    """Return the regions with positions in one whole grid. Regions that prepared their own parts had none so far."""
+    numbered = list(regions)
+    for name, room in (("buses", 0), ("branches", ties), ("converters", 0)):
+        positions = [getattr(region, name) for region in regions]
+        joined = np.concatenate(positions)
+        if len(np.unique(joined)) < len(joined) or joined.max(initial=-1) >= len(joined) + room:
+            ranks: list[Any] = _ranks(positions)
+            numbered = [replace(one, **{name: own}) for one, own in zip(numbered, ranks, strict=True)]
+    return tuple(numbered)
+
+
 def join_changed(first: WholeGrid, public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
     """Return the grid of regions that have changed since `first`. New elements come last. Raises RunError."""
     buses = _ranks([region.buses for region in regions])
@@ -101,15 +114,13 @@ def join_changed(first: WholeGrid, public: Interconnection, regions: Sequence[Re
 
 
 def side_by_side(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
-    """Return only these regions, with all tie-lines and links between regions out of service."""
-    buses = _ranks([region.buses for region in regions])
-    branches = _ranks([region.branches for region in regions])
-    converters = _ranks([region.converters for region in regions])
-    renumbered = [
-        replace(region, buses=buses[place], branches=branches[place], converters=converters[place])
-        for place, region in enumerate(regions)
+    """Return only the buses, lines and converters of these regions, which may belong to different terms."""
+    bare = [
+        replace(region, link_ends=(), network=replace(region.network, security=None))
+        for region in numbered_together(regions, 0)
     ]
-    return join(public.without_ties((*public.tie_names, *public.joining_links)), renumbered)
+    apart = public.without_ties((*public.tie_names, *public.joining_links))
+    return join(replace(apart, tie_security=None, tie_resistance=None), bare)
 
 
 def _ranks(positions: Sequence[IntArray]) -> list[IntArray]:

@@ -18,7 +18,7 @@ import typer
 from coordinator.escrow.ledger.registration import region_section
 from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import NAME as HUB
-from coordinator.interval.chain.hub_books import Ended
+from coordinator.interval.chain.hub_books import Ended, HubIntervals
 from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionIntervals
 from coordinator.interval.chain.region.sealing import OPEN, counted_offers
 from coordinator.interval.chain.region_records import Position
@@ -220,7 +220,8 @@ def _clearing(hub: _Ledger, interval: Interval, region: str) -> Link:
     agreed = decode_hub_message(statement.message)
     assert isinstance(agreed, Agreed), "the last decision about a coupled interval is an agreement"
     amount = next(item.amount for item in agreed.regions if item.name == region)
-    names = ", ".join(item.name for item in agreed.regions)
+    terms = HubIntervals.of(hub.store.state.view).terms(interval.start_s)
+    names = ", ".join(item.name for item in agreed.regions if terms is None or item.name not in terms.departed)
     verb = "pays" if amount < 0 else "receives"
     text = f"{names} agreed in round {statement.topic.round}; {region} {verb} {decimal(amount, 2)}"
     return hub.link("clearing", text, height, hub.signers(statement))

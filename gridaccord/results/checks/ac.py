@@ -36,8 +36,8 @@ def check_ac_inputs(case: Path) -> None:
 def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> dict[str, int]:
     """Write the AC tables of a run, and return the number of rows of each. Raises GridAccordError."""
     run = record.folder.path
-    if record.folder.unseen:
-        raise RunError(f"{run}: the AC check needs the ledgers of all regions; leave out --ac")
+    if record.folder.is_apart:
+        raise RunError(f"{run}: the AC check needs one grid with all regions and no new terms; leave out --ac")
     case, intervals = _inputs(record)
     check = AcCheck(case)
     starts_s = [one.start_s for one in intervals]

@@ -42,8 +42,9 @@ class Completeness:
             self._expect(start_ms in starts_ms, None, "", "an interval that no ledger has", start)
         for interval in intervals:
             self._expect(interval in ended, interval, "", "an interval that the hub has not ended")
+        trading = {one: {region.name for region in record.trading(one)} for one in intervals}
         for chain, region in zip(record.folder.regions, record.regions, strict=True):
-            self._region(chain, region, intervals)
+            self._region(chain, region, [one for one in intervals if region.name in trading[one]])
         undecided = (one for hub in record.hub.hubs.values() for one in hub.nettings.values() if one.outcome is None)
         self._gaps.update("a payment between regions that is still under way" for _ in undecided)
 

@@ -123,7 +123,7 @@ class MarketChecks:
                         self._abandoned_part(part, outcome, ended.agreement.agreed.objective_micro_per_h / MICRO)
                     else:
                         self._part(part, outcome)
-        if self._run.folder.unseen:
+        if self._run.folder.is_apart:
             agreed = {ended.interval: ended.agreement.agreed for ended in self._run.hub.ended if ended.agreement}
             for flows in region_flows(self._run.folder, self._run.hub, self._run.regions):
                 self._own_region(flows, agreed[flows.interval].objective_micro_per_h / MICRO)

@@ -154,20 +154,21 @@ class MoneyChecks:
             return hub.transfers[netting.interval] | of_regions
         if netting.purpose is Purpose.EXCHANGE:
             found = next(one for one in hub.exchanges if one.interval == netting.interval)
-            return dict(zip(hub.parameters.regions, found.amounts, strict=True))
+            return hub.by_region(found.amounts)
         return None
 
     def _exchange(self, found: AmountsDue) -> None:
         """Check the amounts for metered exchange against the readings, the agreed flows and prices, and the rules."""
         hub, interval = self._record.hub, found.interval
         ended = next(ended for ended in hub.ended if ended.interval == interval)
-        assert hub.tie_rules is not None, "metered exchange needs rules"
+        rules = hub.tie_rules_in(interval)
+        assert rules is not None, "metered exchange needs rules"
         assert ended.agreement is not None, "metered exchange needs an agreement"
         schedules = tie_schedules(ended.public(self._record.folder.public), ended.agreement.outcome, ended.ties_out)
         uncovered = [hub.parameters.regions[number] for number in found.uncovered]
         stated = hub.tie_meters.get(interval, {})
-        due = exchange_micro(hub.tie_rules, schedules, stated, uncovered, interval.duration_s)
-        for name, amount in zip(hub.parameters.regions, found.amounts, strict=True):
+        due = exchange_micro(rules, schedules, stated, uncovered, interval.duration_s)
+        for name, amount in hub.by_region(found.amounts).items():
             self.exchange.add_deviation(abs(due[name] - amount), interval, name, "metered exchange")
         self.zero_sum.add_deviation(abs(sum(found.amounts)), interval, "", "metered exchange")
 

@@ -94,6 +94,8 @@ class Verification:
     limits: tuple[Row, ...] = ()
     unseen: tuple[str, ...] = ()
     """The regions whose ledgers were not there."""
+    is_apart: bool = False
+    """True if each region was checked against the hub's agreements only, and not on one grid with the others."""
 
     @property
     def failures(self) -> Iterator[Failure]:

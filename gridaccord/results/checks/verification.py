@@ -64,14 +64,16 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
     if unseen := record.folder.unseen:
         unchecked += (
             f"the offers, grids and bills of {', '.join(unseen)}, which only their validators have; totals lack them",
+        )
+    if is_apart := record.folder.is_apart:
+        unchecked += (
             "the optimum of all regions, prices at inner buses, outages, losses and voltages;"
             " they rest on the quorums' signatures",
         )
         if alone := sum(schedule.is_alone for region in record.regions for schedule in region.schedules.values()):
             unchecked += (f"the dispatch and the flows in an interval without coupling ({alone:,})",)
-    return Verification(
-        checks, tuple(ledgers.proofs), unchecked, tuple(market.lines.outage_rows), tuple(market.limit_rows), unseen
-    )
+    rows = tuple(market.lines.outage_rows), tuple(market.limit_rows)
+    return Verification(checks, tuple(ledgers.proofs), unchecked, *rows, unseen, is_apart)
 
 
 def write_verification(run: Path, verification: Verification) -> dict[str, int]:

@@ -27,7 +27,7 @@ MANIFEST = "manifest.json"
 class RunRecord:
     """The history of a run, read from its ledgers. `outcomes` has the intervals that every region has scheduled.
 
-    If the folder has `unseen` regions, there are no outcomes, and `study` has only the grids of its own regions.
+    If the folder `is_apart`, there are no outcomes, and `study` has only the grids of its own regions.
     """
 
     folder: RunLedgers
@@ -37,12 +37,17 @@ class RunRecord:
     outcomes: dict[Interval, IntervalOutcome]
     events: list[Event]
 
+    def trading(self, interval: Interval) -> list[RegionHistory]:
+        """Return the regions that trade under an interval's terms."""
+        names = {self.hub.parameters.regions[number] for number in self.hub.members(interval)}
+        return [region for region in self.regions if region.name in names]
+
     def at(self, ended: EndedInterval, *, as_coupled: bool = False) -> RunRecord:
         """Return the record with the grid of an interval as its `study`, which is otherwise the grid of genesis.
 
         With `as_coupled`, the grid and the outcome lack the changes that did not reach the hub.
         """
-        if not self.folder.changes or self.folder.unseen:
+        if not self.folder.changes or self.folder.is_apart:
             return self
         found = ChangedStudy.of(self.folder, self.study.grid, ended, self.regions)
         if as_coupled and found.coupled is not found.real and (outcome := found.coupled.outcome(ended, found.regions)):
@@ -58,7 +63,7 @@ def read_run(run: Path) -> RunRecord:
     regions = tuple(read_region_history(chain) for chain in folder.regions)
     hub = read_hub_history(folder)
     _add_suspended(hub, regions)
-    if folder.unseen:
+    if folder.is_apart:
         study = GridStudy(side_by_side(folder.public.interconnection, folder.grids))
         return RunRecord(folder, study, hub, regions, {}, [])
     study = GridStudy(join(folder.public.interconnection, folder.grids))
@@ -74,12 +79,11 @@ def _add_suspended(hub: HubHistory, regions: Sequence[RegionHistory]) -> None:
     schedules = [item for region in regions for item in region.schedules.items()]
     known = {ended.interval for ended in hub.ended} | {at for at, signed in schedules if not signed.is_alone}
     times_ms = {at: signed.time_ms for at, signed in schedules if signed.suspension is not None and at not in known}
-    everyone = tuple(range(len(hub.parameters.regions)))
     for interval, time_ms in sorted(times_ms.items()):
-        ended = EndedInterval(interval, False, everyone, None, time_ms, ())
+        ended = EndedInterval(interval, False, hub.members(interval), None, time_ms, ())
         if place := bisect(hub.ended, interval, key=lambda earlier: earlier.interval):
             before = hub.ended[place - 1]
-            ended = replace(ended, ties_out=before.ties_out, summaries=before.summaries)
+            ended = replace(ended, ties_out=before.ties_out, summaries=before.summaries, of_terms=before.of_terms)
         hub.ended.insert(place, ended)
 
 

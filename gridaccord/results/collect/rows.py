@@ -125,7 +125,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
             rows["prices"] += _price_rows(then, outcome)
             rows["flows"] += _flow_rows(then, outcome)
             rows["tie_lines"] += _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
-    if record.folder.unseen:
+    if record.folder.is_apart:
         rows |= own_rows(record.folder, record.hub, record.regions)
         for ended in record.hub.ended:
             ties = list(agreed_ties(record.folder.public, ended))
@@ -232,8 +232,9 @@ def _connection_rows(region: RegionHistory) -> Iterator[Row]:
 
 def _feeder_rows(record: RunRecord) -> dict[str, list[Row]]:
     rows: dict[str, list[Row]] = {"voltages": [], "taps": [], "reactive_power": []}
-    for region, grid in zip(record.regions, record.folder.grids, strict=True):
-        for interval, signed in sorted(region.schedules.items()) if grid.network.feeders else ():
+    for region, first in zip(record.regions, record.folder.grids, strict=True):
+        for interval, signed in sorted(region.schedules.items()):
+            grid = record.folder.grid_in(first.index, interval) if record.folder.later else first
             if stated := stated_voltages(grid.network, [signed.schedule]):
                 for table, row in _stated_rows(stated):
                     rows[table].append((_start_ms(interval), region.name, *row))
@@ -321,7 +322,7 @@ def _tie_readings(
 
     Both readings give the energy that flowed from the first region to the second.
     """
-    stated, rules = record.hub.tie_meters.get(ended.interval, {}), record.hub.tie_rules
+    stated, rules = record.hub.tie_meters.get(ended.interval, {}), record.hub.tie_rules_in(ended.interval)
     found = [next((row.energy_wh for row in stated.get(name, ()) if row.resource == tie), None) for name in regions]
     sent_wh, received_wh = None if found[0] is None else -found[0], found[1]
     energy = tuple(None if wh is None else wh / _WH_PER_MWH for wh in (sent_wh, received_wh))
@@ -379,7 +380,8 @@ def _score_rows(region: RegionHistory) -> Iterator[Row]:
 def _interval_rows(record: RunRecord, costs: Costs) -> Iterator[Row]:
     phases, nothing, times = phase_seconds(record.events), (None,) * len(PHASES), case_times(record.events)
     intervals = [ended.interval for ended in record.hub.ended]
-    produced = production_rows(record.folder.path, record.study.grid.network, costs, record.regions, intervals)
+    network = record.study.grid.network
+    produced = production_rows(record.folder.path, network, costs, record.regions, intervals, record.trading)
     for ended in record.hub.ended:
         interval, start = ended.interval, _start_ms(ended.interval)
         messages = [message for message in record.hub.messages if message.topic.interval == interval]

@@ -58,7 +58,7 @@ class PositionChecks:
             for interval in day.planned.intervals_of(region.parameters.duration_s):
                 if region.bills_of(interval):
                     self._payments(region, interval, day.planned, priced)
-        if self._record.folder.unseen:
+        if self._record.folder.is_apart:
             self._gaps["day-ahead prices against the grid, which needs all regions"] += len(together)
             return
         grid = GridChecks(self._record, case, self.positions, self._gaps)

@@ -99,7 +99,7 @@ class SuspensionPayments:
             prepaid = _prepaid(hub, interval) if has_coupling else Counter[str]()
             stakes = {
                 name: _shipped_stake(sums[name], interval, stake.was_coupled, prepaid[name])
-                for name, stake in zip(names, stored, strict=True)
+                for name, stake in hub.by_region(stored).items()
             }
             if any(
                 (shipped.stated, shipped.shifted) != (stake.stated, stake.shifted)
@@ -184,7 +184,7 @@ def _prepaid(hub: HubHistory, interval: Interval) -> Counter[str]:
     prepaid = Counter(hub.transfers.get(interval))
     for exchange in hub.exchanges:
         if exchange.interval == interval:
-            prepaid.update(dict(zip(hub.parameters.regions, exchange.amounts, strict=True)))
+            prepaid.update(hub.by_region(exchange.amounts))
     return prepaid
 
 

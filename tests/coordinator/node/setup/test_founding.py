@@ -18,6 +18,7 @@ from coordinator.node.setup.founding.outlines import read_outlines
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.interval_genesis import equivalent_of
+from gridaccord.results.whole_grid import join, numbered_together
 from tests.coordinator.node.setup.three_regions import (
     MEMBERS,
     OWNERS,
@@ -84,6 +85,15 @@ def test_all_members_have_the_same_hub_and_can_register_every_region(assembled):
     for outline in outlines:
         genesis = homes[OWNERS[outline.region]].genesis(outline.region)
         assert outline.registration(genesis.chain_id) == registration_of(genesis, hub.chain_id)
+
+
+def test_a_report_can_join_the_grids_of_separate_parts(assembled):
+    grids = [read_region(assembled.folder / owner / f"chains/{one}/grid.json") for one, owner in OWNERS.items()]
+    public = interconnection(assembled.folder)
+    network = join(public, numbered_together(grids, len(public.tie_ids))).network
+    ends = zip(network.branch_ids, network.from_bus, network.to_bus, strict=True)
+    found = {(name, network.bus_ids[near], network.bus_ids[far]) for name, near, far in ends}
+    assert found == {(one["id"], one["from_bus"], one["to_bus"]) for one in whole_grid()["branches"]}
 
 
 def test_nobody_gets_the_private_data_of_a_region_without_a_seat(assembled):
