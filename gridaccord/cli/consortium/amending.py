@@ -17,7 +17,7 @@ from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.network.client import Client
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.exchange import own_member, read_parts
-from coordinator.node.setup.founding.folders import amend_home, changed_files
+from coordinator.node.setup.founding.folders import add_terms, amend_settings, changed_files
 from coordinator.node.setup.founding.running import Views
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import validator_of
@@ -49,9 +49,10 @@ def amend(
     for warning in amendment.check(views, {name: Home(home).genesis(name) for name in views}):
         echo(f"warning: {printable(warning)}", err=True)
     if not dry_run:
-        amend_home(home, amendment, me, datetime.datetime.now(datetime.UTC))
+        add_terms(home, amendment, me, datetime.datetime.now(datetime.UTC))
         if seats := _seats(amendment, views, me):
             with_client(home, address, "gateway", lambda client, opened: _signal(client, opened, amendment, seats))
+        amend_settings(home, amendment, me)
     hub = amendment.hub.name
     agreed_s = amendment.agreed_from_s(view_of(Home(home), hub)) if hub in views else None
     if as_json:

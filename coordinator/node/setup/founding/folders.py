@@ -16,7 +16,7 @@ from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
 from coordinator.node.setup.founding.outlines import OUTLINES, encode_outlines, read_outlines
-from coordinator.node.setup.home import INTERCONNECTION, Home, NodeSettings
+from coordinator.node.setup.home import INTERCONNECTION, Home
 from coordinator.node.setup.interval_files import write_groups
 from coordinator.node.setup.interval_genesis import write_files
 from coordinator.node.setup.members import certify_self, write_settings
@@ -74,8 +74,8 @@ def complete_home(home: Path, documents: Documents, organization: str, now: date
     write_home(home, documents, organization)
 
 
-def amend_home(home: Path, amendment: Amendment, organization: str, now: datetime.datetime) -> None:
-    """Add new terms to a member's folder, also while its node runs. A newcomer's folder is then complete.
+def add_terms(home: Path, amendment: Amendment, organization: str, now: datetime.datetime) -> None:
+    """Add the files and the authorities of new terms to a member's folder, also while its node runs.
 
     The call can be repeated after a crash. It changes no file on which a ledger rests. Raises ConfigurationError.
     """
@@ -94,9 +94,6 @@ def amend_home(home: Path, amendment: Amendment, organization: str, now: datetim
         # A list is useless if this node does not trust its authority.
         with suppress(PeerRefused):
             add_revocations(home, revoked.encode())
-    settings = _amended_settings(home, amendment, organization)
-    if not (home / _SETTINGS).exists() or settings != Home(home).settings:
-        write_settings(home / _SETTINGS, settings)
 
 
 def _write_whole(home: Path, name: Path, data: bytes) -> None:
@@ -121,8 +118,8 @@ def changed_files(home: Path, amendment: Amendment, organization: str) -> dict[s
     return changed
 
 
-def _amended_settings(home: Path, amendment: Amendment, organization: str) -> NodeSettings:
-    """Return a node's settings with the new regions and members. The node keeps all that it has."""
+def amend_settings(home: Path, amendment: Amendment, organization: str) -> None:
+    """Add the new regions and members to a node's settings. A running node restarts if it gets a new chain."""
     wanted = amendment.documents.settings(organization)
     is_new = not (home / _SETTINGS).exists()
     own = wanted.model_copy(update={"chains": (), "follows": (), "peers": ()}) if is_new else Home(home).settings
@@ -133,4 +130,5 @@ def _amended_settings(home: Path, amendment: Amendment, organization: str) -> No
         "follows": (*own.follows, *(one for one in wanted.follows if one.name not in known)),
         "peers": (*own.peers, *(one for one in wanted.peers if one.organization not in peers)),
     }
-    return own.model_copy(update=added)
+    if (settings := own.model_copy(update=added)) != own:
+        write_settings(home / _SETTINGS, settings)
