@@ -14,6 +14,7 @@ from typing import Any
 from pydantic import BaseModel
 
 from coordinator.node.setup.consortium import Consortium
+from coordinator.node.setup.founding.own_region import RegionFile
 from coordinator.node.setup.home import NodeSettings
 from docs.generators.text import code_list, first_sentence, inline, sentence, table
 from gridaccord.scenario.scenario import MARKET_KEYS, STORE_KEYS, Scenario
@@ -61,11 +62,9 @@ MEANINGS = {
     "Without the section `escrow`, `init` computes this key and the next two.",
     "Windows.window_max": "Largest number of hub blocks between the opening of a payment and its deadline.",
     "Windows.netting_window": "Hub blocks between the opening of an interval's netting and its deadline.",
-    "IntervalSettings.grid": "The [case](input.md).",
     "IntervalSettings.regions": "How the grid is divided: `area`, a number of regions, or a CSV file `bus,region`. "
     "Each region needs a chain with its name.",
     "IntervalSettings.asset": "The currency of prices.",
-    "IntervalSettings.opens": "Start of the first interval, with its offset from UTC.",
     "IntervalSettings.duration_s": "Length of an interval.",
     "IntervalSettings.gate_closure_s": "Seconds before an interval at which its gate closes, by the time of the "
     "region's blocks.",
@@ -175,6 +174,7 @@ def key_tables() -> dict[str, str]:
         "study-keys": tables.table("scenario", keys_of(Study), "study."),
         "interval-keys": tables.table("node", consortium.pop("intervals").inner, "intervals."),
         "consortium-keys": tables.table("node", consortium.values()),
+        "region-keys": tables.table("node", keys_of(RegionFile)),
         "node-keys": tables.table("node", keys_of(NodeSettings)),
     }
 

@@ -52,6 +52,7 @@ LONG_WALKS = [
     ["guides/invoices"],
     ["guides/customers"],
     ["guides/consortium"],
+    ["guides/founding", "guides/successor"],
     ["guides/market-interval", "guides/openadr", "guides/meters", "guides/contracts"],
     ["guides/pay"],
     ["guides/gateway"],

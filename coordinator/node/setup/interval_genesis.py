@@ -195,7 +195,7 @@ class IntervalSettings(Strict):
     regions: str = "area"
     asset: str = "EUR"
     opens: AwareDatetime
-    """The start of the market's first interval. For `amend`, it is the first interval under the new terms."""
+    """The start of the first interval, with its offset from UTC. For `amend`, this is the first under the new terms."""
     duration_s: Seconds = 3600
     gate_closure_s: Annotated[int, Field(ge=0, le=GATE_CLOSURE_MAX_S)] = 0
     billing_delay_s: Annotated[int, Field(ge=0, le=BILLING_DELAY_MAX_S)] = 3600

@@ -24,7 +24,7 @@ from coordinator.node.setup.founding.outlines import RegionOutline
 from coordinator.node.setup.founding.parts import PrivatePart
 from coordinator.node.setup.founding.running import Views, check_chains, check_market
 from coordinator.node.setup.founding.terms import ConsortiumChain
-from coordinator.node.setup.home import GRID
+from coordinator.node.setup.home import GRID, SECRET
 from coordinator.node.setup.interval_files import FIRST_TERMS, files_digest, terms_folder
 from coordinator.node.setup.interval_genesis import PublicMarket
 from topology.errors import counted
@@ -89,7 +89,7 @@ class Amendment:
                 files |= {folder / file: data for file, data in own.items()}
                 files[folder / GENESIS] = self.documents.genesis[name].encoded
             elif own:
-                files[terms_folder(folder, digest) / GRID] = own[GRID]
+                files |= {terms_folder(folder, digest) / GRID: own[GRID], folder / SECRET: own[SECRET]}
         return {path.as_posix(): data for path, data in files.items()}
 
     def earlier_files(self) -> dict[str, bytes]:

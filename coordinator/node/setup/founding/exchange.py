@@ -176,6 +176,10 @@ def prepare_part(
     left_out = [] if running is None else _check_new_terms(terms, terms_file, running, views)
     own = _own_regions(terms.consortium, member.name, region_files)
     (home / OWN_PART).parent.mkdir(mode=0o700, exist_ok=True)
+    for name in own.keys() & (running.numbered if running else ()):
+        if not any(path.exists() for path in _secret_files(home, name)):
+            remedy = f"ask one of its validators for chains/{name}/{SECRET}, and save it under this name"
+            raise ConfigurationError(f"{_secret_files(home, name)[0]}: region {name} must keep its secret; {remedy}")
     parts = {name: _region_part(home, terms.consortium, *one) for name, one in own.items()}
     regions = {name: _sealed(terms, name, one) for name, one in parts.items()}
     member = with_authority(home, member, now)
@@ -248,10 +252,14 @@ def _region_part(home: Path, terms: Consortium, own: RegionFile, path: Path) -> 
         raise ConfigurationError(f"{path}: {error}") from None
 
 
+def _secret_files(home: Path, region: str) -> tuple[Path, Path]:
+    """Return the places of a region's secret for its parts, and for its chain."""
+    return (home / OWN_PART).with_name(f"{region}.secret"), home / "chains" / region / SECRET
+
+
 def _secret(home: Path, region: str) -> bytes:
     """Return the secret that a region has already, or a new one."""
-    kept = (home / OWN_PART).with_name(f"{region}.secret")
-    in_use = home / "chains" / region / SECRET
+    kept, in_use = _secret_files(home, region)
     if not kept.exists():
         create_private(kept, in_use.read_bytes() if in_use.exists() else secrets.token_bytes(SECRET_BYTES))
     return kept.read_bytes()

@@ -65,7 +65,9 @@ class RegionFile(RegionBooks):
     security: OutageList = "n-1"
     """If the terms have `security: n-1`, a list of branch ids limits the region's outages to these."""
     allow_unread: bool = False
+    """As in `intervals`."""
     split_loads: bool = False
+    """As in `intervals`."""
     resources: tuple[ExtraResource, ...] = ()
     connections: dict[str, Connection] = Field(default_factory=dict)
     contracts: tuple[ContractTerms, ...] = ()

@@ -123,7 +123,9 @@ class RegionBooks(Strict):
     participants: tuple[ParticipantSettings, ...] = ()
     devices: tuple[DeviceSettings, ...] = ()
     parameters: dict[str, str] = Field(default_factory=dict)
+    """As in `chains`."""
     modules: dict[str, dict[str, Any]] = Field(default_factory=dict)
+    """As in `chains`."""
 
     @staticmethod
     def of(settings: ConsortiumChain | RegionBooks) -> RegionBooks:

@@ -190,3 +190,13 @@ def test_each_command_names_the_other_if_the_parts_are_for_that(grown, tmp_path_
     assert "use `gridaccord amend`" in refusal(grown.assemble(NEWCOMER))
     founding = Founding(tmp_path_factory.mktemp("new")).prepare_all()
     assert "found a consortium with `gridaccord assemble`" in refusal(founding.amend("alpha"))
+
+
+def test_a_region_keeps_its_secret_also_if_another_member_prepares_it(grown):
+    for path in ("founding/north.secret", "chains/north/region.secret"):
+        (grown.folder / "alpha" / path).rename(grown.folder / "kept")
+    assert "founding/north.secret: region north must keep its secret" in refusal(grown.prepare("alpha"))
+    (grown.folder / "kept").rename(grown.folder / "alpha/chains/north/region.secret")
+    (grown.folder / "alpha/founding/north.secret").write_bytes(bytes(32))
+    assert grown.prepare("alpha").code == 0
+    assert "region.secret: the chain has run" in refusal(grown.amend("alpha"))
