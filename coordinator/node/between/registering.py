@@ -51,7 +51,8 @@ def members_of(home: Home, hubs: Sequence[bytes]) -> dict[bytes, tuple[Registrat
             found[genesis.chain_id] += tuple(
                 one.registration(bytes.fromhex(one.chain_id)) for one in outlines if one.chain_id
             )
-    return found
+    # `register` takes one region after another, so all validators need the same order, whichever files they have.
+    return {hub: tuple(sorted(members, key=lambda member: member.region)) for hub, members in found.items()}
 
 
 async def register(
