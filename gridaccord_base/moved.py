@@ -410,6 +410,10 @@ NAMES = {
         "SECRET": "coordinator.node.setup.home",
         "couples": "coordinator.node.setup.interval_files:has_intervals",
     },
+    "coordinator.node.setup.members": {
+        "merge_first_files": "coordinator.node.setup.founding.first_files",
+        "write_first_files": "coordinator.node.setup.founding.first_files",
+    },
     "coordinator.node.setup.interval_genesis": {"Founding": "coordinator.node.setup.interval_genesis:CutGrid"},
     "coordinator.simulation.escrow.books": {
         "Follower": "coordinator.simulation.escrow.books:LightClientState",

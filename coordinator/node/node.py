@@ -1,6 +1,6 @@
 """The node process of an organization: its chains, streams to peers, the public API, health checks and metrics.
 
-`gridaccord serve` runs a `Node`.
+`gridaccord serve` calls `serve_folder`, which runs a `Node` for as long as the node's chains stay the same.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import signal
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 from wsgiref.simple_server import WSGIServer
 
 import grpc
@@ -19,7 +20,7 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.escrow.ledger.registration import is_hub
+from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import GenesisError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
@@ -35,7 +36,13 @@ from coordinator.node.api.alerts import (
 )
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.gateway_alerts import gateway_alerts
-from coordinator.node.api.member_alerts import AbsentPeers, RefusedOffers, conviction_alerts, uncoupled_alerts
+from coordinator.node.api.member_alerts import (
+    AbsentPeers,
+    RefusedOffers,
+    conviction_alerts,
+    frozen_alerts,
+    uncoupled_alerts,
+)
 from coordinator.node.api.money import money_of
 from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
@@ -43,15 +50,17 @@ from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerServ
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.interregional import Interregional
 from coordinator.node.between.interval_engine import RegionSeat
-from coordinator.node.between.own_transactions import OwnTransactions
+from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions, Transactions
 from coordinator.node.chain.host import ChainHost
+from coordinator.node.forks import Watched, report_forks
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import REPLY_BYTES, STREAM_MESSAGE_BYTES
 from coordinator.node.network.keepalive import KEEPALIVE
 from coordinator.node.network.transport import Transport
 from coordinator.node.parties.service import PartyService
+from coordinator.node.seats import Seats, check_can_open
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused, ServiceError
-from coordinator.node.setup.home import Home, PeerSettings
+from coordinator.node.setup.home import Home, NodeSettings, PeerSettings
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
@@ -101,10 +110,28 @@ def logged_failure(log: Log) -> Iterator[None]:
         raise
 
 
+async def serve_folder(path: Path, log: Log, force_rejoin: bool = False) -> None:
+    """Run a folder's node until SIGTERM or SIGINT, and open it anew whenever it gains or loses a chain."""
+    stopping = _stop_signal()
+    while not stopping.is_set():
+        with logged_failure(log):
+            node = Node(Home(path), log, ends_with_its_chains=True)
+        await node.run(force_rejoin, stopping)
+        force_rejoin = False
+
+
+def _stop_signal() -> asyncio.Event:
+    stopping = asyncio.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(number, stopping.set)
+    return stopping
+
+
 class Node:
     """Runs everything that one node folder configures."""
 
-    def __init__(self, home: Home, log: Log | None = None) -> None:
+    def __init__(self, home: Home, log: Log | None = None, *, ends_with_its_chains: bool = False) -> None:
+        """With `ends_with_its_chains`, the node notes new seats in `node.yaml`. `run` returns if its chains change."""
         settings = home.settings
         self._settings = settings
         self._home = home
@@ -120,6 +147,8 @@ class Node:
             raise ConfigurationError(f"{error}; run `gridaccord tls request` to renew it, or check the clock") from None
         if own.public_key != self._signer.public_key:
             raise ConfigurationError(f"{home.path}: the certificate does not match keys/validator.key; renew it")
+        self._seats = Seats(home, self._signer.public_key, self._trust, self._log) if ends_with_its_chains else None
+        self._has_other_chains = asyncio.Event()
         self._gate = Gate(self._trust, self._metrics, self._log)
         self._transport = Transport(self._signer.public_key, settings.peers, self._trust, self._gate, self._log)
         self._followed = self._followed_chains(home)
@@ -209,9 +238,7 @@ class Node:
         """
         shorten_pauses()
         if stopping is None:
-            stopping = asyncio.Event()
-            for number in (signal.SIGTERM, signal.SIGINT):
-                asyncio.get_running_loop().add_signal_handler(number, stopping.set)
+            stopping = _stop_signal()
         with logged_failure(self._log):
             self._allow_files()
             await self._serve(force_rejoin, stopping)
@@ -302,12 +329,33 @@ class Node:
         tasks += [loop.create_task(self._accuse(host)) for host in self._hosts.values()]
         tasks += [loop.create_task(self._watch()), loop.create_task(_until(stopping))]
         tasks += [loop.create_task(self._interregional.run()), loop.create_task(return_free_memory())]
+        tasks += [loop.create_task(report_forks(self._watched(), self._peers, self._trust, self._log))]
+        if self._seats is not None:
+            tasks += [loop.create_task(self._seats.run(self._hosts.values(), self._followed.values()))]
+            tasks += [loop.create_task(_until(self._has_other_chains))]
         done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in pending:
             task.cancel()
         await asyncio.gather(*pending, return_exceptions=True)
         for task in done:
             task.result()
+
+    def _peers(self) -> Sequence[PeerSettings]:
+        return self._home.settings.peers
+
+    def _watched(self) -> list[Watched]:
+        """Return the regions and groups that this node validates, and whose hub it has."""
+        me = validator_of(self._settings.organization)
+        hubs: dict[bytes, tuple[ChainHost | FollowedChain, Transactions]] = {
+            **{key: (one, OwnTransactions(one, self._signer, me)) for key, one in self._hosts.items()},
+            **{key: (one, ForwardedTransactions(one, self._signer, me)) for key, one in self._followed.items()},
+        }
+        sections = ((host, member_section(host.genesis)) for host in self._hosts.values())
+        return [
+            Watched(section.region, host, *hubs[section.hub_chain_id])
+            for host, section in sections
+            if section is not None and section.hub_chain_id in hubs
+        ]
 
     async def _accuse(self, host: ChainHost) -> None:
         """Submit evidence against faulty peers to the chain."""
@@ -326,19 +374,22 @@ class Node:
 
     def _reload_files(self) -> None:
         self._unusable_files = []
-        for name, reload in (("tls", self._refresh_certificates), ("node.yaml", self._refresh_peers)):
+        for name, reload in (("tls", self._refresh_certificates), ("node.yaml", self._refresh_settings)):
             try:
                 reload()
             except (ServiceError, OSError, ValueError) as error:
                 text = f"the node cannot reload {name}; fix this error before you restart the node: {error}"
                 self._unusable_files.append(Alert(Kind.FILE, text, name))
+        if self._seats is not None and self._seats.fault:
+            text = f"the node cannot note that it has gained or lost a seat: {self._seats.fault}"
+            self._unusable_files.append(Alert(Kind.FILE, text, "seats"))
 
     def _refresh_certificates(self) -> None:
         if self._trust.refresh():
             self._log.info("certificates reloaded")
 
-    def _refresh_peers(self) -> None:
-        """Reload the peers from `node.yaml` if they have changed. Changes to other settings need a restart."""
+    def _refresh_settings(self) -> None:
+        """Take up the peers and the names of the chains from `node.yaml`. Changes to other settings need a restart."""
         home = self._home.refreshed()
         if home is not self._home:
             self._home = home
@@ -346,6 +397,10 @@ class Node:
             for chain in self._followed.values():
                 chain.add_peers(home.settings.peers)
             self._log.info("peers reloaded", peers=len(home.settings.peers))
+        if self._seats is not None and _chain_names(home.settings) != _chain_names(self._settings):
+            check_can_open(home)
+            self._log.info("chains changed")
+            self._has_other_chains.set()
 
     def _alerts(self) -> list[Alert]:
         now = datetime.datetime.now(datetime.UTC)
@@ -370,6 +425,7 @@ class Node:
         for chain in chains:
             yield from conviction_alerts(chain.genesis.name, chain.durable_state, organizations)
             yield from uncoupled_alerts(chain.durable_state.view, own_chains)
+            yield from frozen_alerts(chain.durable_state) if is_hub(chain.genesis) else ()
 
     async def _update_status(self, hosts: Sequence[ChainHost]) -> None:
         serving, failing = health_pb2.HealthCheckResponse.SERVING, health_pb2.HealthCheckResponse.NOT_SERVING
@@ -399,6 +455,10 @@ class Node:
             metrics.connected.labels(link.peer.name).set(link.session is not None)
             metrics.queued.labels(link.peer.name).set(len(link.outbox))
             metrics.dropped.labels(link.peer.name).set(link.outbox.dropped)
+
+
+def _chain_names(settings: NodeSettings) -> tuple[set[str], set[str]]:
+    return {chain.name for chain in settings.chains}, {chain.name for chain in settings.follows}
 
 
 def _genesis(home: Home, name: str) -> Genesis:

@@ -47,6 +47,7 @@ from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
+FORK = "escrow_fork"
 _VALIDATORS_MAX = 128
 _SIGNAL = b"signal/"
 _NEUTRAL_KEY_DOMAIN = b"gridaccord/v1/escrow/neutral account\x00"
@@ -255,7 +256,7 @@ ESCROW_HUB = Module(
     handlers={
         "escrow_open": _on_hub(_open),
         "escrow_receipt": _on_hub(_receipt),
-        "escrow_fork": _on_hub(_fork),
+        FORK: _on_hub(_fork),
         "escrow_region": _register,
         "escrow_boundary": _hub_boundary,
     },

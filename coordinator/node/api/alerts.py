@@ -59,6 +59,8 @@ class Kind(enum.StrEnum):
     PEER = "peer"
     UNCOUPLED = "uncoupled"
     CONVICTED = "convicted"
+    HALTED = "halted"
+    FROZEN = "frozen"
     COLLATERAL_LOW = "collateral_low"
     COLLATERAL_USED_UP = "collateral_used_up"
     FUNDS_LOW = "funds_low"
@@ -179,6 +181,9 @@ def _of_version(chain: ChainHost | FollowedChain) -> Iterator[tuple[Kind, str]]:
 
 def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[tuple[Kind, str]]:
     yield from _of_version(host)
+    if host.fault:
+        remedy = "keep a copy of its ledger, and agree with the other validators on the history that counts"
+        yield Kind.HALTED, f"has halted on this node ({host.fault}): {remedy}"
     state = host.durable_state
     signer, since = host.mempool.oldest or ("", state.header.height)
     if state.header.height - since > BLOCKED_BLOCKS:

@@ -6,6 +6,7 @@ import datetime
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
+from coordinator.escrow.ledger.finalized import hub_books, registered
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import OFFERS, RegionIntervals
 from coordinator.interval.chain.region.sealing import OPEN, SEAL, counted_offers
@@ -113,6 +114,13 @@ def uncoupled_alerts(hub: View, own_chains: Collection[str]) -> Iterator[Alert]:
         if region not in own_chains:
             remedy = "ask its operator to check its nodes and its collateral"
             yield Alert(Kind.UNCOUPLED, f"region {region} was not coupled in the hub's last interval: {remedy}", region)
+
+
+def frozen_alerts(hub: LedgerState) -> Iterator[Alert]:
+    """Yield an alert for each region that a hub has frozen."""
+    for name in (entry.name for entry in registered(hub_books(hub)) if entry.frozen):
+        remedy = "its validators must agree on one; then a quorum of the hub runs `gridaccord signal HOME thaw`"
+        yield Alert(Kind.FROZEN, f"region {name} is frozen, because its chain has two histories: {remedy}", name)
 
 
 def conviction_alerts(chain: str, state: LedgerState, organizations: Collection[str]) -> Iterator[Alert]:

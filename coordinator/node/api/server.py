@@ -12,7 +12,7 @@ import grpc
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.registration import is_hub, region_section
 from coordinator.ledger.errors import InvalidReadings, InvalidTransaction
-from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.registry import CURRENT, NEXT, PENDING, committee, participant_of
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.money import money_of
 from coordinator.node.api.queries import NotFound, Queries
@@ -268,6 +268,7 @@ def chain_status(host: ChainHost) -> pb.ChainStatus:
     """Return the status of a chain that this node validates, without its settlements."""
     status, metrics = host.core.status, host.metrics
     header = host.writer.store.state.header
+    seats = {key for slot in (CURRENT, NEXT, PENDING) for key in committee(host.durable_state.view, slot).public_keys}
     finality, sync = metrics.finality_samples, metrics.sync_samples
     return pb.ChainStatus(
         name=host.genesis.name,
@@ -286,6 +287,8 @@ def chain_status(host: ChainHost) -> pb.ChainStatus:
         finality_samples=len(finality),
         transactions=metrics.transactions,
         sync_p50_us=round(percentile(sync, 0.5) * 1e6),
+        fault=host.fault,
+        seats=sorted(key.hex() for key in seats),
     )
 
 

@@ -25,6 +25,7 @@ def add_settlements(status: pb.ChainStatus, store: Store) -> None:
         _add_counts(status, HUB_STATES, _of_hub(store.state))
         entries = registered(hub_books(store.state))
         status.regions.extend(entry.name for entry in entries if entry.active and not entry.frozen)
+        status.frozen_regions.extend(entry.name for entry in entries if entry.frozen)
         if last := HubIntervals.of(store.state.view).last:
             status.ended_until_s = last.end_s
     if member_section(store.genesis) is not None:

@@ -40,7 +40,7 @@ from coordinator.consensus.effects import (
     StorePayload,
     Timer,
 )
-from coordinator.consensus.errors import DecodeError
+from coordinator.consensus.errors import DecodeError, SafetyViolation
 from coordinator.consensus.inputs import (
     EpochKnown,
     Idle,
@@ -56,7 +56,7 @@ from coordinator.consensus.inputs import (
 from coordinator.consensus.journal import FloorRecord
 from coordinator.consensus.messages import Message, Payload, Proposal, decode, encode
 from coordinator.consensus.signing import Ed25519Scheme, Scheme, Signer
-from coordinator.escrow.ledger.registration import region_section
+from coordinator.escrow.ledger.registration import member_section, region_section
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import InvalidTransaction
@@ -160,6 +160,8 @@ class ChainHost:
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
         self._is_region = region_section(genesis) is not None
+        self.fault = ""
+        """The reason why this node has halted the chain, or an empty string."""
         self._attendance = Attendance(self._config)
         self.idleness: Idleness
         self._woke_at = self.final_at
@@ -256,7 +258,7 @@ class ChainHost:
     def is_healthy(self) -> bool:
         """True if the chain has finalized a block recently. The time for which it was idle does not count."""
         due_at = max(self.final_at, min(self._woke_at, self.final_at + self.idleness.rest_s))
-        return time.monotonic() - due_at < self.pace.stalled_after_s
+        return not self.fault and time.monotonic() - due_at < self.pace.stalled_after_s
 
     @property
     def is_idle(self) -> bool:
@@ -295,7 +297,7 @@ class ChainHost:
     def may_vote(self) -> bool:
         """True if this node has a seat in this epoch, and its records of earlier votes are complete."""
         seated = self.execution.delivered.epoch_configs()[0].validators.public_keys
-        return self.core.status.may_vote and self._signer.public_key in seated
+        return not self.fault and self.core.status.may_vote and self._signer.public_key in seated
 
     def serves(self, peer: bytes) -> bool:
         """Return whether the peer may get the chain's data. It must be a validator in this epoch or the next."""
@@ -373,8 +375,19 @@ class ChainHost:
         return self._intake.resume_streams() or bool(self._answers)
 
     def _step(self, event: Input) -> None:
+        if self.fault:
+            return
         self._now_ns = max(self._now_ns, time.time_ns())
-        for effect in self.core.step(self._now_ns, event):
+        try:
+            effects = self.core.step(self._now_ns, event)
+        except SafetyViolation as error:
+            if member_section(self.genesis) is None:
+                raise
+            # Only this chain stops, because the node must still report the fork to the hub.
+            self.fault = str(error)
+            self._log.error("halted", reason=self.fault)
+            return
+        for effect in effects:
             self._handlers[type(effect)](effect)
 
     def _admit_gossip(self) -> None:

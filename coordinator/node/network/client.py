@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from types import TracebackType
 from typing import Any, Self
 
@@ -17,12 +17,14 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.node.network import access
 from coordinator.node.network.frames import CHUNK_BYTES, REPLY_BYTES, TRANSACTIONS_BYTES, chunks_of
 from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
-from coordinator.node.setup.errors import CallFailed
-from coordinator.node.setup.identity import ANY_NODE, Credentials
+from coordinator.node.setup.errors import CallFailed, ServiceError
+from coordinator.node.setup.home import PeerSettings
+from coordinator.node.setup.identity import ANY_NODE, Credentials, server_name
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _RECONNECT_MS = 1_000
 _DEADLINE_S, _READINGS_DEADLINE_S = 15.0, 300.0
+_STATUS_DEADLINE_S = 5.0
 _TRANSIENT = (
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.DEADLINE_EXCEEDED,
@@ -153,6 +155,25 @@ class Client:
             is_invalid=is_invalid,
             refusal=Refusal.of_metadata(error.trailing_metadata()),
         )
+
+
+def client_of(peer: PeerSettings, trust: access.Trust) -> Client:
+    """Return a node's connection to one of its peers. No other node can answer in that peer's place."""
+    return Client(peer.address, trust.credentials_for(peer.organization), server_name(bytes.fromhex(peer.public_key)))
+
+
+async def statuses_of(peers: Sequence[PeerSettings], trust: access.Trust) -> dict[bytes, pb.StatusReply]:
+    """Return the status of each peer that answers, by its key."""
+    found = {}
+
+    async def ask(peer: PeerSettings) -> None:
+        with suppress(ServiceError, ValueError):
+            async with client_of(peer, trust) as client:
+                reply = await client.call("GetStatus", pb.StatusRequest(), _STATUS_DEADLINE_S)
+                found[bytes.fromhex(peer.public_key)] = reply
+
+    await asyncio.gather(*map(ask, peers))
+    return found
 
 
 def run(work: Awaitable[Any]) -> Any:

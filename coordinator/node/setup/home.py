@@ -195,14 +195,14 @@ class NodeSettings(Strict):
 class Home:
     """A node's folder and its settings."""
 
-    def __init__(self, path: Path) -> None:
-        """Read the settings. Raises ConfigurationError."""
+    def __init__(self, path: Path, settings: NodeSettings | None = None) -> None:
+        """Read the settings, unless they are given. Raises ConfigurationError."""
         self.path = path
         self._stamp = self._changed_at()
-        if not self._stamp and (path / "card.yaml").exists():
+        if settings is None and not self._stamp and (path / "card.yaml").exists():
             remedy = "ask the grid's operator, who can also deliver your readings"
             raise ConfigurationError(f"{path} is a party's folder, but this command needs a node; {remedy}")
-        self.settings = read_settings(path / "node.yaml", NodeSettings)
+        self.settings = settings or read_settings(path / "node.yaml", NodeSettings)
 
     def _changed_at(self) -> int:
         file = self.path / "node.yaml"

@@ -16,12 +16,10 @@ from __future__ import annotations
 
 import base64
 import datetime
-import shutil
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
-from itertools import product
 from pathlib import Path
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import yaml
 from cryptography import x509
@@ -29,12 +27,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from pydantic import Field, SerializerFunctionWrapHandler, field_validator, model_serializer
 
 from coordinator.consensus.signing import Signer
-from coordinator.escrow.ledger.registration import region_section
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import VALIDATOR
-from coordinator.ledger.storage.files import create_private, replace_file, sync_folder
+from coordinator.ledger.storage.files import replace_file, sync_folder
 from coordinator.ledger.storage.keys import create_key, load_key
-from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations, trust, trusted_in
+from coordinator.node.setup.authorities import TRUSTED, trust, trusted_in
 from coordinator.node.setup.certificates import (
     AUTHORITY,
     CERTIFICATE_DAYS,
@@ -44,18 +41,11 @@ from coordinator.node.setup.certificates import (
     renew_own,
     write_private,
 )
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import (
-    EQUIVALENTS,
-    GRID,
-    GROUPS,
-    INTERCONNECTION,
-    SECRET,
-    ChainSettings,
     Home,
     Key,
     Name,
-    NodeSettings,
     PeerSettings,
     Strict,
     is_address,
@@ -76,9 +66,6 @@ MEMBER = "member.yaml"
 NEXT_KEY = "keys/participant.next.key"
 """During a key rotation, this file holds the new key until all chains have accepted it."""
 Proof = Annotated[str, Field(pattern=PROOF_FORM)]
-_Named = TypeVar("_Named", ChainSettings, PeerSettings)
-_SETUP_FILES = ("genesis.json", INTERCONNECTION, EQUIVALENTS, GROUPS, GRID, SECRET)
-"""The files in a chain's folder that a node needs at its first start."""
 
 
 def validator_of(organization: str) -> str:
@@ -258,7 +245,7 @@ def add_peer(home: Home, member: Member) -> bool:
 
     If the members are their own certificate authorities, the node also trusts that of this member. Raises PeerRefused.
     """
-    settings = home.settings
+    settings = home.refreshed().settings
     scopes = trusted_in(home.path).keys()
     if any(scopes) and (member.authority or "" not in scopes) and member.name != settings.organization:
         trust(home.path, [member.own_authority()])
@@ -268,91 +255,3 @@ def add_peer(home: Home, member: Member) -> bool:
         return False
     write_settings(home.path / "node.yaml", changed)
     return True
-
-
-def write_first_files(home: Home, member: Member, seats: Collection[str], output: Path) -> None:
-    """Write the files that a new member needs besides its keys: settings, and copies of genesis files and grids.
-
-    `seats` are the chains that the member will validate. The member also follows the public chains, such as the hub.
-    The files cover only the chains that this node has. `merge_first_files` combines the files from several nodes.
-    """
-    settings, own = home.settings, read_settings(home.path / MEMBER, Member)
-    known = (*settings.chains, *settings.follows)
-    follows = tuple(chain for chain in known if chain.name not in seats and not _is_private(home, chain))
-    chains = tuple(chain for chain in known if chain.name in seats)
-    first = NodeSettings(
-        name=member.name,
-        organization=member.name,
-        listen=member.listen or member.address,
-        metrics=member.metrics,
-        parties=member.parties,
-        chains=chains,
-        follows=follows,
-        peers=(own.peer, *(peer for peer in settings.peers if peer.organization != member.name)),
-    )
-    (output / "tls").mkdir(parents=True, mode=0o700)
-    write_settings(output / "node.yaml", first)
-    for name in (TRUSTED, REVOKED):
-        if (home.path / name).exists():
-            shutil.copy(home.path / name, output / name)
-    for chain in (*chains, *follows):
-        folder = output / "chains" / chain.name
-        folder.mkdir(parents=True, mode=0o700)
-        for name in _SETUP_FILES:
-            source = home.chain_folder(chain.name) / name
-            if source.is_dir():
-                shutil.copytree(source, folder / name)
-            elif source.exists():
-                shutil.copy(source, folder / name)
-
-
-def merge_first_files(home: Path, folders: Sequence[Path]) -> NodeSettings:
-    """Merge `folders`, made by `write_first_files`, into a member's folder. Return the member's new settings.
-
-    The member keeps its existing settings for chains and peers. If several folders describe the same new chain or peer,
-    the first folder wins. Raises ConfigurationError.
-    """
-    name = read_settings(home / MEMBER, Member).name
-    sources = [home, *folders] if (home / "node.yaml").exists() else folders
-    parts = [Home(folder).settings for folder in sources]
-    for folder, part in zip(sources, parts, strict=True):
-        if part.organization != name:
-            raise ConfigurationError(f"{folder}: these files are for {part.organization}; ask for those of {name}")
-    for target, source in _missing_files(home, folders).items():
-        target.parent.mkdir(parents=True, mode=0o700, exist_ok=True)
-        create_private(target, source.read_bytes())
-    for revoked in filter(Path.exists, (folder / REVOKED for folder in folders)):
-        add_revocations(home, revoked.read_bytes())
-    certify_self(home, name, datetime.datetime.now(datetime.UTC))
-    chains = _first_by_name(chain for part in parts for chain in part.chains)
-    seats = {chain.name for chain in chains}
-    follows = _first_by_name(chain for part in parts for chain in part.follows if chain.name not in seats)
-    peers = _first_by_name(peer for part in parts for peer in part.peers)
-    merged = parts[0].model_copy(update={"chains": chains, "follows": follows, "peers": peers})
-    write_settings(home / "node.yaml", merged)
-    return merged
-
-
-def _missing_files(home: Path, folders: Sequence[Path]) -> dict[Path, Path]:
-    """Return the source of each file that a member lacks. Raises ConfigurationError if two copies of a file differ."""
-    in_chains = [f"chains/*/{name}" for name in (*_SETUP_FILES, f"{EQUIVALENTS}/*")]
-    sources: dict[Path, Path] = {}
-    for folder, pattern in product(folders, (TRUSTED, *in_chains)):
-        for file in filter(Path.is_file, folder.glob(pattern)):
-            target = home / file.relative_to(folder)
-            first = target if target.exists() else sources.setdefault(target, file)
-            if first.read_bytes() != file.read_bytes():
-                raise ConfigurationError(f"{file}: differs from {first}; ask the members which file is the right one")
-    return sources
-
-
-def _first_by_name(items: Iterable[_Named]) -> tuple[_Named, ...]:
-    found: dict[str, _Named] = {}
-    for item in items:
-        found.setdefault(item.name, item)
-    return tuple(found.values())
-
-
-def _is_private(home: Home, chain: ChainSettings) -> bool:
-    """Return whether a chain is a region, whose data is only for its validators."""
-    return region_section(home.genesis(chain.name)) is not None

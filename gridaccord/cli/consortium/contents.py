@@ -14,7 +14,8 @@ from coordinator.day_ahead.board import BoardChange
 from coordinator.day_ahead.books import Instructions, Release
 from coordinator.economy.origin import Claim, Reissue, Transfer
 from coordinator.economy.remittances import Allowance
-from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.escrow.ledger import handlers as escrow
+from coordinator.escrow.ledger.chains import Fork
 from coordinator.interval.chain.region_records import Mandate, NamedResource
 from coordinator.interval.statements.changes import CouplingChange, IntervalChange, SealingChange
 from coordinator.interval.statements.connection_limits import LimitRules
@@ -50,6 +51,8 @@ _TRANSACTIONS: Mapping[str, type[Message] | type[Record]] = {
     "allow_debits": Allowance,
     "day_ahead_release": Release,
     "day_ahead_instructions": Instructions,
+    escrow.FORK: Fork,
+    "escrow_suspense": escrow.Claim,
 }
 _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "validators": pb.Validators,
@@ -65,7 +68,8 @@ _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "connection_limits": LimitRules,
     "coupling_rules": CouplingChange,
     "day_ahead_rules": BoardChange,
-    "region": RegionChange,
+    "region": escrow.RegionChange,
+    "thaw": escrow.Thaw,
     "surplus": Payout,
     "resource": NamedResource,
 }

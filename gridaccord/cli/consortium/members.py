@@ -27,6 +27,7 @@ from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.between.paying import hub_of
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed, ConfigurationError
+from coordinator.node.setup.founding.first_files import merge_first_files, write_first_files
 from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.members import (
     MEMBER,
@@ -36,9 +37,7 @@ from coordinator.node.setup.members import (
     add_peer,
     create_member,
     finish_rotation,
-    merge_first_files,
     validator_of,
-    write_first_files,
 )
 from coordinator.node.setup.setting_errors import explain
 from gridaccord.backup.snapshots import add_snapshots, install_snapshots
@@ -138,7 +137,7 @@ def admit(
             echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
         # Even without a seat on a chain, the member needs registered keys there to hold money and to relay to the hub.
         for name in own:
-            await register_member(client, opened, name, new, force=force)
+            await _register(client, opened, name, new, force=force)
         for name in chains:
             if name not in own:
                 echo(f"{name}: not signalled, because this node votes only on {', '.join(own)}")
@@ -167,10 +166,14 @@ def join(
     """Set up your node's folder with the files that other members created for you with `admit`.
 
     If the folders have snapshots, this command checks them, and the node begins with them instead of genesis.
+    A running node takes up its new chains by itself.
     """
-    settings = merge_first_files(home, folders)
-    for line in install_snapshots(Home(home), folders, audit_progress(quiet=quiet)):
-        echo(line)
+
+    def install(coming: Home) -> None:
+        for line in install_snapshots(coming, folders, audit_progress(quiet=quiet)):
+            echo(line)
+
+    settings = merge_first_files(home, folders, install)
     for verb, chains in (("validates", settings.chains), ("follows", settings.follows)):
         if chains:
             echo(f"{settings.name} {verb} {', '.join(chain.name for chain in chains)}")
@@ -335,7 +338,7 @@ def _next_seats(home: Home, chain: str) -> tuple[str, ...]:
     return registry.committee(view_of(home, chain), registry.PENDING).names
 
 
-async def register_member(client: Client, home: Home, chain: str, new: Member, *, force: bool = False) -> None:
+async def _register(client: Client, home: Home, chain: str, new: Member, *, force: bool) -> None:
     """Register a member's keys. If it already has other keys, signal a change: only a quorum can replace them."""
     view, replaced = view_of(home, chain), []
     for name, (public_key, proof) in new.keys.items():

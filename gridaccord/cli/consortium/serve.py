@@ -64,8 +64,7 @@ def serve(
     ] = False,
 ) -> None:
     """Run a node until it is stopped. Logs go to standard error, one JSON object a line."""
-    from coordinator.node.node import Node, logged_failure
-    from coordinator.node.setup.home import Home
+    from coordinator.node.node import serve_folder
     from coordinator.node.setup.log import Log, log_all
 
     log = Log()
@@ -73,9 +72,7 @@ def serve(
 
     async def run() -> None:
         try:
-            with logged_failure(log):
-                node = Node(Home(home), log)
-            await node.run(rejoin)
+            await serve_folder(home, log, rejoin)
         except Exception:
             raise typer.Exit(1) from None
 
@@ -138,13 +135,16 @@ def _reason_to_wait(reply: pb.StatusReply, home: Home) -> str:
     from coordinator.node.setup.founding.outlines import read_outlines
 
     for chain in reply.chains:
+        if not (chain.healthy or chain.followed or chain.may_vote or chain.fault):
+            remedy = "if too many validators have lost their disks, all run `gridaccord recover`"
+            return f"{chain.name}: no new blocks, and this node does not vote yet; {remedy}"
         if not chain.healthy:
             return f"{chain.name}: no new blocks"
         if not (chain.may_vote or chain.followed):
             return f"{chain.name}: this node does not vote yet"
         expected = {one.region for one in regions_of(home, chain.chain_id)}
         expected |= {one.region for one in read_outlines(home.chain_folder(chain.name))}
-        missing = expected.difference(chain.regions)
+        missing = expected.difference(chain.regions, chain.frozen_regions)
         if missing:
             return f"{chain.name}: not yet registered: {', '.join(sorted(missing))}"
     return ""
@@ -368,12 +368,11 @@ def check_bus(home: Home, chain: str, bus: str) -> None:
     The chain itself does not know the grid.
     """
     from coordinator.interval.chain.region import RegionIntervals
-    from coordinator.node.setup.home import GRID
-    from gridaccord.results.run_ledgers import LEDGER
+    from gridaccord.results.run_ledgers import LEDGER, latest_grid_file
     from topology.errors import suggestion
     from topology.region_files import read_region
 
-    path = home.chain_folder(chain) / GRID
+    path = latest_grid_file(home, chain)
     if not path.exists():
         raise ConfigurationError(f"{home.path} has no grid of {chain}; use --chain to name a region that you validate")
     has_started = (home.chain_folder(chain) / LEDGER).exists()
@@ -429,7 +428,7 @@ def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
             f"{'' if chain.may_vote else '  does not vote yet'}  {chain.waiting_transactions:,} waiting"
             f"  finality p50 {chain.finality_p50_us / 1000:.1f} ms"
         )
-        if not (chain.followed or chain.healthy or chain.may_vote):
+        if not (chain.followed or chain.healthy or chain.fault):
             lines.append("    if too many validators do not vote, the chain needs `gridaccord recover`")
         lines += _settlement_lines(chain)
         lines += _money_lines(chain)

@@ -10,9 +10,10 @@ from coordinator.node.api.alerts import certificate_alerts
 from coordinator.node.network.access import Trust
 from coordinator.node.setup.certificates import authority_in
 from coordinator.node.setup.errors import PeerRefused
+from coordinator.node.setup.founding.first_files import write_first_files
 from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.identity import Role, issue, make_revocations, read_identity, revocation_number
-from coordinator.node.setup.members import Member, add_peer, write_first_files
+from coordinator.node.setup.members import Member, add_peer
 from tests.coordinator.node.setup.three_regions import write_yaml
 from tests.gridaccord.support import gridaccord
 
