@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 
 from coordinator.escrow.protocol.netting import MeterRule, MeterRules
 from coordinator.interval.chain import hub_books
-from coordinator.interval.chain.exchange import TieLine, TieRules
+from coordinator.interval.chain.exchange import TieRules
 from coordinator.interval.chain.region.books import (
     OFFER_KEY,
     PARAMETERS_KEY,
@@ -19,6 +19,7 @@ from coordinator.interval.chain.region.books import (
     OwnOffer,
 )
 from coordinator.interval.chain.region_records import Parameters, Position, Resource
+from coordinator.interval.statements.changes import TieLine
 from coordinator.interval.statements.outages import Breaker
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import INTERVAL_BYTES

@@ -53,7 +53,7 @@ class Period(NamedTuple):
     def edges_s(self, series: Series) -> tuple[int, int]:
         """Return its start and its end among the intervals of these series."""
         starts_s = np.array(series.starts_s)
-        first = min(np.searchsorted(starts_s, self.start.timestamp()), len(starts_s) - 1) if self.start else 0
+        first = min(int(np.searchsorted(starts_s, self.start.timestamp())), len(starts_s) - 1) if self.start else 0
         ends_s = (starts_s + series.durations_s)[first:]
         if self.hours is not None:
             ends_s = ends_s[: 1 + np.searchsorted(ends_s, starts_s[first] + self.hours * SECONDS_PER_HOUR)]

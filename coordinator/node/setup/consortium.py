@@ -126,13 +126,13 @@ def _write(
         terms=shared_terms(consortium),
         members=tuple(_member(output / one.name, one) for one in consortium.organizations),
         grids=tuple(public_grid(grid.cut.interconnection, *one) for one in equivalents) if grid else (),
-        group_equivalents=tree and {name: data.hex() for name, data in tree.equivalents.items()},
+        group_equivalents={name: data.hex() for name, data in tree.equivalents.items()} if tree else None,
         time_ms=int(now.timestamp() * 1000),
         version=NEWEST_VERSION,
         seed=secrets.token_hex(32),
     )
     private = {
-        name: PrivatePart(RegionBooks.of(chain), secrets.token_hex(16), grid and grid.own(name))
+        name: PrivatePart(RegionBooks.of(chain), secrets.token_hex(16), grid.own(name) if grid else None)
         for name, chain in consortium.regions.items()
     }
     documents = Documents(charter, private)
