@@ -27,8 +27,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import is_format_2, open_database, snapshot, translate_errors
 from coordinator.ledger.storage.store import read_genesis
 from coordinator.node.between.paying import hub_of
-from coordinator.node.setup.home import GRID, Home
-from coordinator.node.setup.interval_files import LATER_TERMS, files_of_region, grid_file
+from coordinator.node.setup.home import GRID, LATER_TERMS, Home
 from gridaccord.results.errors import RunError
 
 CONSORTIUM, LEDGER = "consortium", "ledger.sqlite"
@@ -133,6 +132,9 @@ def node_views(home: Path) -> dict[str, View]:
 
 def latest_grid_file(home: Home, name: str) -> Path:
     """Return the grid file of one of a node's regions, under the latest terms to which a quorum has agreed."""
+    # This module loads SciPy, which most commands of operators do not need.
+    from coordinator.node.setup.interval_files import files_of_region, grid_file
+
     folder = home.chain_folder(name)
     if not (folder / LATER_TERMS).exists():
         return folder / GRID

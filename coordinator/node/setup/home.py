@@ -48,6 +48,7 @@ from coordinator.node.setup.setting_errors import KEY_FORM, NAME_FORM, explain
 INTERCONNECTION, EQUIVALENTS, GRID, SECRET = "interconnection.json", "equivalents", "grid.json", "region.secret"
 """The names of the grid files in a chain's folder. `interval_files` explains which nodes have which files."""
 GROUPS = "groups.json"
+LATER_TERMS = "terms"
 Name = Annotated[str, Field(pattern=NAME_FORM)]
 File = Annotated[Path, BeforeValidator(lambda given: str(given) if isinstance(given, int) else given)]
 """A path. Numbers are accepted too, because YAML reads a folder name such as 2035 as a number."""

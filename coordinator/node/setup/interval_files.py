@@ -30,13 +30,12 @@ from coordinator.market.errors import ProtocolError
 from coordinator.market.offers import MarketRules
 from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import EQUIVALENTS, GRID, GROUPS, INTERCONNECTION, SECRET
+from coordinator.node.setup.home import EQUIVALENTS, GRID, GROUPS, INTERCONNECTION, LATER_TERMS, SECRET
 from gridaccord_base.stamps import Format, FormatError
 from topology.errors import GridError
 from topology.region_files import check_same_cut, encode_interconnection, read_interconnection, read_region
 
 SECRET_BYTES = 32
-LATER_TERMS = "terms"
 FIRST_TERMS = "first_terms"
 """A parameter in the genesis of a region that joins later: the digest of the grid files with which it begins."""
 _GROUPS_FORMAT = Format("groups")

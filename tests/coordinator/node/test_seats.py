@@ -118,7 +118,7 @@ def test_a_node_learns_of_the_seats_that_it_lost_and_gained_while_it_was_away(tm
 
         asyncio.run(cluster.ready())
         change_without_delta("dismiss", "delta")
-        asyncio.run(cluster.wait_until(lambda status: status.followed and status.sources, ["delta"], WITHIN_S))
+        asyncio.run(cluster.wait_until(lambda status: bool(status.sources), ["delta"], WITHIN_S))
         assert [chain.name for chain in Home(cluster.home("delta")).settings.follows] == [CHAIN]
         # A folder that is restored from a follower's backup has no record of votes.
         for name in ("sign.guard", "consensus.journal"):

@@ -20,6 +20,7 @@ from coordinator.node.setup.home import (
     GRID,
     GROUPS,
     INTERCONNECTION,
+    LATER_TERMS,
     SECRET,
     ChainSettings,
     Home,
@@ -27,7 +28,6 @@ from coordinator.node.setup.home import (
     PeerSettings,
     read_settings,
 )
-from coordinator.node.setup.interval_files import LATER_TERMS
 from coordinator.node.setup.members import MEMBER, Member, certify_self, write_settings
 
 _Named = TypeVar("_Named", ChainSettings, PeerSettings)

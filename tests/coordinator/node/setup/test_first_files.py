@@ -63,7 +63,7 @@ def test_a_member_gets_the_files_of_later_terms_before_its_node_sees_the_new_cha
         (alpha / "chains" / name).parent.mkdir(parents=True, exist_ok=True)
         (alpha / "chains" / name).write_text(name)
     write_first_files(Home(alpha), read_settings(beta / MEMBER, Member), ["north"], folder / "sent")
-    seen = []
+    seen: list[list[str]] = []
 
     def prepare(coming: Home) -> None:
         seen.extend([chain.name for chain in home.settings.chains] for home in (Home(beta), coming))
