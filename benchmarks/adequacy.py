@@ -82,6 +82,8 @@ started_s = time.process_time()
 study.simulate()
 print(time.process_time() - started_s)
 """
+_LEAST_SAMPLES = 200
+"""Fewer years often lack the rare, long shortages. Their mean and its standard error are then both too small."""
 _SPEED_AIM = 30
 _GROWTH_LIMIT = 1.05
 _COLUMNS = (
@@ -152,13 +154,13 @@ def _speed(simulation_s: float, sample_s: float) -> Criterion:
 
 
 def main(
-    samples: Annotated[int, typer.Option(min=20, help="The samples of each case.")] = 1000,
+    samples: Annotated[int, typer.Option(min=_LEAST_SAMPLES, help="The samples of each case.")] = 1000,
     against: Annotated[str | None, typer.Option(help="An earlier commit, whose simulation is timed too.")] = None,
 ) -> None:
     """Measure both cases, and the two areas also with a twentieth of the samples."""
     before_s = _simulation_s(against) if against else None
     rows = []
-    for system, count in ((ONE_AREA, samples), (TWO_AREAS, max(samples // 20, 2)), (TWO_AREAS, samples)):
+    for system, count in ((ONE_AREA, samples), (TWO_AREAS, samples // 20), (TWO_AREAS, samples)):
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as worker:
             rows.append(worker.submit(measured, system, count).result())
     print_table("Sampled years", _COLUMNS, rows)

@@ -1,6 +1,6 @@
 """Compare markets of several carriers with PyPSA, and count their rounds. It needs the extra `pypsa`.
 
-    python -m benchmarks.carriers [--networks 200]
+    python -m benchmarks.carriers [--networks 200] [--only-random]
 
 PyPSA solves each interval of `examples/five_carriers` as exported, and random networks that it has written itself. The
 exit code is 1 if a cost differs by more than 1e-6 from PyPSA's, or by more than 1e-8 from the central program's. It is
@@ -126,12 +126,14 @@ def main() -> None:
     """Print the table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--networks", type=int, default=200, help="number of random networks")
-    count, library, passed = parser.parse_args().networks, pypsa_library("benchmark"), []
+    parser.add_argument("--only-random", action="store_true", help="leave out the weeks of the example")
+    options = parser.parse_args()
+    count, library, passed = options.networks, pypsa_library("benchmark"), []
     logging.disable(logging.WARNING)
     print("| Case | Intervals | From PyPSA | From central | Published | Rounds | Rounds, electricity alone |")
     print("|---" * 7 + "|")
     with TemporaryDirectory() as folder:
-        for season in ("winter", "summer"):
+        for season in () if options.only_random else ("winter", "summer"):
             case, file = read_case(EXAMPLE / season), Path(folder) / f"{season}.nc"
             write_pypsa(case, file)
             passed.append(show(season, list(compare(case, library.Network(file)))))

@@ -128,10 +128,10 @@ class Bench:
         waiting: deque[Input | tuple[bytes, bytes]] = deque([event])
         while waiting:
             event = waiting.popleft()
-            started = time.perf_counter()
+            started = time.process_time()
             received = Received(event[0], decode(event[1])) if isinstance(event, tuple) else event
             effects = self.cores[key].step(self.now_ns, received)
-            self.cpu_s += time.perf_counter() - started
+            self.cpu_s += time.process_time() - started
             for effect in effects:
                 waiting.extend(self.carry_out(key, effect))
 

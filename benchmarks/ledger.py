@@ -8,6 +8,7 @@ because the speed of a shared machine drifts. A column is the set of readings th
 reading per column, signatures take most of the time; with 96 (a day of quarter hours), the database does. The audit
 runs in its own process, which gives its peak memory. Two sizes of ledger show whether memory grows. Block speed is
 measured on a chain of small blocks, each with a certificate of three signatures.
+All times are CPU times, so they leave out the waiting for the disk.
 """
 
 from __future__ import annotations
@@ -165,15 +166,15 @@ def raw_rates() -> tuple[float, float]:
     scheme, signers = Ed25519Scheme(), [_signer(f"raw-{n}") for n in range(50)]
     message = bytes(200)
     signed = [(signer.public_key, signer.sign(message)) for signer in signers]
-    started = time.perf_counter()
+    started = time.process_time()
     for number in range(_RAW):
         key, signature = signed[number % len(signed)]
         assert scheme.verify(key, message, signature)
-    verified = _RAW / (time.perf_counter() - started)
-    started = time.perf_counter()
+    verified = _RAW / (time.process_time() - started)
+    started = time.process_time()
     for _ in range(100 * _RAW):
         hashlib.sha256(message).digest()
-    return verified, 100 * _RAW / (time.perf_counter() - started)
+    return verified, 100 * _RAW / (time.process_time() - started)
 
 
 def intake(folder: Path, count: int, total: int, devices: int) -> LedgerRow:
@@ -181,9 +182,9 @@ def intake(folder: Path, count: int, total: int, devices: int) -> LedgerRow:
     operator = Operator(folder / f"intake{count}.sqlite", devices)
     seconds, readings, blocks = 0.0, 0, 0
     for batch, time_s in batches(operator, total, count):
-        started = time.perf_counter()
+        started = time.process_time()
         operator.store_batch(batch, time_s)
-        seconds += time.perf_counter() - started
+        seconds += time.process_time() - started
         readings, blocks = readings + batch.size, blocks + 1
     operator.store.close()
     name = f"intake, {count} per signature"
@@ -219,9 +220,9 @@ def audited(path: Path, name: str) -> LedgerRow:
 
 
 def _audit(path: Path) -> None:
-    started = time.perf_counter()
+    started = time.process_time()
     report = audit(path, (CORE,), Ed25519Scheme())
-    seconds = time.perf_counter() - started
+    seconds = time.process_time() - started
     if report.finding is not None:
         sys.exit(f"the audit failed: {report.finding}")
     peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (1e6 if sys.platform == "darwin" else 1e3)

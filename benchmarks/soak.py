@@ -25,7 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
-from itertools import pairwise, product
+from itertools import pairwise
 from pathlib import Path
 from statistics import fmean, linear_regression
 from typing import Annotated, Any
@@ -156,8 +156,14 @@ class Soak:
 
     def shorten_window(self) -> None:
         limit = json.dumps({"name": "late_limit_s", "value": self.window * _MINUTES * 60})
-        for chain, name in product(CHAINS[1:], MEMBERS[:3]):
-            gridaccord("signal", self.home(name), "limit", limit, "--chain", chain)
+
+        def signal_on(chain: str) -> None:
+            for name in MEMBERS[:3]:
+                gridaccord("signal", self.home(name), "limit", limit, "--chain", chain)
+
+        # A short run may be over before nine commands have run one after another.
+        with ThreadPoolExecutor() as commands:
+            list(commands.map(signal_on, CHAINS[1:]))
 
     def install_release(self) -> None:
         """Install a release that also supports the next protocol version. Each node uses it after a restart."""
@@ -281,7 +287,7 @@ def maintenance_criteria(soak: Soak, samples: list[Sample]) -> list[Criterion]:
 
 
 def main(
-    intervals: Annotated[int | None, typer.Option(min=48, help="Default: three days.")] = None,
+    intervals: Annotated[int | None, typer.Option(min=_SAMPLES + 4, help="Default: three days.")] = None,
     folder: Annotated[Path | None, typer.Option(help="A new folder for the run. Default: a temporary one.")] = None,
     json_file: JsonOption = None,
     window: Annotated[int | None, typer.Option(min=8, help="The correction window, in intervals.")] = None,
