@@ -2,7 +2,8 @@
 
 Files run in parallel on all cores, and the tests of a file one after another. Tests with the mark `slow` run with
 `make test ALL=1` only, and first. The option `--part 2/5` runs one of five parts of them, besides all quick tests,
-all checks of earlier releases, and the tests in `_IN_EVERY_PART`.
+all checks of earlier releases, and the tests in `_IN_EVERY_PART`. The name of a test selects its part, unless its mark
+gives one, as in `slow(part=3)`.
 """
 
 from __future__ import annotations
@@ -78,7 +79,6 @@ _SLOW = (
     "coordinator/node/network/test_failover.py",
     "coordinator/node/test_different_seats.py",
     "gridaccord/backup/test_live_nodes.py",
-    "benchmarks/test_whole_run.py",
     "examples/test_notebooks.py",
     "gridaccord/readings/test_live_node.py",
     "gridaccord/readings/test_any_history.py",
@@ -168,9 +168,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     skipped = set(config.cache.get(_SKIPPED, [])) if config.getoption("--skipped") else None
 
     def is_wanted(item: pytest.Item) -> bool:
-        if item.get_closest_marker("slow") is None:
+        mark = item.get_closest_marker("slow")
+        if mark is None:
             return skipped is None or item.nodeid in skipped
-        return _is_in(item, ("releases/", *_IN_EVERY_PART)) or crc32(_unit(item)) % parts == part
+        number: int = mark.kwargs.get("part", crc32(_unit(item)))
+        return _is_in(item, ("releases/", *_IN_EVERY_PART)) or number % parts == part
 
     config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
     items[:] = sorted(filter(is_wanted, items), key=lambda item: (places[item], not item.get_closest_marker("slow")))

@@ -1,0 +1,116 @@
+"""Writes tiny inputs for the benchmarks that read files. Each function gets an empty folder, and returns a path."""
+
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pandas as pd
+
+from benchmarks.cases import case_path
+from benchmarks.processes import ROOT
+from tests.support.programs import program
+from tests.topology.imports.raw_files import raw
+
+FEEDER = Path(__file__).parent / "feeder"
+_LOAD_MW, _WIND_MW = 100, 20
+_COAL_PER_H = 1600
+"""Coal serves the 80 MW that wind leaves, at 20 per MWh."""
+_RTS_TABLES = {
+    "bus": "Bus ID,BaseKV,MW Load,Area\n1,220,20,1\n2,220,80,1\n",
+    "branch": "UID,From Bus,To Bus,R,X,Cont Rating\nline,1,2,0,0.1,200\n",
+    "gen": "GEN UID,Bus ID,Category,PMax MW,PMin MW,Min Down Time Hr,Min Up Time Hr,Ramp Rate MW/Min,"
+    "Fuel Price $/MMBTU,Output_pct_0,Output_pct_1,HR_avg_0,HR_incr_1,Pump Load MW,Storage Roundtrip Efficiency\n"
+    "coal,1,Coal,200,40,4,8,2,2,0.2,1,10000,10000,0,0\n"
+    "wind,2,Wind,50,0,0,0,50,0,0,0,0,0,0,0\n"
+    "battery,2,Storage,10,0,0,0,10,0,0,0,0,0,10,81\n",
+    "storage": "GEN UID,Storage,Max Volume GWh,Initial Volume GWh,position\nbattery,head,0.02,0,head\n",
+    "reserves": "Reserve Product,Timeframe (sec),Requirement (MW),Eligible Device SubCategories,Direction\n"
+    'Spin,600,5,"(Coal)",Up\nLower,600,5,"(Coal)",Down\n',
+    "simulation_objects": "Simulation_Parameters,Description,DAY_AHEAD,REAL_TIME\nPeriod_Resolution,s,3600,300\n",
+    "timeseries_pointers": "Simulation,Category,Object,Parameter,Scaling Factor,Data File\n"
+    "DAY_AHEAD,Area,1,MW Load,100,../timeseries_data_files/Load/DAY_AHEAD_load.csv\n"
+    "DAY_AHEAD,Generator,wind,PMax MW,50,../timeseries_data_files/WIND/DAY_AHEAD_wind.csv\n",
+}
+_RECORDED_PANDAPOWER = """
+import sys, pathlib, pandas
+recorded = pathlib.Path(sys.argv[1])
+ours, checked = map(pandas.read_csv, (sys.argv[-1], recorded / "grid.dispatch"))
+pandas.testing.assert_frame_equal(ours, checked, atol=2e-5)
+print((recorded / "check.out").read_text())
+"""
+
+
+def _written(file: Path, text: str) -> Path:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text, encoding="utf-8")
+    return file
+
+
+def rts_gmlc(folder: Path) -> Path:
+    """Write 2020 for two buses in the layout of RTS-GMLC, with a battery, reserves and a solution in PLEXOS's place."""
+    data = folder / "RTS_Data"
+    for name, text in _RTS_TABLES.items():
+        _written(data / "SourceData" / f"{name}.csv", text)
+    hours = pd.date_range("2020-01-01", periods=366 * 24, freq="h")
+    times = pd.DataFrame({"Year": hours.year, "Month": hours.month, "Day": hours.day, "Period": hours.hour + 1})
+    series = {"Load/DAY_AHEAD_load.csv": {"1": _LOAD_MW}, "WIND/DAY_AHEAD_wind.csv": {"wind": _WIND_MW}}
+    for name, columns in series.items():
+        _written(data / "timeseries_data_files" / name, times.assign(**columns).to_csv(index=False))
+    solution = data / "FormattedData/PLEXOS/PLEXOS_Solution/DAY_AHEAD Solution Files/allTX"
+    for name, value in {"commitment": 1, "generation": _LOAD_MW - _WIND_MW, "cost": _COAL_PER_H}.items():
+        rows = "".join(f"{hour},{value}\n" for hour in range(72))
+        _written(solution / f"PLEXOS_DA_solution_{name}.csv", f"time,coal\n{rows}")
+    return folder
+
+
+def empty(folder: Path) -> Path:
+    return folder
+
+
+def matpower_folder(folder: Path) -> Path:
+    """Copy an installed case of PGLib-OPF with quadratic costs and minimum outputs."""
+    shutil.copy(case_path("30_as"), folder / "case30.m")
+    return folder
+
+
+def raw_file(folder: Path) -> Path:
+    return _written(folder / "three.raw", raw(version=33))
+
+
+def pypsa_network(folder: Path) -> Path:
+    from benchmarks.seasonal import seasonal_network  # PyPSA takes seconds to import.
+
+    seasonal_network(1, days=1, step_h=6, buses=3).export_to_netcdf(folder / "day.nc")
+    return folder / "day.nc"
+
+
+def feeders(folder: Path) -> Path:
+    """Copy the tiny feeder and the power flows that pandapower found for it, into the subfolder `tiny`."""
+    shutil.copytree(FEEDER, folder / "tiny", ignore=shutil.ignore_patterns("*.dispatch"))
+    return folder
+
+
+def recorded_pandapower(folder: Path) -> Path:
+    """Write a program that repeats pandapower's findings on the tiny feeder. It fails for any other dispatch."""
+    command = shlex.join([sys.executable, "-c", _RECORDED_PANDAPOWER, str(FEEDER)])
+    script = _written(folder / "python", f'#!/bin/sh\nexec {command} "$@"\n')
+    script.chmod(0o700)
+    return script
+
+
+def scenario(folder: Path) -> Path:
+    """Write a scenario of two hours with five buses."""
+    grid = ROOT / "examples/five_buses/grid"
+    return _written(folder / "tiny.yaml", f"name: tiny\ncase: {grid}\nintervals: 2\ndevices: {{meters: 20}}\n")
+
+
+def repository(folder: Path) -> Path:
+    """Write a git repository whose `make run` installs nothing, and plans and runs two hours."""
+    _written(folder / "day.yaml", scenario(folder).read_text(encoding="utf-8") + "commitment: true\n")
+    _written(folder / "Makefile", f"run:\n\t{Path(sys.executable).with_name('gridaccord')} run day.yaml\n")
+    git = [program("git"), "-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"]
+    for arguments in (["init"], ["add", "."], ["commit", "--message", "Run two hours"]):
+        subprocess.run([*git, *arguments], cwd=folder, check=True, capture_output=True)
+    return folder
