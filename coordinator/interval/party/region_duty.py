@@ -123,12 +123,13 @@ class RegionDuty:
     def advance(self, hub: View, region: View) -> None:
         """Process new statements in the transcript. `hub` and `region` are the latest final states of the chains."""
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
-        if not self._use_terms(on_hub, here):
-            return
+        self._use_terms(on_hub, here)
         if here.gate is not None and not are_offers_final(region, here.gate):
             return
         if here.gate is not None:
             self._use_grid(on_hub, here, here.gate)
+        if self._terms_fault:
+            return
         attempt = self._attempt_of(on_hub, here)
         if attempt is not None and here.gate == attempt.interval and self._is_new(attempt, on_hub, here):
             self._begin(attempt, on_hub, here)
@@ -140,26 +141,28 @@ class RegionDuty:
         while (topic := self._party.awaits) is not None and topic in self._transcript.hub_messages:
             self._party.on_hub_message(topic, self._transcript.hub_messages[topic])
 
-    def _use_terms(self, on_hub: HubIntervals, here: RegionIntervals) -> bool:
-        """Compute under the terms of the last closed gate. Return False if this validator lacks their files."""
+    def _use_terms(self, on_hub: HubIntervals, here: RegionIntervals) -> None:
+        """Compute under the terms of the last closed gate.
+
+        Without their files, the region clears its own market on its last grid. So the hub cannot stop a region.
+        """
         gate = last_as_member(on_hub, self._number, here.gate)
         files = self._grid.files if gate is None else on_hub.grid_files(gate.start_s)
         self._terms_fault = ""
         if files == self._grid.files:
-            return True
+            return
         assert self._read_terms is not None, "this duty knows only the terms of genesis"
         try:
             self.known = self._read_terms(files)
         except GridAccordError as error:
             self._terms_fault = str(error)
-            return False
+            return
         self._grid = OwnGrid(self.known, files)
         self._party = self._party_with(self.known)
         self._summaries = ()
         self._feeder_changes = []
         self._attempt = None
         self._cleared_alone = None
-        return True
 
     def _has_joined(self, on_hub: HubIntervals) -> bool:
         return self._number < len(on_hub.parameters.regions)
@@ -170,6 +173,8 @@ class RegionDuty:
         version = self._grid.version(changes)
         feeder_changes = [change for change in changes if change.changes_feeders]
         summaries, known, self.skipped = self._grid.summaries(on_hub, version, interval), version.known, version.skipped
+        if self._terms_fault:
+            summaries = tuple((number, summary) for number, summary in summaries if number == self._number)
         if summaries != self._summaries or feeder_changes != self._feeder_changes:
             self._feeder_changes = feeder_changes
             public = changed_public(known.public, summaries)
@@ -275,7 +280,7 @@ class RegionDuty:
             is_over = on_hub.last is not None and on_hub.last >= gate
             gives_up = is_late or is_over or self._patience.has_run_out(on_hub, here, gate, now_s)
             is_alone = gives_up or sits_out(on_hub, here, gate) or self._number not in on_hub.members(gate.start_s)
-            alone = self._schedule_alone(here, gate, on_hub) if is_alone and not self._terms_fault else None
+            alone = self._schedule_alone(here, gate, on_hub) if is_alone or self._terms_fault else None
             if alone is not None:
                 return {Topic(gate, Step.SCHEDULE, ALONE): self._with_limits(alone, here, gate, on_hub)}
             topic = self._awaited_topic(on_hub, here)
@@ -314,6 +319,8 @@ class RegionDuty:
             ties_out = open_ties(on_hub, here, self._number, interval)
             prices = suspension_prices(on_hub, here, self.grid_in(here.context.view, interval).network, self._rules)
             prices = replace(prices, silent=silent_power(here, interval))
+        known = self.known.public.interconnection
+        ties_out = tuple(name for name in ties_out if name in (*known.tie_names, *known.joining_links))
         key = interval, held, ties_out, prices
         if self._cleared_alone is None or self._cleared_alone[0] != key:
             message = self._party.schedule_alone(
@@ -367,6 +374,8 @@ class RegionDuty:
         if numbered is not None:
             number, outage = numbered
             drafts[outage.topic(on_hub.parameters.duration_s, number)] = outage.encode()
+        if self._terms_fault:
+            return drafts
         drafts |= self._grid.due(on_hub, here)
         topic = self._awaited_topic(on_hub, here)
         if topic is not None and topic.step is Step.COMMIT and not self._grid.is_on_hub(on_hub, here, topic.interval):

@@ -92,14 +92,14 @@ def test_metered_exchange_is_settled_with_the_tie_lines_of_its_own_interval(tmp_
 
 
 @pytest.mark.slow
-def test_validators_without_the_new_grid_say_so_and_go_on_once_they_have_it(tmp_path):
+def test_regions_without_the_new_grid_say_so_and_clear_alone_until_they_have_it(tmp_path):
     valley = Valley(tmp_path)
     valley.trade(0)
     valley.amend(1, town=1000)
     grids = dict(valley.net.later_grids)
     valley.net.later_grids.clear()
-    with pytest.raises(AssertionError, match="no schedule"):
-        valley.trade(1)
+    valley.trade(1)
+    assert valley.books("town").is_suspended(hour(1)), "the hub cannot keep a region from making its schedule"
     assert {duty.fault for duty in valley.net.region_duties[0].values()} == {"the grid of the new terms is missing"}
     valley.net.later_grids.update(grids)
     valley.trade(2)
