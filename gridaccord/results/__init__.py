@@ -3,12 +3,12 @@
 errors            the exception for a folder that does not hold a readable run
 run_ledgers       finds the ledgers of a run
 ledger_blocks     the blocks of a ledger
+whole_grid        the grid of all regions together
 run_grid          the ledgers of a run, together with its grid
 tables            the columns of all tables
 events            the events of a run as a table
 hub_history       reads the messages, results and settlements of each interval from the hub's chain
 region_history    reads the offers, schedules and bills of each interval from a region's chain
-whole_grid        the grid of all regions together
 interval_outcome  prices and flows of an interval on the whole grid
 economy_rows      payments of contracts, responses to events, and certificates of origin
 settlement_rows   the payments of each interval, and their reasons
