@@ -13,6 +13,7 @@ from pydantic import BaseModel
 from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.contract_file import ContractFile
 from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.founding.own_region import RegionFile
 from coordinator.node.setup.home import read_settings
 from gridaccord.adequacy.inputs import Weather
 from gridaccord.cli.consortium.grid_file import ChangeFile
@@ -39,6 +40,7 @@ READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (
     (Scenario, {"name": "x", "case": "x"}),
     (SweepFile, {"name": "x", "scenario": "x"}),
     (ContractFile, {"contracts": "[]"}),
+    (RegionFile, {}),
     (ChangeFile, {}),
     (TariffFile, {}),
     (Weather, {}),
