@@ -10,8 +10,6 @@ chain/         one chain: the consensus core, its disk and its application
 between/       services between chains: relays, payments, intervals
 api/           the API for clients, auditors and gateways
 parties/       access by key alone, for households and members without a seat
-seats          notes in `node.yaml` that the node has gained or lost a seat
-forks          reports to the hub that a region has two histories
 node           combines all of this in one process
 """
 

@@ -51,14 +51,14 @@ from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.interregional import Interregional
 from coordinator.node.between.interval_engine import RegionSeat
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions, Transactions
+from coordinator.node.between.watches.forks import Watched, report_forks
+from coordinator.node.between.watches.seats import Seats, check_can_open
 from coordinator.node.chain.host import ChainHost
-from coordinator.node.forks import Watched, report_forks
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import REPLY_BYTES, STREAM_MESSAGE_BYTES
 from coordinator.node.network.keepalive import KEEPALIVE
 from coordinator.node.network.transport import Transport
 from coordinator.node.parties.service import PartyService
-from coordinator.node.seats import Seats, check_can_open
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused, ServiceError
 from coordinator.node.setup.home import Home, NodeSettings, PeerSettings
 from coordinator.node.setup.identity import read_identity

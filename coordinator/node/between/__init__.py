@@ -18,4 +18,5 @@ hub_blocks          hands the final blocks of a hub to an engine
 interval_engine     takes part in the intervals of one hub and its regions
 paying              signs a payment from one region to another
 interregional       starts these services for the node's chains
+watches/            asks other validators about seats and forks
 """
