@@ -38,6 +38,7 @@ _PREFIX = "pglib_opf_case"
 _BASELINE_ROW = re.compile(rf"\|\s*{_PREFIX}(\w+)\s*\|\s*(\d+)\s*\|\s*\d+\s*\|\s*(\S+)\s*\|")
 
 QuickOption = Annotated[bool, typer.Option("--quick", help="Only a few cases; takes less than a minute.")]
+MostBusesOption = Annotated[int, typer.Option(min=30, help="The size of the largest case, unless --cases names them.")]
 CasesOption = Annotated[str, typer.Option("--cases", help="Only these cases, for example 118_ieee,118_ieee__api.")]
 JsonOption = Annotated[Path | None, typer.Option("--json", help="Write rows to this file, one JSON object per line.")]
 ResumeOption = Annotated[
@@ -88,8 +89,8 @@ def _number(cell: str) -> float | None:
         return None
 
 
-def chosen_cases(cases: str, quick: bool) -> list[Baseline]:
-    """Return the requested cases, or the quick ones, or all cases up to MOST_BUSES, smallest first."""
+def chosen_cases(cases: str, quick: bool, most_buses: int = MOST_BUSES) -> list[Baseline]:
+    """Return the requested cases, or the quick ones, or all cases up to `most_buses`, smallest first."""
     known = baselines()
     asked = [name.strip().removeprefix("case") for name in cases.split(",") if name.strip()]
     for name in asked:
@@ -97,7 +98,7 @@ def chosen_cases(cases: str, quick: bool) -> list[Baseline]:
             raise typer.BadParameter(f"case {name} is not in BASELINE.md; give names such as 118_ieee or 118_ieee__api")
     if asked or quick:
         return [known[name] for name in asked or QUICK_CASES]
-    return sorted((b for b in known.values() if b.buses <= MOST_BUSES), key=lambda b: (b.buses, b.name))
+    return sorted((b for b in known.values() if b.buses <= most_buses), key=lambda b: (b.buses, b.name))
 
 
 def read_case(name: str) -> Case:

@@ -1,6 +1,7 @@
 """Compare coupling with central clearing: objective, number of rounds, bytes and time.
 
     python -m benchmarks.coupling [--quick] [--cases a,b] [--regions 2,4,8,16] [--segments 10] [--json|--resume FILE]
+                                  [--most-buses N]
 
 Every case is cleared centrally in three ways: B-theta by simplex and by interior point (the faster one counts), and
 lazy flowgates. It is then coupled across R regions cut by METIS, R <= buses / 10. A cold run starts with a new session,
@@ -22,12 +23,14 @@ import typer
 
 from benchmarks import admm
 from benchmarks.cases import (
+    MOST_BUSES,
     Baseline,
     CasesOption,
     Column,
     Criterion,
     JsonOption,
     MarketCase,
+    MostBusesOption,
     QuickOption,
     ResumeOption,
     Row,
@@ -451,10 +454,11 @@ def main(
     segments: SegmentsOption = DEFAULT_SEGMENTS,
     json_file: JsonOption = None,
     resume: ResumeOption = None,
+    most_buses: MostBusesOption = MOST_BUSES,
 ) -> None:
     """Compare coupling across regions with the central optimum of the same offers, and with ADMM."""
     started = time.perf_counter()
-    chosen = chosen_cases(cases, quick)
+    chosen = chosen_cases(cases, quick, most_buses)
     log = RowFile(["kind", "case", "regions"], json_file, resume)
     counts = [int(count) for count in regions.split(",")]
     rows = table(chosen, counts, segments, log)

@@ -1,6 +1,6 @@
 """Compare the objectives of central clearing with the DC column of PGLib-OPF's BASELINE.md.
 
-    python -m benchmarks.pglib [--quick] [--cases a,b] [--json FILE | --resume FILE]
+    python -m benchmarks.pglib [--quick] [--cases a,b] [--most-buses N] [--json FILE | --resume FILE]
 
 The DC model uses the convention `pglib`, and HiGHS solves the B-theta program. Quadratic costs become step curves. With
 N equal segments, a unit with range r and coefficient c costs at most c (r / N)^2 / 4 per hour too much. Every such unit
@@ -19,11 +19,13 @@ import typer
 
 from benchmarks.cases import (
     CONGESTED,
+    MOST_BUSES,
     Baseline,
     CasesOption,
     Column,
     Criterion,
     JsonOption,
+    MostBusesOption,
     QuickOption,
     ResumeOption,
     Row,
@@ -183,11 +185,15 @@ COLUMNS = (
 
 
 def main(
-    quick: QuickOption = False, cases: CasesOption = "", json_file: JsonOption = None, resume: ResumeOption = None
+    quick: QuickOption = False,
+    cases: CasesOption = "",
+    json_file: JsonOption = None,
+    resume: ResumeOption = None,
+    most_buses: MostBusesOption = MOST_BUSES,
 ) -> None:
     """Compare central clearing with the DC column of PGLib's BASELINE.md."""
     started = time.perf_counter()
-    rows = table(chosen_cases(cases, quick), RowFile(["case"], json_file, resume))
+    rows = table(chosen_cases(cases, quick, most_buses), RowFile(["case"], json_file, resume))
     print_table("PGLib-OPF, DC column; quadratic costs by step curves, HiGHS", COLUMNS, rows)
     print(f"elapsed {time.perf_counter() - started:.0f} s")
     conclude(verdicts(rows))
