@@ -56,7 +56,7 @@ _PART_2 = (
     Run("stages {rts_gmlc} --rows plexos", r"the cost differs by .0\.00%: met"),
 )
 _PART_3 = (
-    Run("coupling --cases 30_ieee --regions 2", "PASS .*objective"),
+    Run("coupling --most-buses 30 --regions 2", "PASS .*objective"),
     Run("ledger --quick", "PASS  the audit's memory does not grow"),
     Run("meters --buses 2", r"\n0 of [1-9][\d,]+ honest meters accused"),
     Run("run --devices 300 --regions 2 --intervals 1 --memory", "PASS .*: verified"),
@@ -77,7 +77,7 @@ _PART_5 = (
     Run("ac_check unused {feeders} tiny", r"\| tiny \| 3 \| 0\.994 to 1\.07\d \| \S+e-0[5-9] \| \S+e-0[4-9] \|"),
     Run("commitment --days 2020-07-06", r"mean 0\.\d\d%.*\nbroken limits: 0"),
     Run("interruptions --count 1 --scenario {scenario}", "1 interruptions: 0 differences", "over 20"),
-    Run("pglib --cases 5_pjm", "PASS  objectives equal .*: 1 base"),
+    Run("pglib --most-buses 30", "PASS  objectives equal .*: 6 base and 6 api"),
     Run("stages {rts_gmlc} --year 1", r"day 2: \S+ CPU s", "times as long"),
     Run("tree_run --case 30_ieee --regions 3 --group-size 2 --intervals 1", "PASS  the tree is verified"),
     Run("voltages {recorded_pandapower} {feeders}/tiny --days grid", r"PASS  voltages[\s\S]*: -0\.\d\d%", "CPU time"),
@@ -109,6 +109,8 @@ WITHOUT_RUN = {
     "processes": "starts the nodes of other benchmarks",
     "skipping_clock": "is the clock of the benchmark of gateways",
 }
+UNTRIED_OPTIONS = {"--quick", "--cases", "--assume"}
+"""The first two only choose cases. The last one names an environment with ASSUME, which the tests do not have."""
 _MISSED = re.compile(r"^FAIL .*|.*NOT MET$|.* [1-9]\d* over 20$", re.MULTILINE)
 
 
@@ -124,6 +126,14 @@ def test_each_benchmark_has_a_tiny_run():
     modules = {file.stem for file in folder.glob("*.py") if '"__main__"' in file.read_text(encoding="utf-8")}
     packages = {file.parent.name for file in folder.glob("*/__main__.py")}
     assert (modules | packages) - {*WITHOUT_RUN} == {*options_by_benchmark(run.command for run in RUNS)}
+
+
+def test_each_command_of_the_manual_has_a_tiny_run_with_its_options():
+    page = (ROOT / "docs/explanation/measurements.md").read_text(encoding="utf-8")
+    shown = options_by_benchmark(re.findall(r"(?:`|-m )benchmarks\.(\w[^`#\n]*)", page))
+    tried = options_by_benchmark(run.command for run in RUNS)
+    assert {*shown} - {*WITHOUT_RUN} == {*tried}
+    assert [(name, option) for name in shown for option in shown[name] - tried[name] - UNTRIED_OPTIONS] == []
 
 
 @pytest.mark.parametrize(
