@@ -32,7 +32,7 @@ EXCEPTIONS = (
     ("guides/several-machines", "form", "starts Ray on several machines"),
     ("guides/several-machines", "form", "sweeps on these machines"),
     ("explanation/measurements", "form", "the whole benchmarks take hours"),
-    ("explanation/measurements", "form", "installs PyPSA for a long benchmark"),
+    ("explanation/measurements", "form", "installs ASSUME for a long benchmark"),
     ("examples/carriers/README", "form", "is a long run; the guide runs five carriers instead"),
 )
 """The page, the mark and the reason of each block that does not run in every environment."""
