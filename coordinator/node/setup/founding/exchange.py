@@ -267,9 +267,10 @@ def _secret(home: Path, region: str) -> bytes:
 
 def _sealed(terms: Terms, region: str, part: RegionPart) -> SealedRegion:
     own = part.private.market
-    market = own and _Market(
-        grid=encode_region(own.grid).decode(), secret=own.secret.hex(), resources=own.resources, contracts=own.contracts
-    )
+    market = None
+    if own is not None:
+        grid = encode_region(own.grid).decode()
+        market = _Market(grid=grid, secret=own.secret.hex(), resources=own.resources, contracts=own.contracts)
     plain = _Private(books=part.private.books, salt=part.private.salt, market=market).model_dump_json().encode()
     key = secrets.token_bytes(SecretBox.KEY_SIZE)
     keys = {}
