@@ -41,6 +41,7 @@ from coordinator.node.api.member_alerts import (
     RefusedOffers,
     conviction_alerts,
     frozen_alerts,
+    terms_alerts,
     uncoupled_alerts,
 )
 from coordinator.node.api.money import money_of
@@ -425,6 +426,7 @@ class Node:
         for chain in chains:
             yield from conviction_alerts(chain.genesis.name, chain.durable_state, organizations)
             yield from uncoupled_alerts(chain.durable_state.view, own_chains)
+            yield from terms_alerts(chain.durable_state.view, self._home.chain_folder(chain.genesis.name))
             yield from frozen_alerts(chain.durable_state) if is_hub(chain.genesis) else ()
 
     async def _update_status(self, hosts: Sequence[ChainHost]) -> None:

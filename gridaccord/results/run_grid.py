@@ -6,7 +6,7 @@ Everything is read from the folder of one organization: the hub's chain and the 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
@@ -87,6 +87,12 @@ class RunLedgers:
     def grid_in(self, number: int, interval: Interval) -> RegionGrid:
         """Return a region's grid in an interval."""
         return self.version(number, interval).known.grid if self.changes else self.grids[self._place(number)]
+
+    def earlier_grids(self, number: int, interval: Interval) -> list[RegionGrid]:
+        """Return a region's grid in an interval under each of the terms before, the latest first."""
+        begun = [one for one in self.later if one.from_s <= interval.start_s]
+        earlier = (replace(self, later=tuple(begun[:count])) for count in reversed(range(len(begun))))
+        return [one.grid_in(number, interval) for one in earlier]
 
     def _place(self, number: int) -> int:
         return [grid.index for grid in self.grids].index(number)

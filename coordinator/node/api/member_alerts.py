@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
 from coordinator.escrow.ledger.finalized import hub_books, registered
@@ -20,6 +21,7 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.setup.interval_files import missing_terms, terms_folder
 from coordinator.node.setup.members import validator_of
 
 _ABSENT = datetime.timedelta(seconds=30)
@@ -121,6 +123,17 @@ def frozen_alerts(hub: LedgerState) -> Iterator[Alert]:
     for name in (entry.name for entry in registered(hub_books(hub)) if entry.frozen):
         remedy = "its validators must agree on one; then a quorum of the hub runs `gridaccord signal HOME thaw`"
         yield Alert(Kind.FROZEN, f"region {name} is frozen, because its chain has two histories: {remedy}", name)
+
+
+def terms_alerts(hub: View, folder: Path) -> Iterator[Alert]:
+    """Yield an alert for each of the hub's terms whose grid files its folder lacks."""
+    for terms in HubIntervals.of(hub).all_terms():
+        if not terms_folder(folder, terms.files).is_dir():
+            begin = datetime.datetime.fromtimestamp(terms.from_s, datetime.UTC)
+            problem = (
+                f"a quorum has agreed to new terms from {begin:%Y-%m-%d %H:%M} UTC, but this node lacks their grid"
+            )
+            yield Alert(Kind.FILE, f"{problem}: {missing_terms(terms.files)}", terms.files.hex()[:16])
 
 
 def conviction_alerts(chain: str, state: LedgerState, organizations: Collection[str]) -> Iterator[Alert]:

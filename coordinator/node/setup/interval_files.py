@@ -79,13 +79,23 @@ def terms_folder(chain: Path, files: bytes) -> Path:
     return chain / LATER_TERMS / files.hex()[:16] if files else chain
 
 
+def kept_parts(home: Path, files: bytes) -> Path:
+    """Return the folder in which a member keeps the parts that gave some terms."""
+    return home / "founding" / files.hex()[:16]
+
+
+def missing_terms(files: bytes) -> str:
+    """Return the remedy for a node that lacks the grid files of some terms."""
+    return f"run `gridaccord amend` with their parts, which the other members keep in {kept_parts(Path(), files)}"
+
+
 def read_terms(hub: Path, view: View, files: bytes) -> PublicNetwork:
     """Read the public grid of some terms, given the hub's folder and state. Raises ConfigurationError."""
     if not files:
         return read_public(hub, HubIntervals.of(view).parameters.topology)
     folder = terms_folder(hub, files)
     if not folder.is_dir():
-        raise ConfigurationError(f"{folder}: the grid of the new terms is missing; run `gridaccord amend`")
+        raise ConfigurationError(f"{folder}: the grid of the new terms is missing; {missing_terms(files)}")
     public = _public_in(folder)
     if files_digest(public) != files:
         raise ConfigurationError(f"{folder}: these are not the files of the new terms; run `gridaccord amend` again")

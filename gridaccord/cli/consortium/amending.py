@@ -16,7 +16,7 @@ from coordinator.ledger.machine.registry import CURRENT, committee, participant_
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.network.client import Client
 from coordinator.node.setup.founding.amendment import Amendment
-from coordinator.node.setup.founding.exchange import own_member, read_parts
+from coordinator.node.setup.founding.exchange import check_latest, keep_parts, own_member, read_parts
 from coordinator.node.setup.founding.folders import add_terms, amend_settings, changed_files
 from coordinator.node.setup.founding.running import Views
 from coordinator.node.setup.home import Home
@@ -26,6 +26,8 @@ from gridaccord.results.run_ledgers import node_views
 from gridaccord.terminal import echo
 from gridaccord_base.text import printable
 from protos.gridaccord.v1 import ledger_pb2 as pb
+from topology.dc import UNLIMITED_W
+from topology.units import W_PER_MW
 
 
 def amend(
@@ -43,17 +45,25 @@ def amend(
     A newcomer starts its node afterwards. The other nodes keep running.
     """
     me = own_member(home).name
-    amendment = Amendment(*read_parts(home, parts or ()))
+    parts = parts or []
+    amendment = Amendment(*read_parts(home, parts))
     views = node_views(home)
-    changed_files(home, amendment, me)
+    hub = amendment.hub.name
+    is_agreed = hub in views and amendment.agreed_from_s(views[hub]) is not None
+    if not is_agreed:
+        check_latest(home, parts)
+    is_missing = bool(changed_files(home, amendment, me))
     for warning in amendment.check(views, {name: Home(home).genesis(name) for name in views}):
         echo(f"warning: {printable(warning)}", err=True)
     if not dry_run:
-        add_terms(home, amendment, me, datetime.datetime.now(datetime.UTC))
+        # A repetition must not trust an organization again that the operator has shut out meanwhile.
+        members = amendment.members_with_keys(views.get(hub)) if is_missing or not is_agreed else []
+        if amendment.terms is not None and members:
+            keep_parts(home, parts, amendment.terms.files)
+        add_terms(home, amendment, me, members, datetime.datetime.now(datetime.UTC))
         if seats := _seats(amendment, views, me):
             with_client(home, address, "gateway", lambda client, opened: _signal(client, opened, amendment, seats))
         amend_settings(home, amendment, me)
-    hub = amendment.hub.name
     agreed_s = amendment.agreed_from_s(view_of(Home(home), hub)) if hub in views else None
     if as_json:
         echo(json.dumps(_summary(amendment, agreed_s), indent=2))
@@ -111,9 +121,19 @@ def _described(amendment: Amendment) -> Iterator[str]:
         yield f"region {name} {'joins' if name in amendment.joining else 'trades'}"
     for name in terms.departed if terms else ():
         yield f"region {name} no longer trades"
+    limits = _limits(amendment)
     for line in (*terms.ties, *terms.links) if terms else ():
-        yield f"{line.name} joins {line.from_region} and {line.to_region}"
+        yield f"{line.name} joins {line.from_region} and {line.to_region}{limits.get(line.name, '')}"
     yield f"fingerprint {amendment.documents.fingerprint}"
+
+
+def _limits(amendment: Amendment) -> dict[str, str]:
+    """Return the rating of each tie-line that has one, as the end of a sentence."""
+    if amendment.documents.market is None:
+        return {}
+    public = amendment.documents.market.interconnection
+    ratings_w = zip(public.tie_names, public.tie_flow_max_w.tolist(), strict=True)
+    return {name: f", with {most_w / W_PER_MW:,.6g} MW" for name, most_w in ratings_w if most_w < UNLIMITED_W}
 
 
 def _time(time_s: int) -> str:

@@ -82,9 +82,10 @@ def assemble(
     Before you start the node, compare the printed fingerprint with every other member, for example by telephone.
     """
     from coordinator.node.setup.founding.documents import Documents
-    from coordinator.node.setup.founding.exchange import own_member, read_parts
+    from coordinator.node.setup.founding.exchange import check_latest, own_member, read_parts
     from coordinator.node.setup.founding.folders import complete_home
 
+    check_latest(home, parts or ())
     documents = Documents(*read_parts(home, parts or ()))
     complete_home(home, documents, own_member(home).name, datetime.datetime.now(datetime.UTC))
     chain_ids = {name: genesis.chain_id.hex() for name, genesis in documents.genesis.items()}

@@ -8,7 +8,9 @@ import pytest
 
 from benchmarks.processes import SERVE, Forked
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.accounts import balance
+from gridaccord.results.run_grid import open_run
 from gridaccord.results.run_ledgers import read_ledger
 from tests.coordinator.node.setup.three_regions import (
     ALL_OWNERS,
@@ -95,6 +97,7 @@ def test_a_market_grows_shrinks_and_loses_two_disks_but_no_interval(nodes, tmp_p
     nodes.ready(*MEMBERS)
     nodes.trade(first, 0)
     succeed("prove", tmp_path / "alpha", "account", "alpha", "EUR", "--chain", "north", "-o", tmp_path / "proof.json")
+    succeed("backup", tmp_path / "gamma", "-o", tmp_path / "backups/gamma")
 
     grown = Founding(tmp_path, with_east(whole_grid()), opens="2030-01-01T02:00:00+00:00").prepare_all()
     agreed = [grown.amend(name, "--json").json for name in (NEWCOMER, "alpha", "alpha", "beta", "gamma", "delta")]
@@ -118,14 +121,24 @@ def test_a_market_grows_shrinks_and_loses_two_disks_but_no_interval(nodes, tmp_p
 
     for name in shrunk.members:
         nodes.stop(name)
-    for name in ("alpha", "beta"):
+    for name in ("beta", "gamma"):
         lose_disk(tmp_path / name, tmp_path / "backups" / name)
     agree([tmp_path / name for name in MEMBERS], tmp_path / "reports", "--chain", "hub")
-    for region in ("north", "south"):
-        agree([tmp_path / ALL_OWNERS[region]], tmp_path / region / "reports", "--chain", region, "--accept-loss")
+    agree([tmp_path / "beta"], tmp_path / "reports", "--chain", "south", "--accept-loss")
+    agree([tmp_path / name for name in ALL_SEATS["west"]], tmp_path / "reports", "--chain", "west")
     for name in shrunk.members:
         nodes.start(name)
     nodes.ready(*shrunk.members)
+
+    def missed_terms():
+        alerts = json.loads(succeed("status", tmp_path / "gamma", "--json"))["alerts"]
+        return [alert.rpartition(" ")[2] for alert in alerts if "lacks their grid" in alert]
+
+    nodes.until(lambda: len(missed_terms()) == 2)
+    agreed_terms = nodes.hub.all_terms()
+    for folder in missed_terms():
+        assert "a quorum agrees" in succeed("amend", tmp_path / "gamma", *(tmp_path / "alpha" / folder).iterdir())
+    assert (missed_terms(), nodes.hub.all_terms()) == ([], agreed_terms)
     nodes.trade(shrunk, 3)
 
     def gained(region):
@@ -142,6 +155,9 @@ def test_a_market_grows_shrinks_and_loses_two_disks_but_no_interval(nodes, tmp_p
     assert "north, south, east agreed" in succeed(
         "trace", tmp_path / "beta", "unit-plant-of-south", "2030-01-01T03:00Z"
     )
+    run = open_run(tmp_path / "beta")
+    earlier = run.earlier_grids(1, Interval(**interval(3)))
+    assert earlier == [run.grid_in(1, Interval(**interval(hour))) for hour in (2, 0)]
     for name, hours in (("beta", {"south": 4}), ("delta", {"west": 3, "east": 2})):
         report = json.loads(succeed("report", tmp_path / name, "--json"))
         assert report["verified"]

@@ -27,6 +27,7 @@ from coordinator.node.setup.founding.terms import ConsortiumChain
 from coordinator.node.setup.home import GRID, SECRET
 from coordinator.node.setup.interval_files import FIRST_TERMS, files_digest, terms_folder
 from coordinator.node.setup.interval_genesis import PublicMarket
+from coordinator.node.setup.members import Member, validator_of
 from topology.errors import counted
 
 _FOLLOW_THE_TERMS = ("topology", "opens_s", "regions", "ties", "links", "operators", FIRST_TERMS)
@@ -119,14 +120,36 @@ class Amendment:
 
     def agreed_from_s(self, hub: View) -> int | None:
         """Return the time from which the hub has these terms, or None if no quorum has agreed to them."""
-        books = HubIntervals.of(hub)
-        latest = next(reversed(books.all_terms()), None)
-        if self.terms is None or latest is None or latest.files != self.terms.files:
+        if self.terms is None:
             return None
-        return latest.from_s if latest.from_s <= max(self.terms.from_s, books.first_open_s) else None
+        files = self.terms.files.hex()
+        # The members may have prepared again after their agreement. Otherwise, equal terms of the past do not count.
+        unchanged = [
+            from_s for from_s, last in self.running.terms[-1:] if last == files and from_s <= self.terms.from_s
+        ]
+        return next(iter([from_s for from_s, own in self._terms_since(hub) if own == files] or unchanged), None)
+
+    def _terms_since(self, hub: View) -> list[tuple[int, str]]:
+        """Return the terms that the hub has got since the members prepared their parts."""
+        found = [(one.from_s, one.files.hex()) for one in HubIntervals.of(hub).all_terms() if one.files]
+        return [one for one in found if one not in self.running.terms]
+
+    def members_with_keys(self, hub: View | None) -> list[Member]:
+        """Return the members whose validators' keys have not been replaced since they prepared their parts."""
+        members = []
+        for member in self.charter.members:
+            known = None if hub is None else participant_of(hub, validator_of(member.name))
+            if known is None or known.public_key.hex() == member.validator_key:
+                members.append(member)
+        return members
 
     def check(self, views: Views, documents: Mapping[str, Genesis]) -> list[str]:
         """Compare the terms with a node's chains, and return warnings. Raises ConfigurationError."""
+        hub = views.get(self.hub.name)
+        if hub is not None and self.agreed_from_s(hub) is not None:
+            return []
+        if hub is not None and self._terms_since(hub):
+            raise ConfigurationError("the hub has got other terms since these parts were made; all must prepare again")
         terms = self.charter.terms
         keys = {one.name: (one.validator_key, one.participant_key) for one in self.charter.members}
         warnings = check_chains(terms, keys, views)
@@ -140,9 +163,7 @@ class Amendment:
                     problem = f"new terms do not change its {', '.join(kept)}"
                     warnings.append(f"chain {chain.name}: {problem}; `gridaccord signal` changes a running chain")
                 warnings += self._check_resources(chain.name, views[chain.name])
-        hub = views.get(self.hub.name)
-        is_pending = hub is not None and self.agreed_from_s(hub) is None
-        if hub is not None and is_pending and self.terms and self.terms.from_s < HubIntervals.of(hub).first_open_s:
+        if hub is not None and self.terms and self.terms.from_s < HubIntervals.of(hub).first_open_s:
             warnings.append("intervals.opens has passed, so the terms begin as soon as a quorum has signalled them")
         return warnings
 

@@ -5,6 +5,7 @@ is encrypted with a random key. Each validator of the region gets that key in a 
 key. The member signs the whole content with its own consensus key.
 
 founding/own.part           the file that this member has prepared last
+founding/<digest>/          the parts of all members for the new terms with these grid files
 founding/<region>.secret    the secret of a region that this member prepares
 """
 
@@ -45,7 +46,7 @@ from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid, 
 from coordinator.node.setup.founding.running import Running, Views, check_chains, check_market, describe_running
 from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks, check_consortium
 from coordinator.node.setup.home import SECRET, Key, Name, Strict, read_settings
-from coordinator.node.setup.interval_files import SECRET_BYTES
+from coordinator.node.setup.interval_files import SECRET_BYTES, kept_parts
 from coordinator.node.setup.interval_genesis import OwnMarket, check_named_regions, check_sizes
 from coordinator.node.setup.members import MEMBER, Member, with_authority
 from coordinator.node.setup.roles import ChainRole
@@ -347,12 +348,15 @@ def _read_part(path: Path) -> Part:
 
 def _all_parts(home: Path, files: Sequence[Path]) -> tuple[Part, list[Part]]:
     """Return this member's part, and the part of each member in the order of the terms."""
-    if not (home / OWN_PART).exists():
+    given = {path: _read_part(path) for path in files}
+    key = own_member(home).validator_key
+    # A restored folder lacks its latest part, and a folder that goes through earlier terms has a later one.
+    own_path = next((path for path, one in given.items() if one.member.validator_key == key), home / OWN_PART)
+    if not own_path.exists():
         raise ConfigurationError(f"{home}: has no part of its own; run `gridaccord prepare` first")
-    own = _read_part(home / OWN_PART)
-    found = {own.member.name: (own, home / OWN_PART)}
-    for path in files:
-        part = _read_part(path)
+    own = _read_part(own_path)
+    found = {own.member.name: (own, own_path)}
+    for path, part in given.items():
         name = part.member.name
         _check_member(part.member, own.terms, str(path))
         known, other = found.setdefault(name, (part, path))
@@ -362,7 +366,7 @@ def _all_parts(home: Path, files: Sequence[Path]) -> tuple[Part, list[Part]]:
         for place, _ in differences(_plain(own.terms), _plain(part.terms)):
             place = place.removeprefix("consortium.")
             same = "release" if place == "version" else "terms"
-            remedy = f"agree on the {same}; each member that had others must prepare again"
+            remedy = f"ask for its latest part, or agree on the {same} and prepare again"
             raise ConfigurationError(f"{path}: the terms of {name} differ from yours in {place}; {remedy}")
         _check_content(part, path)
     names = [one.name for one in own.terms.consortium.organizations]
@@ -380,6 +384,27 @@ def _check_content(part: Part, path: Path) -> None:
         part.member.own_authority()
     except PeerRefused as error:
         raise ConfigurationError(f"{path}: {error}") from None
+
+
+def check_latest(home: Path, files: Sequence[Path]) -> None:
+    """Raise ConfigurationError if this member has prepared again since it made one of these parts."""
+    if not (home / OWN_PART).exists():
+        return
+    own = _read_part(home / OWN_PART)
+    for path in files:
+        part = _read_part(path)
+        if part.member.name == own.member.name and part.time_ms < own.time_ms:
+            problem = f"{own.member.name} has a newer part, {home / OWN_PART}"
+            raise ConfigurationError(f"{path}: {problem}; all members need that one")
+
+
+def keep_parts(home: Path, files: Sequence[Path], digest: bytes) -> None:
+    """Keep a copy of the parts of new terms. A member that restores an older backup needs them."""
+    folder = kept_parts(home, digest)
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    own = [home / OWN_PART] if (home / OWN_PART).exists() else []
+    for name, path in {_read_part(path).member.name: path for path in (*own, *files)}.items():
+        replace_file(folder / f"{name}.part", path.read_bytes())
 
 
 def read_parts(home: Path, files: Sequence[Path]) -> tuple[Charter, dict[str, PrivatePart]]:

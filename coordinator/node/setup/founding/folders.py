@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import os
 import shutil
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,7 +20,7 @@ from coordinator.node.setup.founding.outlines import OUTLINES, encode_outlines, 
 from coordinator.node.setup.home import INTERCONNECTION, Home
 from coordinator.node.setup.interval_files import write_groups
 from coordinator.node.setup.interval_genesis import write_files
-from coordinator.node.setup.members import certify_self, write_settings
+from coordinator.node.setup.members import Member, certify_self, write_settings
 
 _SETTINGS = "node.yaml"
 _LEDGER = "ledger.sqlite"
@@ -74,12 +75,22 @@ def complete_home(home: Path, documents: Documents, organization: str, now: date
     write_home(home, documents, organization)
 
 
-def add_terms(home: Path, amendment: Amendment, organization: str, now: datetime.datetime) -> None:
-    """Add the files and the authorities of new terms to a member's folder, also while its node runs.
+def add_terms(
+    home: Path, amendment: Amendment, organization: str, members: Sequence[Member], now: datetime.datetime
+) -> None:
+    """Add the files of new terms, and the authorities of these members, to a member's folder, also while its node runs.
 
     The call can be repeated after a crash. It changes no file on which a ledger rests. Raises ConfigurationError.
     """
     files = changed_files(home, amendment, organization)
+    if amendment.running.authority and not (home / _SETTINGS).exists():
+        trust(home, [x509.load_pem_x509_certificate(amendment.running.authority.encode())])
+    trust(home, [member.own_authority() for member in members])
+    certify_self(home, organization, now, certificate_days(amendment.charter, organization))
+    for revoked in amendment.charter.revoked:
+        # A list is useless if this node does not trust its authority.
+        with suppress(PeerRefused):
+            add_revocations(home, revoked.encode())
     earlier = {name: data for name, data in amendment.earlier_files().items() if not (home / name).exists()}
     for name, data in (earlier | files).items():
         _write_whole(home, Path(name), data)
@@ -87,13 +98,6 @@ def add_terms(home: Path, amendment: Amendment, organization: str, now: datetime
     if new := amendment.outlines(organization):
         outlines = {one.region: one for one in (*read_outlines(home / hub), *new)}
         _write_whole(home, hub / OUTLINES, encode_outlines([*outlines.values()]))
-    if amendment.running.authority and not (home / _SETTINGS).exists():
-        trust(home, [x509.load_pem_x509_certificate(amendment.running.authority.encode())])
-    trust_members(home, amendment.charter, organization, now)
-    for revoked in amendment.charter.revoked:
-        # A list is useless if this node does not trust its authority.
-        with suppress(PeerRefused):
-            add_revocations(home, revoked.encode())
 
 
 def _write_whole(home: Path, name: Path, data: bytes) -> None:

@@ -25,6 +25,11 @@ _Joint = TypeVar("_Joint", bound=Joint)
 _ROUNDING_BITS = 30
 """Files with another base power round differently. Two values are equal if they differ by 1, plus this tiny share."""
 _NOT_COMPARED = ("position", "label")
+_REMEDIES = {
+    "from_region": "both grid files need the same direction, so swap its ends in one, and prepare that part again",
+    "susceptance_w_per_rad": "correct its impedance in one grid file; if the files have different formats, set"
+    " `intervals.convention` in the terms",
+}
 _RENAME = "`rename_branches` and `rename_links` in a region's file give the agreed ids"
 
 
@@ -106,7 +111,7 @@ def _compare(kind: str, descriptions: Mapping[str, Joint]) -> None:
         for key in type(one).model_fields:
             if key not in _NOT_COMPARED and not _is_same(getattr(one, key), getattr(other, key)):
                 values = (f"{_shown(key, getattr(own, key))} in region {name}" for name, own in descriptions.items())
-                remedy = "agree on one value, correct the grid file, and prepare that part again"
+                remedy = _REMEDIES.get(key, "agree on one value, correct the grid file, and prepare that part again")
                 raise ConfigurationError(f"{kind} {one.id}: {_shown_key(key)} is {', but '.join(values)}; {remedy}")
 
 

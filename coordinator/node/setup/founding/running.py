@@ -43,6 +43,8 @@ class Running(Strict):
     """The regions whose chains the hub knows."""
     numbered: tuple[str, ...]
     """The regions that have ever traded in the market, in the order of their numbers."""
+    terms: tuple[tuple[int, Hex], ...]
+    """The hub's terms so far, each as its start and the digest of its files."""
     files: dict[str, Hex]
     """The public grid files of all terms so far, by their paths in the hub's folder."""
     authority: str
@@ -80,6 +82,7 @@ def describe_running(home: Path, views: Views) -> Running | None:
         genesis=hub.encoded.decode(),
         registered=tuple(key.removeprefix(REGION).decode() for key, _ in books.escrow.records.items(REGION)),
         numbered=books.parameters.regions if has_market else (),
+        terms=tuple((one.from_s, one.files.hex()) for one in books.all_terms()),
         files=files,
         authority="" if common is None else certificate_pem(common).decode(),
     )

@@ -6,6 +6,7 @@ Only the dispatch is repeated with the validators' code. `checks/market.py` comp
 from __future__ import annotations
 
 from collections.abc import Mapping
+from copy import copy
 from fractions import Fraction
 from math import ceil
 
@@ -76,7 +77,7 @@ class SuspensionPrices:
                     )
                 problem = f"the hub has not fixed it at {terms.fixed_price} micro-units per MWh"
                 self.check.add_condition(terms.fixed_price in fixed_prices, interval, region.name, "price", problem)
-                self._schedule(region, interval, grid, terms)
+                self._schedule(region, interval, self._used_grid(region, interval, grid, terms), terms)
             elif not signed.is_alone:
                 coupled_s = interval.start_s
             elif self._has_fixed_ties and None not in fixed_prices and books.applies(Rule.SUSPENSION, interval):
@@ -84,6 +85,17 @@ class SuspensionPrices:
                 problem = "its tie-lines were in service, but it has no suspension price"
                 self.check.add_condition(is_islanded, interval, region.name, "schedule", problem)
             previous = interval
+
+    def _used_grid(self, region: RegionHistory, interval: Interval, grid: RegionGrid, terms: Suspension) -> RegionGrid:
+        """Return the grid that explains a schedule. A region that lacked the files of new terms used earlier ones."""
+        earlier = self._record.folder.earlier_grids(grid.index, interval)
+        for candidate in (grid, *earlier) if earlier else ():
+            trial = copy(self)
+            trial.check = Check(self.check.name, self.check.tolerance, self.check.unit)
+            trial._schedule(region, interval, candidate, terms)
+            if not trial.check.failures:
+                return candidate
+        return grid
 
     def _rooms_w(self, number: int) -> list[list[int]]:
         """Return the lowest and the highest export at each of a region's boundary buses."""

@@ -55,7 +55,7 @@ def grown(prepared, tmp_path):
 
 def write_files(files, name):
     amendment = Amendment(*read_parts(files.folder / name, files.parts))
-    folders.add_terms(files.folder / name, amendment, name, datetime.now(UTC))
+    folders.add_terms(files.folder / name, amendment, name, amendment.charter.members, datetime.now(UTC))
     folders.amend_settings(files.folder / name, amendment, name)
     return amendment
 
@@ -91,7 +91,7 @@ def test_a_dry_run_shows_the_terms_and_changes_nothing(grown):
     before = contents(grown.folder)
     ran = grown.amend("alpha", "--dry-run")
     assert (ran.code, ran.err) == (0, "")
-    assert {"region east joins", "tie-east-south joins east and south"} < {*ran.out.splitlines()}
+    assert {"region east joins", "tie-east-south joins east and south, with 30 MW"} < {*ran.out.splitlines()}
     assert grown.amend(NEWCOMER, "--dry-run", "--json").json["fingerprint"] in ran.out
     assert contents(grown.folder) == before
 
@@ -109,7 +109,7 @@ def test_a_kill_after_any_file_can_be_repeated(grown, monkeypatch, name):
     kills = 0
     while True:
         try:
-            folders.add_terms(grown.folder / name, amendment, name, datetime.now(UTC))
+            folders.add_terms(grown.folder / name, amendment, name, amendment.charter.members, datetime.now(UTC))
             break
         except InterruptedError:
             kills += 1
@@ -124,6 +124,15 @@ def test_a_region_that_leaves_keeps_its_number(grown, market):
     agreed = write_files(shrunk, "gamma").terms
     assert (agreed.regions, agreed.members) == (("north", "south", "west"), ("north", "west"))
     check_terms(HubIntervals.of(node_views(shrunk.folder / "gamma")["hub"]), agreed)
+
+
+def test_a_part_that_its_member_has_replaced_is_refused(grown):
+    stale = shutil.copy(grown.parts[0], grown.folder / "stale")
+    write_region(grown.folder, "north", own_grid(grown.grid, "north"), accounts=[])
+    assert grown.prepare("alpha").code == 0
+    assert "stale: alpha has a newer part" in refusal(
+        gridaccord("amend", grown.folder / "alpha", stale, *grown.parts[1:])
+    )
 
 
 def with_seat_for_newcomer(content):

@@ -237,6 +237,7 @@ def test_neighbours_may_use_other_ids_and_another_base_power(founding):
             "tie-line north-south: to bus is south-in in region north",
         ),
         ("branches", "north-south", {"in_service": False}, "north-south: region north has it, but region south does"),
+        ("branches", "north-south", {"from_bus": "south-in", "to_bus": "north-out"}, "swap its ends in one"),
         ("links", "cable", {"max_mw": 6}, "link cable: max is 6 MW in region south, but 5 MW in region west"),
         ("interfaces", "into-south", {"max_mw": 1}, "interface into-south: regions north and south give it different"),
     ],
