@@ -73,7 +73,7 @@ _MEASURED = re.compile(
     | \d[\d.,]*e-\d+ | worst\ \S+           # roundings
     | ^\d+/\d+ | (?<=height\ )[\d,]+ | (?<=view\ )[\d,]+ | (?<=epoch\ )\d+ | (?<=reference\ )\w+-\d+
     | [\d.,]+(?=\ (?:s|ms|blocks|readings)\b) | [\d.,]+(?=/s)
-    | (?<=transactions\ )[\d,]+ | (?<=certificates\ )[\d,]+ | (?<=seconds\ )[\d.]+
+    | (?<=transactions\ )[\d,]+ | (?<=certificates\ )[\d,]+ | (?<=seconds\ )[\d.]+ | (?<=from\ block\ )\d+
     """,
     re.VERBOSE | re.MULTILINE,
 )
