@@ -39,10 +39,29 @@ def test_the_report_draws_each_bus_and_names_who_was_curtailed(noon, tmp_path):
     assert shown_mwh > 0.05
     assert "<td>unit-roof-farm-4</td><td>farm-4</td>" in text
     assert "<td>unit-roof-church" not in text
+    assert "peak 22 MW<" in text
+    assert 'data-figure="congested_h" data-value="2"' in text
+    assert re.search(r"\d voltage limits? bind", text)
+
+
+@in_a_browser
+def test_the_report_of_a_small_grid_uses_kilowatts(tmp_path):
+    tables = {
+        "buses": "id,area,demand_mw\nmill,a,0\nfarm,b,0.2",
+        "branches": "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\n1,mill,farm,0,0.1,1",
+        "units": "id,bus,kind,min_mw,max_mw\nwheel,mill,hydro,0,0.5",
+        "cost_polynomials": "unit,c0,c1\nwheel,0,50",
+        "system": "key,value\nbase_mva,1",
+    }
+    (tmp_path / "grid").mkdir()
+    for name, rows in tables.items():
+        (tmp_path / "grid" / f"{name}.csv").write_text(rows + "\n")
+    (tmp_path / "mill.yaml").write_text(
+        "name: mill\ncase: grid\nintervals: 1\ndevices: {meters: 2, flexible_share: 0}\n"
+    )
+    text, _ = opened(ga.run(tmp_path / "mill.yaml", tmp_path / "run", in_process=True).folder / "report.html", tmp_path)
     assert re.search(r"peak [1-9][\d.]* kW<", text)
     assert not re.search(r"\d MW<", text)
-    assert 'data-figure="congested_h" data-value="1"' in text
-    assert re.search(r"\d voltage limits? bind", text)
 
 
 def test_cars_and_roofs_deliver_on_chains_what_they_sold_a_day_ahead(tmp_path):
