@@ -38,11 +38,10 @@ endif
 run: $(RUNS)
 	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml
 
-# ALL=1 adds what takes longer: seeds of the simulator, mutants, attacks, killed nodes, runs on Ray, long pages.
-# PART=2/5 adds one of five parts of these tests, and all that check earlier releases. NO_SKIPS=1 makes a skip fail.
-# SKIPPED=1 runs only those quick tests that lacked a program the last time.
+# ALL=1 adds the slow tests. Of large families of seeds, it runs a sample that the commit's hash draws, unless SEEDS=all.
+# SKIPPED=1 leaves out the tests that have passed the last time. NO_SKIPS=1 fails unless every test function has run.
 test: $(READY)
-	$(BIN)/python -m pytest -n auto --dist loadfile --no-loadscope-reorder --durations 30 $(if $(ALL),,$(or $(PART:%=--part %),-m "not slow")) $(if $(NO_SKIPS),--no-skips) $(if $(SKIPPED),--skipped)
+	$(BIN)/python -m pytest -n auto --durations 30 $(if $(ALL),,-m "not slow") $(if $(SEEDS),--all-seeds) $(if $(SKIPPED),--rest) $(if $(NO_SKIPS),--complete)
 
 lint: $(READY)
 	$(BIN)/ruff check

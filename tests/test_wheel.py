@@ -14,6 +14,8 @@ import pytest
 from gridaccord_base.release import PACKAGES, VERSION, release
 from tests.test_foundation import ROOT, tracked_files
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory):

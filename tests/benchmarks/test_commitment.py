@@ -12,6 +12,8 @@ from benchmarks.random_commitment import comparisons
 from gridaccord.study.study import Settings
 from topology.case_files import read_case
 
+pytestmark = pytest.mark.slow
+
 
 def random_instance(seed, hours):
     draw, units = random.Random(seed), {}
@@ -53,7 +55,6 @@ def test_a_region_finds_the_central_optimum_of_an_instance_of_pglib_uc(tmp_path,
     assert best.bound * (1 - 1e-6) <= found.cost <= best.bound * 1.005
 
 
-@pytest.mark.slow
 def test_three_regions_come_close_to_the_central_optimum_and_give_a_true_bound():
     for one in islice(comparisons(), 4):
         assert not one.found.broken

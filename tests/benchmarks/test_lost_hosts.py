@@ -16,7 +16,10 @@ from tests.gridaccord.parts.support import BATTERY, assert_same, towns
 from tests.support.programs import needs
 from topology.csv_folder import write_csv_folder
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="creates network namespaces")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="creates network namespaces"),
+]
 GATE = """
 import pathlib, time
 

@@ -1,4 +1,4 @@
-"""Each benchmark runs as a command on a tiny input, and its results are right. CI takes a part of them each day."""
+"""Each benchmark runs as a command on a tiny input, and its results are right."""
 
 import os
 import re
@@ -31,22 +31,18 @@ class Run(NamedTuple):
     programs: tuple[str, ...] = ()
 
 
-_PART_0 = (
+RUNS = (
     Run(
         "soak --memory-only --intervals 28 --window 8 --folder {empty}",
         "PASS  late readings corrected all bills",
         "memory is flat",
     ),
-)
-_PART_1 = (
     Run("admm --cases 118_ieee --cap 3", "118_ieee .* not within 3"),
     Run("commitment --beside-pypsa {matpower_folder}/case30.m", "the other's bound: met", "of PyPSA's time"),
     Run("fleet --quick", r"10,000 devices: [1-9][\d,]+ per second", "signing takes|time per device"),
     Run("large_runs example --tiny --hours 1", "PASS  example: verified and coupled"),
     Run("meter_import --meters 10 --validators 1 --intervals 2", "all 2 bills equal the file's sums"),
     Run("saved_flows {raw_file}", "three.raw: equal: 2 of 2 branches"),
-)
-_PART_2 = (
     Run("consensus --sizes 4 --views 3", "PASS .*final"),
     Run("contracts --quick", r"10,000 contracts: \S+ s in 50 blocks"),
     Run("follower --regions 2", r"checking is cheaper: x \d", "checking is cheaper"),
@@ -54,8 +50,6 @@ _PART_2 = (
     Run("run --devices 300 --regions 2 --intervals 1", "PASS .*: 600 readings per interval, 0 regions"),
     Run("seasonal --days 14 --step 12 --buses 3 --part-days 7", r"differs by \+\d\.\d\d%", "the cost differs"),
     Run("stages {rts_gmlc} --rows plexos", r"the cost differs by .0\.00%: met"),
-)
-_PART_3 = (
     Run("coupling --most-buses 30 --regions 2", "PASS .*objective"),
     Run("ledger --quick", "PASS  the audit's memory does not grow"),
     Run("meters --buses 2", r"\n0 of [1-9][\d,]+ honest meters accused"),
@@ -63,8 +57,6 @@ _PART_3 = (
     Run("studies {rts_gmlc} --pypsa-days 1", "24 hours, 2 buses\n.*\n.*\n.*unequal prices: 0\n", "times as fast"),
     Run("table_reading --hours 20 --meters 20", "meters +1,9\\d\\d values", "times as long"),
     Run("theft --seeds 1 --quick", "PASS  95 % of the slow meters are named", "1 in 10,000 honest"),
-)
-_PART_4 = (
     Run("carriers --networks 1 --only-random", r"\| 1 random networks \| 3 \|"),
     Run("contingencies --cases 14_ieee", "PASS  both find the same overloads", "CPU time"),
     Run("gateway --meters 5 --minutes 3", "PASS  no reading is lost", programs=("mosquitto",)),
@@ -72,8 +64,6 @@ _PART_4 = (
     Run("security --cases 14_ieee", "PASS  the cost is within 1e-6 of the central program"),
     Run("service --quick --delays-ms 10", r"final transactions, three signers .* 900", "finality"),
     Run("sweep_memory --hours 49", "PASS  memory grows"),
-)
-_PART_5 = (
     Run("ac_check unused {feeders} tiny", r"\| tiny \| 3 \| 0\.994 to 1\.07\d \| \S+e-0[5-9] \| \S+e-0[4-9] \|"),
     Run("commitment --days 2020-07-06", r"mean 0\.\d\d%.*\nbroken limits: 0"),
     Run("interruptions --count 1 --scenario {scenario}", "1 interruptions: 0 differences", "over 20"),
@@ -81,8 +71,6 @@ _PART_5 = (
     Run("stages {rts_gmlc} --year 1", r"day 2: \S+ CPU s", "times as long"),
     Run("tree_run --case 30_ieee --regions 3 --group-size 2 --intervals 1", "PASS  the tree is verified"),
     Run("voltages {recorded_pandapower} {feeders}/tiny --days grid", r"PASS  voltages[\s\S]*: -0\.\d\d%", "CPU time"),
-)
-_PART_6 = (
     Run("connection_limits {feeders}/tiny/grid.json --every 4", r"\| grid \| 1 \| 6 \| 6 \| 0 \| 0 \| [1-9]"),
     Run("day --cases 118_ieee", r"118_ieee .*e-1\d"),
     Run("large_clearing --only 'N-1, 2000_goc'", r"N-1, 2000_goc .* 44,584,6\d\d\.\d\d"),
@@ -90,8 +78,6 @@ _PART_6 = (
     Run("security --cases 14_ieee --losses", "PASS  losses are produced within 2 %"),
     Run("web --quick", r"with visitors .* [1-9]", "keeps up|finality"),
     Run("week --seed 0 --days 1 --no-report", "PASS .*0 of 1 fail"),
-)
-_PART_7 = (
     Run("adequacy --samples 200", "PASS  two areas: lole_h within", "memory grows"),
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),
     Run("first_report --repository {repository}", r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r"),
@@ -100,9 +86,6 @@ _PART_7 = (
     Run("random_commitment --cases 1", "broken limits: 0\n.*above it: 0"),
     Run("tree --regions 2,4 --group-size 2 --intervals 1", "PASS  objective equals the central optimum", "CPU for"),
 )
-PARTS = (_PART_0, _PART_1, _PART_2, _PART_3, _PART_4, _PART_5, _PART_6, _PART_7)
-"""The runs of each of the eight parts of CI. Those of a part take up to about two CPU minutes together."""
-RUNS = tuple(run for runs in PARTS for run in runs)
 WITHOUT_RUN = {
     "idle_chain": "test_idle_chain.py runs it",
     "lost_hosts": "needs test hosts, on which test_lost_hosts.py runs its steps",
@@ -136,14 +119,8 @@ def test_each_command_of_the_manual_has_a_tiny_run_with_its_options():
     assert [(name, option) for name in shown for option in shown[name] - tried[name] - UNTRIED_OPTIONS] == []
 
 
-@pytest.mark.parametrize(
-    "run",
-    [
-        pytest.param(run, id=run.command, marks=pytest.mark.slow(part=part))
-        for part, runs in enumerate(PARTS)
-        for run in runs
-    ],
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("run", RUNS, ids=lambda run: run.command)
 def test_a_tiny_run(run, tmp_path_factory):
     paths = {
         name: getattr(tiny_inputs, name)(tmp_path_factory.mktemp(name)) for name in re.findall(r"{(\w+)}", run.command)

@@ -9,6 +9,8 @@ from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, bad_week, c
 from benchmarks.week.oracle import CHECKS, Outcome
 from coordinator.interval.chain.region.charges import Reason
 
+pytestmark = pytest.mark.slow
+
 FAILURE = (Trouble.ENGINE_FAILED, "town", 19, 23)
 
 
@@ -29,17 +31,20 @@ def calm(tmp_path_factory):
     return Outcome.of(calm_week(0, 1, 2), tmp_path_factory.mktemp("calm"))
 
 
+@pytest.mark.slow
 def test_unattended_calm_days_equal_the_study(calm):
     assert not faults(calm, *CHECKS.values())
     assert {line.resource for line in calm.lines if line.scheduled_w} == {line.resource for line in calm.lines}
 
 
+@pytest.mark.slow
 def test_unattended_days_with_every_mishap_have_fair_bills(tmp_path):
     outcome = Outcome.of(bad_week(1, 2, 3), tmp_path)
     assert not faults(outcome, *(check for check in CHECKS.values() if check is not oracle.differences_from_study))
     assert all(books.uncoupled_s for books in outcome.books.values())
 
 
+@pytest.mark.slow
 def test_unattended_books_fail_the_oracle_once_they_are_changed(calm):
     town = calm.books["town"]
     upland = calm.books["upland"]

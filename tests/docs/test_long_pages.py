@@ -8,6 +8,8 @@ import pytest
 
 from tests.docs.pages import LONG_WALKS, walk
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("pages", LONG_WALKS, ids=lambda pages: pages[0])
 def test_a_reader_gets_what_the_page_shows(pages: list[str], tmp_path: Path, pytestconfig: pytest.Config) -> None:

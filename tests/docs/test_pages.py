@@ -56,6 +56,7 @@ def of(*languages: str) -> list[Any]:
     return [pytest.param(block, id=f"{block.page}-{number}") for number, block in enumerate(found)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pages", QUICK_WALKS, ids=lambda pages: pages[0])
 def test_a_reader_gets_what_the_page_shows(pages: list[str], tmp_path: Path, pytestconfig: pytest.Config) -> None:
     walk(pages, tmp_path, rewrite=pytestconfig.getoption("--rewrite"))

@@ -93,6 +93,7 @@ def built(folder: Path) -> Path:
     return folder / "html"
 
 
+@pytest.mark.slow
 def test_the_site_builds_and_every_link_leads_somewhere(tmp_path: Path) -> None:
     site = built(tmp_path)
     pages = {page: Anchors(page) for page in site.rglob("*.html")}

@@ -22,6 +22,8 @@ from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 from topology.errors import GridError
 
+pytestmark = pytest.mark.slow
+
 EXAMPLE = ROOT / "examples" / "five_carriers"
 WINTER = read_scenario(EXAMPLE / "winter.yaml")
 CASE = read_case(WINTER.case)

@@ -12,6 +12,8 @@ import gridaccord as ga
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
 
+pytestmark = pytest.mark.slow
+
 NAME = "<img src=x> {{charts.js}}"
 
 

@@ -18,6 +18,8 @@ from protos.gridaccord.v1 import service_pb2 as pb
 from tests.gridaccord.pilot import MEMBERS, YEARS, Pilot, selling, succeed
 from tests.gridaccord.support import gridaccord
 
+pytestmark = pytest.mark.slow
+
 DURATION_S = 15
 
 

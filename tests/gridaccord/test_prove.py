@@ -26,6 +26,8 @@ from tests.gridaccord.results.run_folders import LOAD, METER
 from tests.gridaccord.support import Ran, gridaccord
 from tests.gridaccord.web.street import invoiced_street
 
+pytestmark = pytest.mark.slow
+
 TIME = "2020-01-27T07:00Z"
 HOUR = f"in the hour from {TIME}, on chain 1 (id "
 

@@ -24,6 +24,8 @@ from tests.gridaccord.study.coupled_tables import coupled_tables, many_areas
 from tests.gridaccord.support import folder_that_hides_modules, gridaccord
 from tests.support.programs import needs, program
 
+pytestmark = pytest.mark.slow
+
 in_a_browser = needs("chromium")
 _WITHIN_S = 120
 

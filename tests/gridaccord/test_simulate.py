@@ -10,6 +10,8 @@ import pytest
 from coordinator.consensus import validators
 from tests.gridaccord.support import gridaccord
 
+pytestmark = pytest.mark.slow
+
 
 def test_one_json_object_with_the_totals() -> None:
     document = gridaccord("simulate-faults", "--seeds", "3", "--json", "--quiet").json

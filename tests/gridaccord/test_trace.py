@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from gridaccord.cli.proofs.trace import offer_text
 from tests.gridaccord.results.run_folders import LOAD, METER
 from tests.gridaccord.support import gridaccord
+
+pytestmark = pytest.mark.slow
 
 TIME = "2020-01-27T07:00Z"
 STEPS = ["reading", "bill", "instruction", "certificate", "schedule", "clearing", "offer"]

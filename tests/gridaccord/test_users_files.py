@@ -8,6 +8,8 @@ import gridaccord as ga
 from tests.gridaccord.runner.support import scenario_file
 from tests.gridaccord.support import gridaccord
 
+pytestmark = pytest.mark.slow
+
 
 def with_areas(folder, north, south="south"):
     scenario = scenario_file(folder, intervals=1, batteries=[], devices={"meters": 4, "flexible_share": 0})

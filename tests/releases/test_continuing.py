@@ -24,6 +24,8 @@ from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
 from tests.releases.stored import MEMBERS, contents, equip, read_json, restore_keys
 
+pytestmark = pytest.mark.slow
+
 OWNERS = {"north": "alpha", "lake": "bravo", "south": "charlie"}
 OFFERED_S = 1_709_294_400
 
@@ -94,7 +96,6 @@ def test_a_run_with_stores_resumes_under_its_own_rules(since_0_4, scenario):
     assert_same({name: stored[name] for name in compared if name in stored}, tables(scenario))
 
 
-@pytest.mark.slow
 def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4):
     folder = since_0_4 / "street"
     restore_keys(folder / "ledger/supplier")
@@ -114,7 +115,6 @@ def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4):
     assert_books_add_up(folder)
 
 
-@pytest.mark.slow
 def test_an_invoice_folder_takes_new_tariffs_without_a_needless_credit_note(since_0_4):
     folder = since_0_4 / "street"
     restore_keys(folder / "ledger/supplier")

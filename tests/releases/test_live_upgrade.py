@@ -18,6 +18,8 @@ from tests.gridaccord.support import gridaccord
 from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4
 from tests.support.programs import program
 
+pytestmark = pytest.mark.slow
+
 DURATION_S = 15
 FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
 

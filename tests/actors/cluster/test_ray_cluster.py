@@ -26,6 +26,8 @@ from gridaccord.scenario.scenario import Cluster, Fault, FaultKind, Market, Scen
 from tests.actors.cluster.ray_nodes import ENVIRONMENT, ray_nodes
 from tests.gridaccord.support import folder_that_hides_modules
 
+pytestmark = pytest.mark.slow
+
 CASE = Path(__file__).parents[3] / "examples" / "rts_gmlc" / "2020-01-27"
 ORGANIZATIONS = ("alpha", "bravo", "charlie", "delta")
 _NOTICED_FAST = {"health_check_period_ms": 500, "health_check_timeout_ms": 500, "health_check_failure_threshold": 6}

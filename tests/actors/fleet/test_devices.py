@@ -79,6 +79,7 @@ def columns(batches: Iterable[MeterBatch | None]) -> list[SignedColumn]:
     return sorted(found, key=lambda signed: (signed.column.device, signed.column.start_s))
 
 
+@pytest.mark.slow
 @given(st.integers(1, 200), st.sampled_from((300, 900, 1000, 3600)), st.lists(st.integers(0, 10**12), min_size=HOURS))
 @settings(max_examples=30, deadline=None)
 def test_households_share_a_bus_s_demand_to_the_watt_hour(

@@ -14,6 +14,8 @@ from coordinator.consensus.effects import Broadcast, Deliver, Effect
 from coordinator.consensus.messages import Message, Proposal
 from tests.coordinator.consensus.support import SECOND, Faults, Network, Node, run_swarm, swarm
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 
 

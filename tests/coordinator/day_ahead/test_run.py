@@ -19,6 +19,8 @@ from tests.actors.cluster.ray_nodes import wait
 from tests.coordinator.day_ahead.support import DEMAND_MW, scenario_file
 from tests.gridaccord.runner.support import WITHIN_S, events, of_kind, run, start_run
 
+pytestmark = pytest.mark.slow
+
 M = 10**6
 
 

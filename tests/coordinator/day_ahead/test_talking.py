@@ -34,6 +34,8 @@ from tests.support.feeders import feeder_case, sunny_lane
 from topology.case_files import read_case
 from topology.regions import cut_network
 
+pytestmark = pytest.mark.slow
+
 GARBAGE = b"\x00\x00\x00\x04" + b"\x00\x00\x00\x01\xff" * 4
 """A bundle with an invalid message for each of the four intervals."""
 Spoil = Callable[[int, str, bytes], bytes | None]

@@ -19,6 +19,8 @@ from coordinator.simulation.escrow.world import World
 from tests.coordinator.escrow import test_escrow_hub as hub_rules
 from tests.coordinator.escrow import test_escrow_pitfalls as pitfalls
 
+pytestmark = pytest.mark.slow
+
 SCENARIO = {scenario.name: scenario for scenario in SCENARIOS}
 FOUND = (AssertionError, RegionHalted, InvalidSettlement, pytest.fail.Exception)
 

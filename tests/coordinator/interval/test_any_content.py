@@ -45,6 +45,8 @@ from tests.coordinator.interval.test_interval_hub import HOUR, NEXT, Net
 from tests.coordinator.interval.test_sealing import sealing_region
 from tests.coordinator.ledger.support import VALIDATORS
 
+pytestmark = pytest.mark.slow
+
 ROUNDS = 1_500
 NUMBERS = (-(2**63), 1 - 2**63, -1, 0, 1, 2, 3600, 7200, 10**6, 2**31, 2**32 - 1, 2**40, 2**63 - 1, 2**64 - 1)
 TEXTS = (

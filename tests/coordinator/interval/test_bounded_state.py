@@ -17,6 +17,8 @@ from tests.coordinator.ledger.support import codes
 from tests.coordinator.node.small_market import OPENS_S, cut_grid, small_hours, write_grid
 from tests.gridaccord.readings.utility import Utility
 
+pytestmark = pytest.mark.slow
+
 WINDOW, PERIOD = 3, 4
 """The correction window, and the intervals after which offers and sessions repeat."""
 

@@ -30,6 +30,8 @@ from topology.dc import build_dc_network
 from topology.grid import Branch, Bus, Grid, Ratings
 from topology.varying import Values, varied_grid
 
+pytestmark = pytest.mark.slow
+
 MW = 10**6
 
 

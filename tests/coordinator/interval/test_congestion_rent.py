@@ -18,6 +18,8 @@ from tests.support.coupling import MW, Coupled, couple, generator, open_session,
 from tests.support.random_grids import Market, Recipe, make_market, recipes
 from topology.arrays import IntArray
 
+pytestmark = pytest.mark.slow
+
 HOUR_S = 3600
 EURO = 1_000_000
 

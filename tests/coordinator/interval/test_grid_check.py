@@ -18,6 +18,8 @@ from topology.dc import build_dc_network
 from topology.grid import Branch, Bus, Grid
 from topology.regions import cut_network
 
+pytestmark = pytest.mark.slow
+
 NORTH, SOUTH = 0, 1
 
 

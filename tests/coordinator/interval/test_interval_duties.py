@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.party.hub_party import GateClosure, HubKnowledge, HubParty
@@ -15,6 +17,8 @@ from tests.coordinator.interval.interval_chain import COLLATERAL
 from tests.coordinator.interval.interval_support import RULES, IntervalNet
 from tests.coordinator.interval.test_intervals import net_of, objective, offer_all
 from tests.coordinator.ledger.support import VALIDATORS
+
+pytestmark = pytest.mark.slow
 
 
 def step_until(net: IntervalNet, step: Step, attempt: int, number: int) -> Running:

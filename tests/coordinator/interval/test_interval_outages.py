@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import numpy as np
+import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region_records import Resource
@@ -15,6 +16,8 @@ from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, IntervalNet
 from tests.coordinator.interval.test_intervals import TIE_METERS, Hour, net_export_w, net_of, objective, offer_all
+
+pytestmark = pytest.mark.slow
 
 OF_REGION_2 = ("tie-119", "tie-12", "tie-24", "tie-41")
 

@@ -12,6 +12,8 @@ from tests.coordinator.interval.test_intervals import offer_all
 from tests.coordinator.ledger.support import TIME_MS
 from tests.coordinator.node.small_market import cut_grid, small_hours, write_grid
 
+pytestmark = pytest.mark.slow
+
 CLOSURE_S = 25
 FIRST = Interval(TIME_MS // 1000 + 1 + CLOSURE_S, 3600)
 

@@ -16,6 +16,8 @@ from tests.coordinator.interval.test_intervals import Hour, offer_all
 from tests.coordinator.ledger.support import VALIDATORS
 from tests.coordinator.node.small_market import OPENS_S, cut_grid, small_hours, write_grid
 
+pytestmark = pytest.mark.slow
+
 Result = tuple[list[Agreed], list[dict[str, Position]]]
 
 

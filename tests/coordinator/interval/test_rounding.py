@@ -18,6 +18,8 @@ from tests.coordinator.interval.test_intervals import net_of, objective, offer_a
 from topology.arrays import FloatArray, IntArray
 from topology.kron import KronReduction
 
+pytestmark = pytest.mark.slow
+
 NOISE = 1e-14
 """Relative noise: a hundred times the effect of another order of summation."""
 

@@ -16,6 +16,8 @@ from tests.coordinator.market.test_protocol import market, two_islands
 from tests.support.coupling import MW, STANDARD_WINDOW, MessageByMessage, couple, generator, interval, small_market
 from tests.support.random_grids import Market, Recipe, make_market, recipes
 
+pytestmark = pytest.mark.slow
+
 ERRORS = (ProtocolError, CertificateError)
 
 

@@ -169,6 +169,7 @@ def test_the_value_of_a_converter_at_its_limit_counts_in_the_gap() -> None:
     assert found > 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, 30, 10))
 def test_coupled_regions_reach_the_central_optimum(first: int) -> None:
     """Converters stay private, and later intervals publish only offers near the last prices."""
@@ -180,6 +181,7 @@ def test_coupled_regions_reach_the_central_optimum(first: int) -> None:
             market = market.next_interval(number)
 
 
+@pytest.mark.slow
 def test_an_adopting_hub_decides_like_the_announcing_one() -> None:
     for seed in SEEDS:
         couple_twice(carrier_market(seed), intervals=3)
@@ -228,6 +230,7 @@ def test_a_malformed_rest_is_refused(value: int, more: int, reason: str) -> None
         MessageByMessage(carrier_market(1), Tamper("Submission", 0, falsified)).play()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "regions"), [(136, 3), (3, 12)])
 def test_a_hub_adopts_a_round_in_which_converters_multiply_penalty_prices(seed: int, regions: int) -> None:
     couple_twice(carrier_market(seed, regions), intervals=3)

@@ -30,6 +30,8 @@ from tests.support.exact_certificate import exact_check
 from tests.support.random_grids import Market, Recipe, make_market, recipes
 from topology.dc import UNLIMITED_W
 
+pytestmark = pytest.mark.slow
+
 SOLVER_W = 0.5
 """HiGHS may miss a row by 1e-9 of its unit, which is 0.1 W, and the errors of a few rows may add up."""
 TRIANGLE = [(0, 1, 0.1), (1, 2, 0.1), (0, 2, 0.1)]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
+import pytest
 from hypothesis import Phase, assume, given, settings
 from hypothesis import strategies as st
 
@@ -18,6 +19,8 @@ from coordinator.market.offers import MICRO
 from tests.coordinator.market.test_coupling_equals_central import feasible
 from tests.support.coupling import STANDARD_WINDOW, interval, open_session
 from tests.support.random_grids import Recipe, make_market, recipes
+
+pytestmark = pytest.mark.slow
 
 
 def switch(session: CouplingSession, names: list[str]) -> None:

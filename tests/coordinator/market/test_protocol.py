@@ -621,6 +621,7 @@ def test_a_run_of_a_million_leaves_needs_no_memory() -> None:
     assert peak < 16 * 1024 * 1024
 
 
+@pytest.mark.slow
 @given(st.sampled_from(sorted(KINDS)), st.integers(1, 3), st.integers(0, 2**32))
 @settings(max_examples=150)
 def test_random_damage_to_any_message_is_harmless_or_raises_a_known_error(kind: str, number: int, seed: int) -> None:

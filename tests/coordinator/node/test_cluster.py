@@ -34,6 +34,8 @@ from gridaccord.results.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.gridaccord import support
 
+pytestmark = pytest.mark.slow
+
 PACE = {"delay_ms": 100, "heartbeat_ms": 200}
 MONEY = 10**12
 OTHERS = ORGANIZATIONS[1:]
@@ -93,7 +95,6 @@ def test_a_transaction_is_final_on_every_node_and_proven(running: Cluster) -> No
     asyncio.run(scenario())
 
 
-@pytest.mark.slow
 def test_a_long_transaction_becomes_final_and_its_block_can_be_read_often(tmp_path: Path) -> None:
     async def scenario(cluster: Cluster) -> None:
         await cluster.ready()

@@ -24,6 +24,8 @@ from tests.coordinator.node.small_market import write_grid
 from tests.coordinator.node.test_versions import SCRIPT
 from tests.gridaccord.support import Ran, gridaccord
 
+pytestmark = pytest.mark.slow
+
 MEMBERS = ("alpha", "beta", "gamma")
 SEATS = {HUB: ("alpha",), "north": ("beta",), "south": ("gamma",), "west": ("gamma",)}
 PACE = {"delay_ms": 100, "heartbeat_ms": 200}

@@ -35,6 +35,8 @@ from tests.coordinator.node.readings.test_readings import meter
 from tests.coordinator.node.statements import agreements, executed_transactions
 from topology.case_files import read_case
 
+pytestmark = pytest.mark.slow
+
 HOURS = 4
 WITHIN_S = 600.0
 CREDIT = 10**15

@@ -24,6 +24,8 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import ledger_pb2, service_pb2
 
+pytestmark = pytest.mark.slow
+
 SCRIPT = ("-m", "tests.coordinator.node.versioned")
 PACE = {"delay_ms": 100, "heartbeat_ms": 100, "minimum_interval_ms": 50}
 EPOCH_LENGTH = 20

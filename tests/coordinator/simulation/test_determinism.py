@@ -7,9 +7,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from coordinator.simulation.options import ALL_FAULTS
 from coordinator.simulation.simulation import run_seed
 from coordinator.simulation.trace import LEGEND
+
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[3]
 HASHES = """

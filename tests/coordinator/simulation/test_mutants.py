@@ -11,6 +11,8 @@ from tests.coordinator.simulation import escrow_mutants
 from tests.coordinator.simulation.directed import DIRECTED
 from tests.coordinator.simulation.mutants import MUTANTS, judge
 
+pytestmark = pytest.mark.slow
+
 IN_CI = {
     "quorum": 0,
     "finalize-after-nullify": 0,

@@ -16,6 +16,8 @@ from coordinator.simulation.trace import Trace
 from coordinator.simulation.world import World
 from tests.coordinator.simulation.directed import FilteredChain, make, until
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_healed_network_delivers_once_and_within_delta() -> None:
     network = Network(Options(4, loss=0.9, duplication=0.9, partition=1.0, clog=1.0), 4, random.Random(1))

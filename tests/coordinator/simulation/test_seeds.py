@@ -8,6 +8,8 @@ from coordinator.simulation.escrow.interchain import run_interchain_seed
 from coordinator.simulation.options import ALL_FAULTS, Fault, parse_faults
 from coordinator.simulation.simulation import RUN_DELTAS, RUN_EVENTS, run_seed
 
+pytestmark = pytest.mark.slow
+
 SINGLE, CHUNK = 300, 10
 MANY, MANY_CHUNK = 20, 2
 

@@ -21,6 +21,7 @@ from coordinator.simulation.twins import (
 SAMPLED, CHUNK = 500, 50
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, SAMPLED, CHUNK))
 def test_sampled_scenarios_of_four_views(first: int) -> None:
     for scenario in sample_scenarios(0, SAMPLED, 4)[first : first + CHUNK]:

@@ -17,6 +17,8 @@ from tests.coordinator.node.readings.test_readings import meter
 from tests.coordinator.node.test_intervals import running_market
 from tests.gridaccord.support import gridaccord
 
+pytestmark = pytest.mark.slow
+
 NEW, LOAD, METER = "epsilon", "load-101", "load-101.withdrawn"
 PACE = {"delay_ms": 200, "heartbeat_ms": 500}
 FIRST_WH, SECOND_WH = 91_000_000, 77_000_000

@@ -11,6 +11,8 @@ from coordinator.ledger.storage.sign_guard import SignGuard
 from tests.coordinator.node.test_cluster import PACE, balance, check_audits, pay
 from tests.gridaccord.support import gridaccord
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("loss", ["disk", "disk, with a backup from before the first start", "ledger"])
 def test_a_restored_validator_never_votes_twice(tmp_path, loss):

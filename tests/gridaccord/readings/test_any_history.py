@@ -8,6 +8,8 @@ from random import Random
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 STEPS, RANGE_WH = 14, 1_000_000
 SEEDS = range(int(os.environ.get("GRIDACCORD_METER_SEEDS", "8")))
 LOADS = ("home", "mill", "shop")

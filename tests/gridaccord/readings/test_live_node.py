@@ -21,6 +21,8 @@ from gridaccord.results.checks.verification import verify
 from tests.gridaccord.pilot import succeed
 from tests.gridaccord.support import gridaccord
 
+pytestmark = pytest.mark.slow
+
 METER, OPENS_S = "load-ridge.withdrawn", (int(time.time()) // 3600 - 2) * 3600
 TIMES = [time_text(OPENS_S + 900 * number) for number in range(3)]
 

@@ -17,6 +17,8 @@ from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import QUORUM
 from tests.gridaccord.gateway.sunspec_device import device
 
+pytestmark = pytest.mark.slow
+
 METER, SECOND = "load.withdrawn", "load.withdrawn.b"
 
 

@@ -17,6 +17,8 @@ from tests.gridaccord.test_report import in_a_browser, opened
 from tests.releases.stored import FORMAT_2, FORMAT_3, unpack
 from tests.topology.test_ac import save
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def run(tmp_path):
@@ -54,7 +56,6 @@ def test_a_tie_line_out_of_service_leaves_its_flow_to_the_other(run):
 
 
 @in_a_browser
-@pytest.mark.slow
 def test_intervals_without_a_solution_are_named_and_have_no_values(run, case, tmp_path):
     save(case, "buses.csv", "id,demand_mvar\n2,1100\n")
     ran = gridaccord("report", run, "--ac", "--quiet")

@@ -17,6 +17,8 @@ from gridaccord.results.collect import read_run
 from gridaccord.results.run_ledgers import organizations
 from tests.gridaccord.support import gridaccord
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def record(small_run):

@@ -18,6 +18,8 @@ from tests.coordinator.interval.test_changing_grids import MW, announce, during,
 from tests.gridaccord.results.own_regions import check_region_alone
 from tests.gridaccord.results.run_folders import LOAD, RunMaker
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -101,7 +103,6 @@ def test_changed_grids_with_outages_and_losses(tmp_path: Path) -> None:
         assert [failure for check in checks.checks for failure in check.failures] == []
 
 
-@pytest.mark.slow
 def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
     for region in record.regions:
         check_region_alone(record, region.name, tmp_path / region.name)

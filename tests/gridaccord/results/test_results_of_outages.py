@@ -12,6 +12,8 @@ from gridaccord.results.checks.verification import verify
 from gridaccord.results.collect import RunRecord, read_run, table_rows
 from tests.gridaccord.results.run_folders import RunMaker
 
+pytestmark = pytest.mark.slow
+
 OF_REGION_2 = ("tie-119", "tie-12", "tie-24", "tie-41")
 
 

@@ -21,6 +21,8 @@ from tests.gridaccord.results.run_folders import RunMaker
 from tests.gridaccord.support import gridaccord
 from topology.case_files import read_case
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory):
@@ -129,7 +131,6 @@ def test_a_schedule_keeps_both_appendices(unoffered, losses):
     assert Schedule.decode(schedule.encode()) == schedule
 
 
-@pytest.mark.slow
 def test_each_region_finds_its_flows_without_the_others(record, tmp_path):
     for region in record.regions:
         check_region_alone(record, region.name, tmp_path / region.name)

@@ -32,6 +32,8 @@ from tests.coordinator.interval.test_rule_changes import change as change_rules
 from tests.gridaccord.results.own_regions import check_region_alone, home_with
 from tests.gridaccord.results.run_folders import LOAD, RunMaker
 
+pytestmark = pytest.mark.slow
+
 Tamper = Callable[[RegionHistory, EndedInterval], None]
 
 

@@ -17,6 +17,8 @@ from tests.gridaccord.support import ROOT, rows
 from tests.topology.pypsa.support import WITHOUT_ADVICE, network_at, optimum
 from topology.case_files import read_case
 
+pytestmark = pytest.mark.slow
+
 SERIES = {
     ("rating", "1"): (120, 220, 220, 220, 220, 220),
     ("rating", "5"): (50, 20, 90, 50, 50, 50),

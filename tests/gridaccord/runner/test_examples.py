@@ -20,6 +20,8 @@ from tests.gridaccord.support import ROOT
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
 from topology.case_files import read_case
 
+pytestmark = pytest.mark.slow
+
 
 @in_a_browser
 def test_five_carriers_are_traded_although_a_meter_is_slow_and_a_region_silent(tmp_path: Path) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.meter_batch import commitment_of
 from coordinator.ledger.machine.block_readings import device_keys
@@ -13,6 +15,8 @@ from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.storage.store import Store
 from coordinator.node.network.reading_intake import BatchMaker
 from tests.gridaccord.runner.support import of_kind, run, scenario_file
+
+pytestmark = pytest.mark.slow
 
 
 def test_gateways_sign_every_batch_of_a_run_unless_a_device_has_not_signed(tmp_path: Path) -> None:

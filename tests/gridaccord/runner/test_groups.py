@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from gridaccord.results.collect import read_run
 from gridaccord.results.tables import read_tables
 from tests.gridaccord.runner.support import METERS, of_kind, run, scenario_file
 from tests.gridaccord.runner.test_processes import logged
 from tests.gridaccord.support import gridaccord
+
+pytestmark = pytest.mark.slow
 
 REGIONS = ("north", "south", "west")
 

@@ -5,7 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from benchmarks.interruptions import EXAMPLE, RunProcess, differences, interrupted_run
+
+pytestmark = pytest.mark.slow
 
 _INTERRUPTIONS = 10
 

@@ -13,6 +13,7 @@ from tests.actors.cluster.ray_nodes import descendants, ray_nodes, title, wait
 from tests.gridaccord.runner.support import WITHIN_S, events, of_kind, scenario_file, start_run
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="uses 127.0.0.2, and finds the processes of a node in /proc"),
 ]
 FIRST, SECOND = "127.0.0.1", "127.0.0.2"

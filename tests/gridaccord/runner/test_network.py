@@ -10,6 +10,8 @@ from gridaccord.runner.network import check_network_faults, link_delay_s
 from gridaccord.scenario.scenario import Scenario
 from tests.gridaccord.runner.support import of_kind, run, scenario_file
 
+pytestmark = pytest.mark.slow
+
 
 def fault(kind, names, interval=0, **more):
     return {"kind": kind, "interval": interval, "organizations": names.split(), **more}

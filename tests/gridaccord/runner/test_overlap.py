@@ -15,6 +15,8 @@ from gridaccord.runner import audit_worker
 from gridaccord.runner.run_folder import RunFolder
 from tests.gridaccord.runner.support import events, of_kind, scenario_file
 
+pytestmark = pytest.mark.slow
+
 BILL = ["interval", "resource", "version", "metered_mwh", "credit_micro"]
 
 
@@ -68,7 +70,6 @@ def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
     assert all(proof.blocks == proof.height for proof in result.verification.chains)
 
 
-@pytest.mark.slow
 def test_readings_leave_the_block_after_a_schedule_to_the_next_offers(tmp_path, monkeypatch):
     deliver, blocks_since = NodeCalls.deliver, []
 

@@ -14,6 +14,8 @@ from tests.actors.cluster.ray_nodes import descendants, end, ray_nodes, title, w
 from tests.gridaccord.runner.support import METERS, WITHIN_S, events, of_kind, run, scenario_file, start_run
 from tests.gridaccord.runner.test_runs import objectives, readings
 
+pytestmark = pytest.mark.slow
+
 WORKERS = ("127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5")
 """Addresses of this machine, which stand for other machines."""
 

@@ -13,6 +13,8 @@ from actors.cluster import node_calls
 from benchmarks.cluster import CHAIN, Cluster
 from coordinator.node.network.node_calls import NodeCalls
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_chain_is_ready_without_one_node_and_names_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Regression: a run with three of four validators of each chain gave no warning."""

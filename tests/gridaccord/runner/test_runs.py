@@ -20,6 +20,7 @@ from tests.gridaccord.runner.support import METERS, WITHIN_S, events, of_kind, r
 from tests.gridaccord.support import ROOT, gridaccord
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="finds the processes of a run in /proc"),
 ]
 Readings = list[tuple[str, int, int, int, int, int]]

@@ -17,7 +17,7 @@ from tests.gridaccord.test_commitment import COST, case_folder
 from topology.grid import CostRow
 from topology.pypsa.reading import pypsa_library
 
-pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
 BATTERY = ga.Battery(name="hill", bus="101", power_mw=50, energy_mwh=200)
 
 

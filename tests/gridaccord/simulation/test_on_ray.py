@@ -9,6 +9,8 @@ import pytest
 from tests.actors.cluster.ray_nodes import environment, ray_nodes
 from tests.docs.pages import blocks
 
+pytestmark = pytest.mark.slow
+
 COMPARISON = """
 import json
 nodal, honest = study.simulate({"101_STEAM_3": Markup()}), study.simulate()

@@ -24,6 +24,7 @@ def example() -> dict[str, dict[str, Any]]:
     return {Path(scenario["folder"]).name: scenario for scenario in scenarios}
 
 
+@pytest.mark.slow
 def test_the_main_scenario_separates_as_an_independent_program_found() -> None:
     january = example()["2020-01-27"]
     assert january["intervals"] == january["hours"] == 48

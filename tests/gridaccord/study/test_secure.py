@@ -14,6 +14,8 @@ from topology.case_files import read_case
 from topology.grid import Ratings, outage_list
 from topology.varying import varied_grid
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_secure_day_costs_what_an_independent_program_finds(tmp_path):
     """The reference is a central program with the outage factors of the whole grid."""

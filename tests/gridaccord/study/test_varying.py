@@ -16,6 +16,8 @@ from tests.gridaccord.support import gridaccord, two_buses
 from topology.case_files import read_case
 from topology.grid import CostRow, Resource, SeriesRow
 
+pytestmark = pytest.mark.slow
+
 USUAL = 100 * 20 + 20 * 70
 
 

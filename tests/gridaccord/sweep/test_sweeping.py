@@ -20,6 +20,7 @@ from tests.gridaccord.sweep.support import sweep_file
 from topology.case_files import read_case
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="finds the processes of a node in /proc"),
 ]
 GRIDACCORD = Path(sys.executable).with_name("gridaccord")

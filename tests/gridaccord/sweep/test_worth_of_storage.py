@@ -16,6 +16,8 @@ from tests.gridaccord.support import hour, two_buses
 from topology.case_files import read_case
 from topology.grid import CostRow, Resource, SeriesRow
 
+pytestmark = pytest.mark.slow
+
 DEMAND_MW = (50.0, 50.0, 120.0, 120.0)
 CHEAP, DEAR = 10.0, 50.0
 HILL = Battery(name="hill", bus="b", power_mw=10, energy_mwh=20, efficiency=0.81, initial=0.0)

@@ -99,6 +99,7 @@ def walk_a_permission(folder: Path, server: str, output: Path) -> None:
     assert "1  revoked: " in gridaccord("consent", "list", link).out
 
 
+@pytest.mark.slow
 def test_a_permission_from_its_grant_to_its_end(street: Path, served: Served, tmp_path: Path) -> None:
     walk_a_permission(street, served.url, tmp_path / "read")
     assert b"battery" not in ledger_path(street).read_bytes()

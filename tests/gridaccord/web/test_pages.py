@@ -25,6 +25,8 @@ from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.support import MARKUP, TARIFF, TOKEN, Served, Village, serving
 from tests.releases.stored import FORMAT_3, unpack
 
+pytestmark = pytest.mark.slow
+
 at_both_widths = pytest.mark.parametrize("width", [360, 1400])
 RED, GREEN = "[data-check=bad]", "[data-check=good]"
 

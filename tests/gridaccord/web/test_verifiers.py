@@ -34,6 +34,8 @@ from tests.gridaccord.web.test_checkpoints import ACCEPTED
 from tests.releases.stored import FORMAT_2, read_json, unpack
 from tests.support.feeders import feeder_market
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def texts(
@@ -111,7 +113,6 @@ def test_the_browser_accepts_every_kind(texts: list[str], page: Browser) -> None
         assert in_browser(page, text) == json.loads(text)["statement"]
 
 
-@pytest.mark.slow
 def test_all_verifiers_read_a_reactive_set_point(tmp_path: Path, page: Browser) -> None:
     made = maker(feeder_market(controlled_lane()), 1)
     made.couple(0)

@@ -7,7 +7,7 @@ from gridaccord.study.study import Settings, Study
 from tests.topology.pypsa.support import WITHOUT_ADVICE
 from topology.pypsa.reading import case_of_network, pypsa_library
 
-pytestmark = WITHOUT_ADVICE
+pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
 
 
 @pytest.mark.parametrize("step", ["h", "30min"])

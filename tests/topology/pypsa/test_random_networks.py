@@ -18,7 +18,7 @@ from tests.topology.pypsa.support import HOURS, WITHOUT_ADVICE, cost_of, network
 from topology.case_files import read_case
 from topology.series import WHOLE_CASE, Series
 
-pytestmark = WITHOUT_ADVICE
+pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
 BATCHES = ("unsolved", "unequal steps", "numbered with commitment", "periods")
 NETWORKS, SNAPSHOTS = 50, 4
 

@@ -17,7 +17,7 @@ from topology.errors import GridError
 from topology.pypsa.early import read_as_early_release
 from topology.pypsa.reading import case_of_network
 
-pytestmark = WITHOUT_ADVICE
+pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
 USUAL, NETWORKS = yaml.safe_load(Path(__file__).with_name("networks.yaml").read_text(encoding="utf-8")).values()
 
 

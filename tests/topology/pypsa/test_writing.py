@@ -15,7 +15,7 @@ from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Grid, Ra
 from topology.pypsa.reading import case_of_network
 from topology.pypsa.writing import write_pypsa
 
-pytestmark = WITHOUT_ADVICE
+pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
 LINE = Branch("ns", "north", "south", 0.0, 0.1, ratings=Ratings(100.0))
 UNITS = (Resource("coal", "north", 0.0, 200.0), Resource("gas", "south", 0.0, 200.0))
 GRID = Grid("two", 100.0, (Bus("north"), Bus("south", 120.0)), (LINE,), UNITS, convention="matpower")

@@ -24,6 +24,8 @@ from tests.coordinator.market.tree.test_optimum import random_tree
 from tests.support.coupling import MW, generator, small_market
 from tests.support.random_grids import Recipe, make_market
 
+pytestmark = pytest.mark.slow
+
 TREE = [[["A", "B"], "C"], ["D", "E", "F"], "G"]
 
 

@@ -17,6 +17,8 @@ from tests.coordinator.interval.tree.support import TreeNet
 from tests.coordinator.interval.tree.test_agreement import TREE, check_optimal, check_paid, ring
 from tests.support.coupling import MW, generator, small_market
 
+pytestmark = pytest.mark.slow
+
 
 def check_without(net, whole, names):
     """Check the optimum of the ring in which these regions have no offers, no demand, no limits and no links."""

@@ -30,6 +30,8 @@ from tests.coordinator.node.consortium_harness import (
     Consortium,
 )
 
+pytestmark = pytest.mark.slow
+
 HALTING = ("-m", "tests.coordinator.node.between.halting_node")
 SHORT = 30
 AMOUNT = 1_000_003

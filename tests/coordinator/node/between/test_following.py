@@ -36,6 +36,8 @@ from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.ledger.support import PARTICIPANTS, VALIDATORS, Chain
 
+pytestmark = pytest.mark.slow
+
 PATIENCE_S = 0.5
 
 

@@ -20,6 +20,8 @@ from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET, HUB
 from tests.coordinator.node.test_intervals import Market, running_market
 
+pytestmark = pytest.mark.slow
+
 FOLLOWERS = ("epsilon", "zeta", "eta")
 SEATS = {
     HUB: ("alpha", "beta", "gamma", "delta"),

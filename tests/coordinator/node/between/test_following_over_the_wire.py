@@ -32,6 +32,8 @@ from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, OWNED,
 from tests.coordinator.node.small_market import small_hours, write_grid
 from tests.coordinator.node.test_intervals import CREDIT, Market
 
+pytestmark = pytest.mark.slow
+
 FOLLOWER = "epsilon"
 AMOUNT = 1000
 

@@ -21,6 +21,8 @@ from tests.coordinator.node.small_market import small_hours, write_grid
 from tests.coordinator.node.statements import agreements, executed_transactions
 from tests.coordinator.node.test_intervals import CREDIT, Market
 
+pytestmark = pytest.mark.slow
+
 CULPRIT = "delta"
 HONEST = tuple(name for name in ORGANIZATIONS if name != CULPRIT)
 PROGRAM = ("-m", "tests.coordinator.node.byzantine.coupling")

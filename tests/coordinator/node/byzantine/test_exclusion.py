@@ -7,6 +7,8 @@ import signal
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from benchmarks.cluster import Cluster
 from coordinator.consensus.certificate import decode_certificate
 from coordinator.consensus.epochs import boundary_height, epoch_of
@@ -19,6 +21,8 @@ from coordinator.ledger.verification.audit import audit
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import durable_state
+
+pytestmark = pytest.mark.slow
 
 FIVE = ("alpha", "beta", "gamma", "delta", "epsilon")
 CULPRIT, HONEST = "epsilon", FIVE[:-1]

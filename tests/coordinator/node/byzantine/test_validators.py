@@ -22,6 +22,8 @@ from coordinator.ledger.verification.audit import audit
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
 
+pytestmark = pytest.mark.slow
+
 PACE = {"delay_ms": 100, "heartbeat_ms": 100}
 CULPRIT = "delta"
 HONEST = tuple(name for name in ORGANIZATIONS if name != CULPRIT)

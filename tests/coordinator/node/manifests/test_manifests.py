@@ -46,6 +46,8 @@ from tests.coordinator.node.manifests.recomputation import Settlements, settleme
 from tests.coordinator.node.manifests.run import Done
 from tests.coordinator.node.small_market import interval_of
 
+pytestmark = pytest.mark.slow
+
 PHASES = 3
 CUT_BYZANTINE_KILL_ALL, PAUSE_KILL_LOSE_DISK = 18, 53
 WITHIN_S = 60.0

@@ -38,6 +38,8 @@ from coordinator.node.setup.identity import (
 )
 from protos.gridaccord.v1 import service_pb2 as pb
 
+pytestmark = pytest.mark.slow
+
 VICTIM = "alpha"
 CONNECTIONS = 1_000
 CONNECTIONS_BYTES_MAX = 192 * 2**20

@@ -15,6 +15,8 @@ from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.readings.test_readings import PACE, PAST_S, at_height, batch, column, register
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def cluster(tmp_path):

@@ -33,6 +33,8 @@ from coordinator.node.setup.identity import ANY_NODE
 from gridaccord.cli.consortium.serve import submit_once
 from protos.gridaccord.v1 import service_pb2 as pb
 
+pytestmark = pytest.mark.slow
+
 SCHEME = Ed25519Scheme()
 
 

@@ -28,6 +28,8 @@ from coordinator.node.setup.identity import Role, issue, load_authority, server_
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET, HUB, ORGANIZATIONS, OWNED, REGIONS, Consortium
 
+pytestmark = pytest.mark.slow
+
 OWNER, REGION, READER = "epsilon", "north", "gamma"
 LISTENS_S = 4.0
 

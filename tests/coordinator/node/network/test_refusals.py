@@ -39,6 +39,8 @@ from coordinator.node.setup.identity import (
 )
 from protos.gridaccord.v1 import service_pb2 as pb
 
+pytestmark = pytest.mark.slow
+
 NOW = datetime.datetime.now(datetime.UTC)
 SIGNER = Ed25519Signer(bytes(range(32)))
 

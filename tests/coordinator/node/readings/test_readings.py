@@ -26,6 +26,8 @@ from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 
+pytestmark = pytest.mark.slow
+
 PACE = {"delay_ms": 100, "heartbeat_ms": 100}
 WITHIN_S = 300.0
 MINUTE_S = 60
