@@ -5,6 +5,7 @@ file.
 
 errors      the exception that fleets raise
 plan        the resources, meters and faults of a fleet; `shards` divides a plan among several fleets
+roles       the role of each resource, and the name that its user knows
 curves      the offers of one resource in many intervals, packed into arrays
 production  the production cost, and the value of stored energy
 area_price  the price of an area: one definition for all commands

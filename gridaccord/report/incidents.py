@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 import pyarrow.parquet as pq
 
+from actors.fleet.roles import registered_identities
 from actors.fleet.storage import UNITS_PER_WH
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Curve
@@ -62,7 +63,10 @@ def read_warnings(run: Path) -> list[str]:
 def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, costs: Costs) -> list[Notice]:
     names = list(sites_of(record.regions))
     stores = known_stores(record.folder.path, record.regions)
-    monitor = Monitor(Roster(names, RULES, stores, market.case if market else None))
+    resources = {name: resource for region in record.regions for name, resource in region.resources.items()}
+    buses = {*record.study.grid.network.bus_ids}
+    identities = registered_identities(resources, buses, stores, market.identities if market else {})
+    monitor = Monitor(Roster(identities, RULES, stores, market.case if market else None))
     of_case = {timed.start_s: timed for timed in market.intervals} if market else {}
     levels_mwh = {store.name: store.stored_wh / W_PER_MW for store in stores}
     changed_mwh = defaultdict[int, dict[str, float]](dict)

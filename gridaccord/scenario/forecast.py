@@ -58,7 +58,8 @@ def expected_prices(
     """Return the prices that each store expects in a stored run whose folder has no `local_prices`.
 
     `site_of` has the bus or converter of each resource. With one carrier, all stores expect the price that the market
-    would have without line limits. With several, each expects the price at its bus.
+    would have without line limits. With several, each expects the price at its bus. As in the releases that stored
+    such runs, the beginning of a name tells a store.
     """
     buses = {name: site for name, site in site_of.items() if name.startswith(STORES)}
     if len(network.markets) == 1 or not buses:

@@ -12,7 +12,8 @@ from typing import Any
 
 import numpy as np
 
-from actors.fleet.plan import MILLION, PER_MILLE, Course, FleetPlan, Late, Lie, Lying, PlannedStore, Target
+from actors.fleet.plan import BATTERY, MILLION, PER_MILLE, Course, FleetPlan, Late, Lie, Lying, PlannedStore, Target
+from actors.fleet.roles import Identity, Role, unit_identities
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import LARGE_FROM, USUAL_EFFORT, Effort
@@ -38,7 +39,7 @@ from gridaccord.scenario.cases import (
     with_free_inverters,
     with_load_profile,
 )
-from gridaccord.scenario.consortium import owner_of
+from gridaccord.scenario.consortium import HOUSEHOLD, owner_of
 from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
 from gridaccord.scenario.day_ahead.inputs import (
     committed_units,
@@ -74,7 +75,7 @@ from gridaccord.scenario.scenario import (
     FaultKind,
     Scenario,
 )
-from gridaccord.scenario.stores import CaseStore, Store, doubts_about, planned_at
+from gridaccord.scenario.stores import Battery, CaseStore, Store, doubts_about, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for
 from gridaccord_base.combinations import Option, check_combination
 from topology.ac.demand_parts import with_parts_apart
@@ -85,7 +86,7 @@ from topology.csv_folder.batteries import with_batteries_as_stores
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
 from topology.errors import suggestion
-from topology.grid import Case, Convention, Grid
+from topology.grid import Case, Convention, Grid, load_name
 from topology.plausibility import convention_warnings, outage_warnings, voltage_warnings, warnings_with_stores
 from topology.regions import RegionCut, check_feeders, cut_network
 from topology.validation import counted
@@ -154,6 +155,8 @@ class ScenarioMarket:
     """In a part of a study: the levels of all stores at its seams."""
     warm_up_until_s: int | None = None
     """In a part of a study: the time at which its results begin."""
+    identities: Mapping[str, Identity] = field(default_factory=dict, repr=False)
+    """What each resource is, by its name."""
     _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -540,7 +543,20 @@ def _market(
         effort=Effort(scenario.plan_gap, scenario.plan_nodes),
         is_committed=scenario.commitment,
         is_before_0_5=bool(choices and choices.is_before_0_5),
+        identities=_identities(scenario, case, parameters, intervals[0]),
     )
+
+
+def _identities(
+    scenario: Scenario, case: Case, parameters: FleetParameters, first: MarketInterval
+) -> dict[str, Identity]:
+    identities = unit_identities(case.grid)
+    identities |= {load_name(bus): Identity(Role.LOAD, bus, "load") for bus in (*case.load_buses, *first.demand_mw)}
+    identities |= {home.resource.name: Identity(Role.LOAD, home.name, HOUSEHOLD) for home in parameters.homes}
+    declared = {BATTERY + home.name: (home.name, Battery.kind) for home in parameters.homes}
+    declared |= {store.resource: (store.name, store.kind) for store in stores_of(scenario, case)}
+    stores = (site.store for site in parameters.stores)
+    return identities | {store.name: Identity.of_store(store, *declared[store.name]) for store in stores}
 
 
 def _with_co2_price(

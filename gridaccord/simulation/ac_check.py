@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
 import numpy as np
 
-from actors.fleet.plan import LOAD
+from actors.fleet.roles import Identity, Role
 from coordinator.market.sites import injection_at_buses
 from coordinator.market.voltages import Voltages
 from gridaccord.scenario.cases import MarketInterval
@@ -56,11 +56,13 @@ class SimulatedAcCheck:
         np.subtract.at(injection_w, network.link_from, cleared.link_w)
         np.add.at(injection_w, network.link_to, cleared.link_w)
         powers = zip(setting.tables.names, setting.tables.sites, cleared.power_w.tolist(), strict=True)
-        return ac_dispatch(setting.market.case, network, injection_w, powers, cleared.voltages)
+        market = setting.market
+        return ac_dispatch(market.case, market.identities, network, injection_w, powers, cleared.voltages)
 
 
 def ac_dispatch(
     case: Case,
+    identities: Mapping[str, Identity],
     network: DcNetwork,
     injection_w: FloatArray | IntArray,
     powers: Iterable[tuple[str, str, float]],
@@ -72,7 +74,7 @@ def ac_dispatch(
     power_mw = {}
     for name, site, power_w in powers:
         power_mw[name] = power_w / W_PER_MW
-        if name.startswith(LOAD):
+        if identities[name].role is Role.LOAD:
             demand_mw[site] -= power_mw[name]
     names = {store.id: store_name(store) for store in case.stores} | dict(case.grid.resource_names)
     return power_flow.Dispatch(

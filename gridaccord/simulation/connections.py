@@ -67,9 +67,8 @@ def _resources(setting: Setting) -> dict[str, Resource]:
     case, tables, found = setting.market.case, setting.tables, {}
     homes = (name for group in setting.scenario.households for name in group.places)
     owners = {prefix + name: name for name in homes for prefix in (LOAD, BATTERY)}
-    kinds, ratings_w = {case.grid.resource_names[one.id]: one.kind for one in case.grid.resources}, unit_ratings_w(case)
-    for name, site in zip(tables.names, tables.sites, strict=True):
-        kind = kinds.get(name, "load" if name.startswith(LOAD) and name not in owners else "")
+    ratings_w = unit_ratings_w(case)
+    for name, site, identity in zip(tables.names, tables.sites, setting.identities, strict=True):
         size_w = ratings_w.get(name, RESOURCE_MAX_W)
-        found[name] = Resource(site, owners.get(name, ""), kind, -size_w, size_w)
+        found[name] = Resource(site, owners.get(name, ""), identity.kind, -size_w, size_w)
     return found

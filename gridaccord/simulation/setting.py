@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from actors.fleet.plan import LOAD, STORES
+from actors.fleet.roles import Role
 from coordinator.commitment.stage import Say, quiet
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
@@ -22,7 +22,7 @@ from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, nodal, pricing_rule, rule_name, unused_inputs
 from gridaccord_base.combinations import Option, check_combination
-from topology.arrays import FloatArray
+from topology.arrays import BoolArray, FloatArray
 from topology.errors import suggestion
 from topology.grid import LINK_LOSSES, Case
 from topology.varying import Emissions
@@ -119,13 +119,12 @@ class Setting:
         ids = {name: unit for unit, name in self.bidding.items() if unit not in taken}
         self.resources = tuple(ids.get(name, name) for name in names)
         self.site = self.tables.site
-        self.is_unit = np.isin(names, list(self.units.values()))
-        self.is_store, self.is_load = (
-            np.array([one.startswith(kind) for one in names], bool) for kind in (STORES, LOAD)
-        )
+        self.identities = tuple(market.identities[name] for name in names)
+        self.is_store = self.has_role(Role.STORE)
+        self.is_load = self.has_role(Role.LOAD)
+        self.is_unit = ~(self.is_store | self.is_load)
         self.store_names = frozenset(store.name for store in stores)
         self.bids_as_store = np.isin(names, [*self.store_names])
-        self.is_store |= self.bids_as_store
         units = (one for one in market.case.grid.resources if one.in_service and one.kind != LINK_LOSSES)
         saved_mw = {self.units[one.id]: one.saved_mw for one in units if market.is_saved}
         self.saved_mw = np.array([saved_mw.get(name, np.nan) for name in names])
@@ -133,6 +132,10 @@ class Setting:
         self._emissions, place = Emissions(market.case), {name: number for number, name in enumerate(names)}
         self._emitting = [place[self.units[unit]] for unit in self._emissions.usual_t_per_mwh]
         self.fuel_per_mwh = np.array([fuel.get(name, 0) / MICRO for name in names])
+
+    def has_role(self, *roles: Role) -> BoolArray:
+        """Return for each resource whether it has one of these roles."""
+        return np.array([identity.role in roles for identity in self.identities], np.bool_)
 
     def co2_t_per_mwh(self, timed: MarketInterval) -> FloatArray:
         """Return what each resource emits in an interval."""

@@ -13,7 +13,8 @@ from itertools import compress
 import numpy as np
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import CONVERTER, PlannedStrategy
+from actors.fleet.plan import PlannedStrategy
+from actors.fleet.roles import Role
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.strategies import LiveStrategy
 from actors.look_ahead.inventory import Inventory
@@ -174,13 +175,11 @@ class Simulation:
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
         self._money = np.zeros((3, len(setting.resources)))
-        is_converter = np.array([name.startswith(CONVERTER) for name in setting.tables.names], np.bool_)
-        self._can_be_curtailed = ~(setting.is_store | is_converter)
+        self._can_be_curtailed = ~setting.has_role(Role.STORE, Role.CONVERTER, Role.LINK_LOSSES)
         self._sums = defaultdict[str, float](float)
         stores = (site.store for site in setting.market.parameters.stores)
-        self.monitor = Monitor(
-            Roster(setting.tables.names, setting.market.parameters.rules, stores, setting.market.case)
-        )
+        identities = dict(zip(setting.tables.names, setting.identities, strict=True))
+        self.monitor = Monitor(Roster(identities, setting.market.parameters.rules, stores, setting.market.case))
         self._connections = Connections(setting)
         self._network: _Network | None = None
         self._zonal: tuple[Values, Refiner] | None = None

@@ -9,6 +9,7 @@ from bisect import bisect_right
 from collections.abc import Callable
 from pathlib import Path
 
+from actors.fleet.roles import registered_identities
 from gridaccord.results.collect import RunRecord, complete_manifest
 from gridaccord.results.errors import RunError
 from gridaccord.results.interval_outcome import IntervalOutcome, stated_voltages
@@ -93,4 +94,6 @@ def _dispatch(record: RunRecord, case: Case, outcome: IntervalOutcome) -> Dispat
         for region, schedule in zip(record.regions, schedules, strict=True)
         for row in schedule.rows
     )
-    return ac_dispatch(case, network, outcome.injection_w, powers, stated_voltages(network, schedules))
+    resources = {name: resource for region in record.regions for name, resource in region.resources.items()}
+    identities = registered_identities(resources, case.grid.bus_position)
+    return ac_dispatch(case, identities, network, outcome.injection_w, powers, stated_voltages(network, schedules))

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from actors.fleet.plan import LOAD, STORES, PlannedStore
+from actors.fleet.plan import PlannedStore
+from actors.fleet.roles import Identity
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MarketRules
 from gridaccord.scenario.cases import MarketInterval
@@ -53,9 +54,10 @@ class Roster:
     """The resources of a market. `units` and `stores` are keyed by their places, and `shown` has the users' names."""
 
     def __init__(
-        self, names: Sequence[str], rules: MarketRules, stores: Iterable[PlannedStore], case: Case | None
+        self, identities: Mapping[str, Identity], rules: MarketRules, stores: Iterable[PlannedStore], case: Case | None
     ) -> None:
-        self.names = names
+        self.names = names = list(identities)
+        self.roles = [identity.role for identity in identities.values()]
         self.rules = rules
         self.case = case
         self.place = {name: place for place, name in enumerate(names)}
@@ -72,7 +74,7 @@ class Roster:
         return self
 
     def is_unit(self, place: int) -> bool:
-        return place in self.units if self.case else not self.names[place].startswith((LOAD, *STORES))
+        return place in self.units if self.case else self.roles[place].is_unit
 
     def range_w(self, place: int, interval: MarketInterval) -> tuple[int, int]:
         """Return the lowest and the highest power that the case allows one of the `units` while it runs."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
-from actors.fleet.plan import CONVERTER, STORES
+from actors.fleet.roles import Role
 from coordinator.commitment.model import Assets
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
@@ -32,7 +32,7 @@ class Monitor:
         self._roster = roster
         self._cap = roster.rules.price_cap_micro_per_mwh / MICRO - SAME_PER_MWH
         self._floor = roster.rules.price_floor_micro_per_mwh / MICRO + SAME_PER_MWH
-        self._has_converters = any(name.startswith(CONVERTER) for name in roster.names)
+        self._has_converters = any(role.is_converter for role in roster.roles)
         self._planned: dict[int, WatchedUnit] = {}
         self._days_s: set[int] = set()
         self._previous: MarketInterval | None = None
@@ -151,11 +151,7 @@ class Monitor:
             for site, sizes in by_system.values():
                 self.log.add(kind, cleared.interval, sizes, diagnosis.causes(sign, site))
 
-        shed = [
-            place
-            for place in np.flatnonzero(diagnosis.shed_w).tolist()
-            if place not in roster.stores and not roster.names[place].startswith(STORES)
-        ]
+        shed = [place for place in np.flatnonzero(diagnosis.shed_w).tolist() if roster.roles[place] is not Role.STORE]
         if diagnosis.shed_w[shed].sum() > ROUNDING_W:
             shed_mwh = diagnosis.shed_w * cleared.interval.hours / W_PER_MW
             note(Kind.SHED, SCARCITY, ((cleared.site[place], roster.shown[place], shed_mwh[place]) for place in shed))

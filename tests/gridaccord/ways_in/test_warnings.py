@@ -10,6 +10,7 @@ import pytest
 
 import gridaccord as ga
 from actors.fleet.plan import Limits, Physics, PlannedStore
+from actors.fleet.roles import Identity, Role
 from coordinator.commitment.model import Assets, Output, State, Unit
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules
@@ -108,7 +109,7 @@ def test_a_kept_minimum_is_broken_at_the_floor():
 )
 def test_offers_that_ignore_registered_limits_are_found_across_days(powers_mw, broken):
     unit = Unit("coal", (Output(20 * MW, ((80 * MW, 0),)),), State(False, 9), 3, 2, 10 * MW, 10 * MW, 30 * MW, 30 * MW)
-    monitor = Monitor(Roster(["coal"], MarketRules(), (), None))
+    monitor = Monitor(Roster({"coal": Identity(Role.PRODUCER, "coal", "coal")}, MarketRules(), (), None))
     for hour, power_mw in enumerate(powers_mw):
         monitor.follow_plan(hour // 2 * 7200, [Assets(2, 3600, (unit,))])
         book = Book.of_curves([Curve(power_mw * MW, ())])
