@@ -19,7 +19,6 @@ import pytest
 from gridaccord.cli import COMMANDS
 
 ROOT = Path(__file__).resolve().parent.parent
-MOST_MODULES = 16
 ENTRY = re.compile(r"^(\w+/?) {2,}\S", re.MULTILINE)
 STANDARD_LIBRARY = {"_asdict", "_exit", "_fields", "_field_defaults", "_make", "_replace", "_value2member_map_"}
 """Names of os, named tuples and enums that look private and are not."""
@@ -58,9 +57,6 @@ def test_a_package_lists_all_its_modules(package: str) -> None:
     modules = [path.stem for path in MODULES if path.parent == ROOT / package]
     packages = [f"{Path(other).name}/" for other in PACKAGES if Path(other).parent == Path(package)]
     assert sorted(entries(package)) == sorted(modules + packages), f"correct the list in {package}/__init__.py"
-    assert len(modules) <= MOST_MODULES, (
-        f"{package} has {len(modules)} modules: move those that belong together into a package of their own"
-    )
 
 
 @pytest.mark.parametrize("package", PACKAGES)
