@@ -11,11 +11,21 @@ interval/    one market interval, from offers to bills
 day_ahead/   the day-ahead stage on chains: rounds, plans, fitted offers and side payments
 economy/     contracts between participants, with payments computed from bills
 treasury/    debts, bank payments, and the surplus of neutral accounts
+settings/    the settings of chains that scenarios and consortium files share
 format2/     reads the chains of the first release, and carries their books over
 simulation/  simulated chains with random faults, reproducible from a seed
 node/        the process that an organization runs, with its gRPC services
 """
 
+import os
+
 from gridaccord_base import aliases
 
 aliases.install()
+
+# gRPC reads both variables when it is imported, so they are set before any module of this package imports it.
+# The first variable enforces TLS 1.3 indirectly. It restricts TLS 1.2 to a cipher suite that needs an RSA certificate.
+# The consortium's certificates use P-256, so every TLS 1.2 handshake fails. TLS 1.3 is not affected.
+os.environ["GRPC_SSL_CIPHER_SUITES"] = "ECDHE-RSA-AES256-GCM-SHA384"
+# Without the second variable, gRPC logs every failed handshake, so strangers could flood the log.
+os.environ.setdefault("GRPC_VERBOSITY", "NONE")

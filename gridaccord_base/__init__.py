@@ -1,7 +1,9 @@
 """The few things that every package of GridAccord needs. This package imports none of the others.
 
-errors      the base class of all errors
-text        makes the text of others safe to print
+errors      the base class of all errors, and the error for unusable settings
+text        makes the text of others safe to print, and suggests names
+setting_errors  explains errors in settings files
+settings    reads and checks YAML files of settings
 combinations  the table of options that do not work together
 release     the version and the hash of the source
 shadowing   notices a user's file with the name of one of the packages

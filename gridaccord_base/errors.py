@@ -1,4 +1,4 @@
-"""The base class of GridAccord's errors."""
+"""The base class of GridAccord's errors, and the error for unusable settings."""
 
 from typing import Any
 
@@ -18,3 +18,11 @@ def _rebuilt(kind: type[GridAccordError], arguments: tuple[object, ...]) -> Grid
     error = kind.__new__(kind)
     error.args = arguments
     return error
+
+
+class ServiceError(GridAccordError, RuntimeError):
+    """Base class: a problem with a node, with settings, or with a call."""
+
+
+class ConfigurationError(ServiceError):
+    """Settings or a folder that cannot be used."""

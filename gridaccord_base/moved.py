@@ -204,6 +204,7 @@ MODULES = {
     "coordinator.node.turns": "coordinator.node.between.turns",
     "coordinator.node.waiting": "coordinator.node.network.waiting",
     "coordinator.node.writer": "coordinator.node.chain.writer",
+    "coordinator.node.setup.setting_errors": "gridaccord_base.setting_errors",
     "coordinator.service": "coordinator.node",
     "coordinator.settlement": "coordinator",
     "coordinator.simulation.escrow_books": "coordinator.simulation.escrow.books",
@@ -391,7 +392,7 @@ NAMES = {
     "coordinator.node.between.escrow_reader": {"Evidence": "coordinator.node.between.escrow_reader:EscrowReader"},
     "coordinator.node.between.paying": {"opened_in": "coordinator.node.between.paying:settlements_in"},
     "coordinator.node.chain.accusations": {"is_news": "coordinator.node.chain.accusations:is_needed"},
-    "coordinator.node.network.access": {"os": "coordinator.node"},
+    "coordinator.node.network.access": {"os": "coordinator"},
     "coordinator.node.readings.checks": {"RememberedSignatures": "coordinator.node.transactions.signatures"},
     "coordinator.node.readings.exchange": {"NotHere": "coordinator.node.readings.exchange:BatchNotFound"},
     "coordinator.node.setup.consortium": {

@@ -1,4 +1,9 @@
-"""Text that somebody else wrote, such as the names in a grid file."""
+"""Text that somebody else wrote, such as the names in a grid file, and suggestions for misspelt names."""
+
+from collections.abc import Iterable
+from difflib import get_close_matches
+
+_FEW = 12
 
 
 def printable(text: str) -> str:
@@ -9,3 +14,17 @@ def printable(text: str) -> str:
 def printable_lines(text: str) -> str:
     """Like `printable`, but keep the breaks between lines."""
     return "\n".join(map(printable, text.split("\n")))
+
+
+def nearest(given: str, known: Iterable[str], likeness: float = 0.6) -> str | None:
+    """Return the known name that is most similar to the given one, or None if none is similar enough."""
+    return next(iter(get_close_matches(given, list(known), n=1, cutoff=likeness)), None)
+
+
+def suggestion(given: str, known: Iterable[str]) -> str:
+    """Return the end of an error about an unknown name: `; did you mean ...?`, or a list of the known names."""
+    names = list(known)
+    near = nearest(given, names) or (nearest(given, names, 0.3) if len(names) > _FEW else None)
+    if near is not None:
+        return f"; did you mean {near}?"
+    return f"; use {', '.join(names[:_FEW])}{', ...' if len(names) > _FEW else ''}" if names else "; there is none"

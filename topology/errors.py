@@ -1,26 +1,12 @@
-"""The error for unusable grid data, suggestions for misspelt names, and warnings about many elements."""
+"""The error for unusable grid data, and warnings about many elements."""
 
-from collections.abc import Iterable, Sequence
-from difflib import get_close_matches
+from collections.abc import Sequence
 
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.text import nearest as nearest
+from gridaccord_base.text import suggestion as suggestion
 
-_FEW = 12
 _SHOWN_IDS = 5
-
-
-def nearest(given: str, known: Iterable[str], likeness: float = 0.6) -> str | None:
-    """Return the known name that is most similar to the given one, or None if none is similar enough."""
-    return next(iter(get_close_matches(given, list(known), n=1, cutoff=likeness)), None)
-
-
-def suggestion(given: str, known: Iterable[str]) -> str:
-    """Return the end of an error about an unknown name: `; did you mean ...?`, or a list of the known names."""
-    names = list(known)
-    near = nearest(given, names) or (nearest(given, names, 0.3) if len(names) > _FEW else None)
-    if near is not None:
-        return f"; did you mean {near}?"
-    return f"; use {', '.join(names[:_FEW])}{', ...' if len(names) > _FEW else ''}" if names else "; there is none"
 
 
 def counted(problem: str, ids: Sequence[str], count: int | None = None) -> str:

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import Field, model_validator
 
-from coordinator.node.setup.home import Name, Strict
+from gridaccord_base.settings import Name, Strict
 
 
 class Cluster(Strict):

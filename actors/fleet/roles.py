@@ -16,6 +16,8 @@ from coordinator.interval.chain.region_records import Resource
 from coordinator.market.offers import LOAD
 from topology.grid import LINK_LOSSES, Grid
 
+HOUSEHOLD = "household"
+"""The resource kind for households that have their own accounts. These resources inject nothing but solar energy."""
 _KINDS_THAT_GIVE_BACK = ("battery", "storage", "tank")
 _KINDS_OF_STORES = (*_KINDS_THAT_GIVE_BACK, "vehicle", "heat pump", "electrolyser", "water pump")
 

@@ -20,12 +20,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 from coordinator.economy.terms import Terms, offset_at
-from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Height, Int64, Record
 from coordinator.ledger.machine.view import Records
+
+if TYPE_CHECKING:  # Scenarios have contracts, but must not load the chains.
+    from coordinator.interval.chain.region import RegionIntervals
+
 
 SAMPLE = b"sample/"
 SEARCHED_DAYS = 45

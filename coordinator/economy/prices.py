@@ -7,13 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
-from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Uint32
 from coordinator.market.fixed_point import PRICE_BITS
+
+if TYPE_CHECKING:  # Scenarios have contracts, but must not load the chains.
+    from coordinator.interval.chain.region import RegionIntervals
+
 
 _DAY_S = 86_400
 

@@ -12,12 +12,3 @@ api/           the API for clients, auditors and gateways
 parties/       access by key alone, for households and members without a seat
 node           combines all of this in one process
 """
-
-import os
-
-# gRPC reads both variables when it is imported, so they are set before any module of this package imports it.
-# The first variable enforces TLS 1.3 indirectly. It restricts TLS 1.2 to a cipher suite that needs an RSA certificate.
-# The consortium's certificates use P-256, so every TLS 1.2 handshake fails. TLS 1.3 is not affected.
-os.environ["GRPC_SSL_CIPHER_SUITES"] = "ECDHE-RSA-AES256-GCM-SHA384"
-# Without the second variable, gRPC logs every failed handshake, so strangers could flood the log.
-os.environ.setdefault("GRPC_VERBOSITY", "NONE")

@@ -15,12 +15,12 @@ from pydantic import Field, JsonValue, ValidationError
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Strict, read_settings
-from coordinator.node.setup.setting_errors import explain
 from gridaccord.adequacy.year import Year
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import STORE_KEYS, Devices, Market, Scenario
 from gridaccord.series_files.keys import SeriesFile
+from gridaccord_base.setting_errors import explain
 from topology.csv_folder.reading import with_files_used
 from topology.errors import GridError, counted
 from topology.grid import ELECTRICITY, Case, Grid

@@ -21,7 +21,6 @@ from pydantic import ValidationError
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.tree.layout import Tree
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.setting_errors import explain
 from gridaccord.adequacy.inputs import WeatherSource
 from gridaccord.adequacy.result import Adequacy
 from gridaccord.api.examples import EXAMPLES, example_folder
@@ -41,6 +40,7 @@ from gridaccord.simulation.simulation import Simulation, named_strategies
 from gridaccord.study_folder.folder import StudyFolder
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.setting_errors import explain
 from topology.csv_folder import write_csv_folder
 from topology.csv_folder.layout import ACTUAL
 from topology.errors import suggestion

@@ -19,8 +19,8 @@ from pydantic import (
     model_validator,
 )
 
-from coordinator.node.setup.setting_errors import explain
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.setting_errors import explain
 
 Json = dict[str, Any]
 Text = Annotated[str, Field(min_length=1, max_length=128)]

@@ -6,8 +6,8 @@ stores      the YAML keys for batteries, vehicles, heat pumps and other devices 
 scenario    the keys of a scenario file
 groups      the tree of groups that a scenario's regions form
 cases       the intervals of a case, with the demand and the offers in each
-horizon     fits the intervals of a case to devices and to chains
-grid_changes  the network of each interval, and the changes that regions announce in a run
+horizon     fits the intervals of a case to devices and to chains, and gives the network of each
+grid_changes  the changes of the grid that regions announce in a run
 saved       the operating point that a file has saved, as a market for the smallest redispatch
 units       the offers of units, with the steps of quadratic costs, and within the price cap
 forecast    the prices that stores can expect

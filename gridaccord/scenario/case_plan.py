@@ -24,8 +24,7 @@ from coordinator.market.direct.refinement import Refiner
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.forecast import Forecast, expected_prices
-from gridaccord.scenario.grid_changes import networks_of
-from gridaccord.scenario.horizon import without_gaps
+from gridaccord.scenario.horizon import networks_of, without_gaps
 from gridaccord.scenario.units import has_quadratic_costs, unit_offers
 from topology.dc import DcNetwork, build_dc_network
 from topology.grid import Case, Grid, load_name

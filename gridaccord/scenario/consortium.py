@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from actors.fleet.plan import BATTERY, LOAD, drawn
+from actors.fleet.roles import HOUSEHOLD
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region.books import GATES_FOR_READINGS
@@ -42,13 +43,12 @@ from gridaccord.scenario.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
 from gridaccord.scenario.scenario import Scenario, meters_ties
+from gridaccord.scenario.scenario import owner_of as owner_of
 from gridaccord.scenario.stores import Store
 from topology.grid import Case, load_name
 from topology.units import W_PER_MW
 
 HUB = "hub"
-HOUSEHOLD = "household"
-"""The resource kind for households that have their own accounts. These resources inject nothing but solar energy."""
 CREDIT = 10**15
 """Credit limit of resource owners, in micro-units. Owners start without money, so they pay their bills on credit."""
 _LIMIT = 10**15
@@ -60,11 +60,6 @@ _EXTRA_WAIT_MAX_S = 3600
 _DELAY_MS_PER_RESOURCE = 1
 _DELAY_MAX_MS = 3_000
 """Each lost message of consensus costs a few delays, as when the nodes start."""
-
-
-def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
-    """Return the organization that owns a region's resources, closes the gate for offers, and delivers readings."""
-    return scenario.organizations[list(regions).index(region) % len(scenario.organizations)]
 
 
 def _of_households(

@@ -1,15 +1,16 @@
-"""The network of each interval, and the changes that the regions' operators announce on their chains in a run."""
+"""The changes of the grid that the regions' operators announce on their chains in a run."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import compress, groupby
 
 from coordinator.interval.party.changed_grid import lines_of
 from coordinator.interval.statements.grids import BranchChange, GridChange, Limits, ReactiveChange
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.horizon import networks_of as networks_of
 from gridaccord.scenario.horizon import switches_between_regions
 from gridaccord.scenario.scenario import Fault, FaultKind
 from topology.ac.feeders import market_network, with_reactive_of
@@ -18,15 +19,6 @@ from topology.errors import GridError
 from topology.grid import Grid
 from topology.series import Key
 from topology.varying import QUANTITIES, SET_POINT, Values, of_network, varied_grid
-
-
-def networks_of(
-    grid: Grid, intervals: Sequence[MarketInterval], build: Callable[[Grid], DcNetwork] = build_dc_network
-) -> Iterator[DcNetwork]:
-    """Yield the network of each interval. It is the same object until a series changes it. Raises GridError."""
-    for values, same in groupby(intervals, lambda one: of_network(one.changes)):
-        network = build(varied_grid(grid, values))
-        yield from (network for _ in same)
 
 
 def grid_changes(

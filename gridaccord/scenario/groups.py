@@ -7,23 +7,15 @@ from collections.abc import Container, Mapping
 from coordinator.interval.chain.hub_books import HELD
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.feeder import feeders_of, is_feeder
-from coordinator.market.tree.layout import TOP, Groups, Tree, check_supported, grouped, named, region_outlines
+from coordinator.market.tree.layout import TOP, Groups, check_supported, grouped, named, region_outlines
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties
+from gridaccord.scenario.scenario import tree_of as tree_of
 from gridaccord_base.combinations import Option, check_combination
 from topology.dc import build_dc_network
 from topology.errors import GridError
 from topology.grid import Grid
 from topology.regions import RegionCut, cut_network
-
-
-def tree_of(scenario: Scenario) -> int | Tree | None:
-    """Return the key `groups`, with all names as text. YAML reads a region such as `1` as a number."""
-
-    def as_text(member: object) -> str | Tree:
-        return [*map(as_text, member)] if isinstance(member, list) else str(member)
-
-    return [*map(as_text, scenario.groups)] if isinstance(scenario.groups, list) else scenario.groups
 
 
 def groups_of(scenario: Scenario, grid: Grid, region_of_site: Mapping[str, str]) -> Groups:

@@ -5,7 +5,7 @@ Devices need intervals of one length. Chains fix converters and the set of tie-l
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import groupby, pairwise
@@ -14,7 +14,7 @@ from math import gcd, isclose
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.scenario import Fault, FaultKind
-from topology.dc import DcNetwork
+from topology.dc import DcNetwork, build_dc_network
 from topology.errors import suggestion
 from topology.grid import Branch, Case, ControllableLink, Grid
 from topology.series import WEIGHT, Key, Series
@@ -167,3 +167,12 @@ def _refusal(source: str, key: Key, reason: str, remedy: str) -> ConfigurationEr
     name = f"`{key[0]}`" if key == WEIGHT else f"`{key[0]}` of {key[1]}"
     option = f"add `ignore_series: [{key[0]}]` to the scenario"
     return ConfigurationError(f"{source}: the series {name} cannot be used, because {reason}; {remedy}, or {option}")
+
+
+def networks_of(
+    grid: Grid, intervals: Sequence[MarketInterval], build: Callable[[Grid], DcNetwork] = build_dc_network
+) -> Iterator[DcNetwork]:
+    """Yield the network of each interval. It is the same object until a series changes it. Raises GridError."""
+    for values, same in groupby(intervals, lambda one: of_network(one.changes)):
+        network = build(varied_grid(grid, values))
+        yield from (network for _ in same)

@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 
 from actors.fleet.plan import BATTERY, MILLION, PER_MILLE, Course, FleetPlan, Late, Lie, Lying, PlannedStore, Target
-from actors.fleet.roles import Identity, Role, unit_identities
+from actors.fleet.roles import HOUSEHOLD, Identity, Role, unit_identities
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import LARGE_FROM, USUAL_EFFORT, Effort
@@ -39,7 +39,6 @@ from gridaccord.scenario.cases import (
     with_free_inverters,
     with_load_profile,
 )
-from gridaccord.scenario.consortium import HOUSEHOLD, owner_of
 from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
 from gridaccord.scenario.day_ahead.inputs import (
     committed_units,
@@ -74,6 +73,7 @@ from gridaccord.scenario.scenario import (
     Fault,
     FaultKind,
     Scenario,
+    owner_of,
 )
 from gridaccord.scenario.stores import Battery, CaseStore, Store, doubts_about, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs, rules_for

@@ -16,7 +16,7 @@ from typing import Annotated
 from pydantic import Field
 
 from coordinator.economy.terms import BASELINE_DAYS_MAX, RESOURCES_MAX
-from coordinator.node.setup.home import Name, Strict
+from gridaccord_base.settings import Name, Strict
 
 Amount = Annotated[float, Field(ge=0, le=1e6)]
 

@@ -31,11 +31,10 @@ from pydantic import AliasChoices, AwareDatetime, BaseModel, Field, JsonValue, P
 
 from actors.cluster.settings import Cluster
 from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX
+from coordinator.market.tree.layout import Tree
 from coordinator.node.setup.contract_file import ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import File, Name, Pace, Strict, read_settings
-from coordinator.node.setup.interval_genesis import OptionalLimits, OutageList, Seconds, SuspectSettings
-from coordinator.node.setup.roles import Blocks, Micro
+from coordinator.settings.chains import Blocks, Micro, OptionalLimits, OutageList, Pace, Seconds, SuspectSettings
 from gridaccord.scenario.parties import Community, Event, HouseholdGroup
 from gridaccord.scenario.stores import (
     Battery,
@@ -55,6 +54,7 @@ from gridaccord.variants.cases import with_changes
 from gridaccord.variants.keys import Change
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.identities import counted_settings
+from gridaccord_base.settings import File, Name, Strict, read_settings
 from topology.case_files import actual_files, case_files, commitment_files, read_case, regions_file
 from topology.csv_folder import write_csv_folder
 from topology.csv_folder.layout import ACTUAL, LAYOUTS
@@ -618,3 +618,17 @@ def meters_ties(faults: Sequence[Fault]) -> bool:
 def faults_at(faults: Sequence[Fault], interval: int) -> list[Fault]:
     """Return the faults that begin in an interval."""
     return [fault for fault in faults if fault.interval == interval]
+
+
+def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
+    """Return the organization that owns a region's resources, closes the gate for offers, and delivers readings."""
+    return scenario.organizations[list(regions).index(region) % len(scenario.organizations)]
+
+
+def tree_of(scenario: Scenario) -> int | Tree | None:
+    """Return the key `groups`, with all names as text. YAML reads a region such as `1` as a number."""
+
+    def as_text(member: object) -> str | Tree:
+        return [*map(as_text, member)] if isinstance(member, list) else str(member)
+
+    return [*map(as_text, scenario.groups)] if isinstance(scenario.groups, list) else scenario.groups

@@ -21,9 +21,9 @@ from actors.fleet.errors import FleetError
 from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore, PlannedStrategy
 from actors.fleet.strategies import UserObject
 from coordinator.interval.statements.topics import Interval
-from coordinator.node.setup.home import Name, Strict
-from coordinator.node.setup.setting_errors import CLASS_FORM
 from gridaccord.scenario.packing import packed
+from gridaccord_base.setting_errors import CLASS_FORM
+from gridaccord_base.settings import Name, Strict
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, Measure, StoreRow, UnitStore, resource_name
 from topology.units import W_PER_MW

@@ -6,7 +6,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import Field, model_validator
 
-from coordinator.node.setup.home import File, Strict
+from gridaccord_base.settings import File, Strict
 from topology.tables.text import DateOrder, DecimalMark
 
 

@@ -11,11 +11,11 @@ import numpy as np
 from actors.fleet.plan import BATTERY, LOAD
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.connections.limits import Award, check_limitable, connection_limits
+from coordinator.interval.connections.ratings import unit_ratings_w
 from coordinator.interval.statements.connection_limits import ConnectionLimit
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.market.limits import Limits
 from coordinator.market.voltages import Voltages
-from coordinator.node.setup.interval_genesis import unit_ratings_w
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray

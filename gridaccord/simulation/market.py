@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from coordinator.interval.party.region_party import message_interval
-from coordinator.interval.statements.topics import Interval
+from coordinator.interval.statements.topics import Interval, message_interval
 from coordinator.market.central import CentralSolution, solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.interval_state import PublicationWindow

@@ -15,9 +15,8 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
 from gridaccord.scenario.day_ahead.inputs import committed_units, stores_known_by_id
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
-from gridaccord.scenario.groups import tree_of
 from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
-from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario
+from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario, tree_of
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, nodal, pricing_rule, rule_name, unused_inputs

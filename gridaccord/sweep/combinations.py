@@ -23,13 +23,13 @@ from pydantic import Field, JsonValue, ValidationError
 
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Strict, read_settings
-from coordinator.node.setup.setting_errors import explain
 from gridaccord.parts.inputs import market_identity, rule_identity
 from gridaccord.scenario.packing import class_path, plain
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, MARKET_KEYS, Scenario, read_scenario, resolved_paths
 from gridaccord.simulation.pricing import PricingRule, pricing_rule, rule_name
 from gridaccord.sweep.exchange import ExchangeKind
 from gridaccord_base.identities import counted_settings
+from gridaccord_base.setting_errors import explain
 
 COMBINATIONS_MAX = 100_000
 _STUDY, _CLASS, _PRICING = "study", ".class", "pricing"

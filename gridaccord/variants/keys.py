@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, model_validator
 
-from coordinator.node.setup.home import Strict
+from gridaccord_base.settings import Strict
 from topology.validation import SHORTEST_REPAIR_H
 
 Kind = Literal["line", "link", "unit", "store"]

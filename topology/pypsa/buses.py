@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-
-import networkx as nx
+from typing import TYPE_CHECKING
 
 from topology.grid import ELECTRICITY, Bus
 from topology.pypsa.elements import BRANCHES, CONVERTERS, Elements
+
+if TYPE_CHECKING:
+    import networkx as nx
 
 _ELECTRIC = ("AC", "DC", ELECTRICITY, "")
 
 
 def read_buses(elements: Elements, demand_mw: Mapping[str, float]) -> tuple[dict[str, Bus], list[str]]:
     """Return the buses by their names, and warnings."""
+    import networkx as nx  # Imported lazily: other formats do not need it, and it is slow to load.
+
     wires: nx.MultiGraph[str] = nx.MultiGraph([(one.text("bus0"), one.text("bus1")) for one in elements.of(*BRANCHES)])
     carriers, areas, places, warnings = _carriers(elements, wires), _areas(elements, wires), _places(elements), []
     if not all(abs(latitude) <= 90 and abs(longitude) <= 180 for latitude, longitude in places.values()):
@@ -36,6 +40,8 @@ def read_buses(elements: Elements, demand_mw: Mapping[str, float]) -> tuple[dict
 
 def _carriers(elements: Elements, wires: nx.MultiGraph[str]) -> dict[str, str]:
     """Return the carrier of each bus. Lines that form loops or join different carriers carry electricity."""
+    import networkx as nx
+
     named = {name: bus.text("carrier") for name, bus in elements.buses.items()}
     for island in nx.connected_components(wires):
         if len({named[bus] for bus in island}) > 1 or sum(wires.degree(bus) for bus in island) >= 2 * len(island):
@@ -45,6 +51,8 @@ def _carriers(elements: Elements, wires: nx.MultiGraph[str]) -> dict[str, str]:
 
 def _areas(elements: Elements, wires: nx.MultiGraph[str]) -> dict[str, str]:
     """Return the areas. A bus without an area or a country joins the nearest bus that has one."""
+    import networkx as nx
+
     areas = {name: area for name, bus in elements.buses.items() if (area := bus.text("area") or bus.text("country"))}
     graph = nx.Graph(wires)
     graph.add_nodes_from(elements.buses)

@@ -37,7 +37,8 @@ from coordinator.interval.statements.decisions import (
 )
 from coordinator.interval.statements.schedules import Curve, Schedule
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
-from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.statements.topics import message_interval as message_interval
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
@@ -277,9 +278,3 @@ class RegionParty:
 
 def _at(topic: Topic, step: Step, number: int | None = None) -> Topic:
     return Topic(topic.interval, step, topic.attempt, topic.round if number is None else number)
-
-
-def message_interval(interval: Interval) -> pb.Interval:
-    """Return the interval in the form that the coupling's messages use."""
-    run = pb.MarketRun.Name(pb.MarketRun.ValueType(interval.run))
-    return pb.Interval(start_s=interval.start_s, duration_s=interval.duration_s, run=run)

@@ -9,6 +9,7 @@ from enum import IntEnum
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.netting import interval_nonce
 from coordinator.ledger.formats.codec import INT64_MAX, Height, Int64, Record, Uint32
+from protos.gridaccord.v1 import coupling_pb2 as pb
 
 DAY_AHEAD, INTRADAY, REAL_TIME = 1, 2, 3
 _RUNS = (DAY_AHEAD, INTRADAY, REAL_TIME)
@@ -147,3 +148,9 @@ class Topic(Record):
 
     def __str__(self) -> str:
         return f"{self.step.name} {self.attempt}.{self.round} of {self.interval.start_s} s"
+
+
+def message_interval(interval: Interval) -> pb.Interval:
+    """Return the interval in the form that the coupling's messages use."""
+    run = pb.MarketRun.Name(pb.MarketRun.ValueType(interval.run))
+    return pb.Interval(start_s=interval.start_s, duration_s=interval.duration_s, run=run)

@@ -7,7 +7,6 @@ pauses            keeps garbage collection from stalling a node, and returns fre
 log               structured logs
 metrics           metrics for Prometheus
 modules           the modules of the state machine
-setting_errors    explains errors in settings files
 identity          certificates, each bound to one key and its roles
 home              the folder of a node
 authorities       the certificate authorities that a node trusts, and their revocation lists

@@ -26,7 +26,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.economy.baseline import DAY_S, SEARCHED_DAYS
 from coordinator.economy.terms import BASELINE_DAYS_MAX, PPM, Terms, offsets_of
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Strict
+from gridaccord_base.settings import Strict
 from topology.errors import suggestion
 
 

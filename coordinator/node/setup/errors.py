@@ -3,15 +3,8 @@
 from __future__ import annotations
 
 from coordinator.ledger.errors import Refusal
-from gridaccord_base.errors import GridAccordError
-
-
-class ServiceError(GridAccordError, RuntimeError):
-    """Base class: a problem with this node, its folder or a call."""
-
-
-class ConfigurationError(ServiceError):
-    """A consortium file or a node's folder that cannot be used."""
+from gridaccord_base.errors import ConfigurationError as ConfigurationError
+from gridaccord_base.errors import ServiceError as ServiceError
 
 
 class PeerRefused(ServiceError):

@@ -15,55 +15,40 @@ gateway/<name>/                 the keys of meters, and the data of `gridaccord 
 
 from __future__ import annotations
 
-import re
 import stat
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from collections.abc import Iterator, Sequence
 from contextlib import closing
-from functools import lru_cache
 from pathlib import Path
-from typing import Annotated, Self, TypeVar
+from typing import Annotated, Self
 
-import yaml
 from pydantic import (
     AfterValidator,
-    BaseModel,
-    BeforeValidator,
-    ConfigDict,
     Field,
     SerializerFunctionWrapHandler,
-    ValidationError,
     model_serializer,
     model_validator,
 )
 
-from coordinator.consensus.config import Config
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis
 from coordinator.ledger.storage.database import MIGRATE, is_format_2, open_database
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.identity import Credentials, read_revocations
-from coordinator.node.setup.setting_errors import KEY_FORM, NAME_FORM, explain
+from coordinator.settings.chains import Pace as Pace
+from gridaccord_base.setting_errors import KEY_FORM
+from gridaccord_base.settings import File as File
+from gridaccord_base.settings import Name as Name
+from gridaccord_base.settings import Strict as Strict
+from gridaccord_base.settings import read_settings as read_settings
 
 INTERCONNECTION, EQUIVALENTS, GRID, SECRET = "interconnection.json", "equivalents", "grid.json", "region.secret"
 """The names of the grid files in a chain's folder. `interval_files` explains which nodes have which files."""
 GROUPS = "groups.json"
 LATER_TERMS = "terms"
-Name = Annotated[str, Field(pattern=NAME_FORM)]
-File = Annotated[Path, BeforeValidator(lambda given: str(given) if isinstance(given, int) else given)]
-"""A path. Numbers are accepted too, because YAML reads a folder name such as 2035 as a number."""
 Key = Annotated[str, Field(pattern=KEY_FORM)]
 """An Ed25519 public key."""
 NODE = "node"
-_MS = 1_000_000
-_STALLED_DELAYS = 30
-_HEARTBEAT_MS = 1_000
-_IDLE_MS = 15_000
-_VALUES_MAX = 1_000_000
-_DEPTH_MAX = 64
 _CHAIN_NAME_MAX = 41
 _LATER_KEYS = ("executes_followed", "follows_own_node")
-_Settings = TypeVar("_Settings", bound=BaseModel)
 
 
 def is_address(text: str) -> bool:
@@ -82,61 +67,6 @@ def checked_chain_name(name: str) -> str:
 
 
 ChainName = Annotated[str, AfterValidator(checked_chain_name)]
-
-
-class Strict(BaseModel):
-    """Base class for settings. It refuses unknown keys, and reads a number as text where needed, as in `bus: 309`."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, coerce_numbers_to_str=True, allow_inf_nan=False)
-
-
-class Pace(Strict):
-    """The timing of a chain. All validators should use the same values, but nothing breaks if the values differ."""
-
-    delay_ms: Annotated[int, Field(ge=1, le=60_000)] = 250
-    """The network delay from which timeouts are derived."""
-    heartbeat_ms: Annotated[int, Field(ge=0, le=3_600_000)] = _HEARTBEAT_MS
-    """How long a leader without transactions waits before it makes an empty block. Use at most 1000 on a chain with a
-    market. Each block advances the market's timers by at most one second, so with fewer blocks the timers run slow."""
-    minimum_interval_ms: Annotated[int, Field(ge=0, le=60_000)] = 0
-    block_transactions: Annotated[int, Field(ge=1, le=10_000)] = 500
-    idle_ms: Annotated[int, Field(ge=0, le=60_000)] | None = None
-    """The time between empty blocks while nothing waits for a block. With 0, the chain always keeps its heartbeat.
-    Default: 15000, but 0 in a run and if `heartbeat_ms` is below 1000."""
-
-    @model_serializer(mode="wrap")
-    def _without_unused_key(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
-        """Leave out the key that earlier releases refuse, unless it is in use."""
-        return {key: value for key, value in dump(self).items() if value is not None}
-
-    @property
-    def rest_ms(self) -> int:
-        """The time for which an idle chain rests, or 0 if it keeps its heartbeat."""
-        by_default_ms = _IDLE_MS if self.heartbeat_ms >= _HEARTBEAT_MS else 0
-        idle_ms = by_default_ms if self.idle_ms is None else self.idle_ms
-        return idle_ms if idle_ms > self.heartbeat_ms else 0
-
-    def for_run(self) -> Pace:
-        """Return the pace for a run. Its driver waits for empty blocks, so by default the chain never rests."""
-        return self if self.idle_ms is not None else self.model_copy(update={"idle_ms": 0})
-
-    @property
-    def stalled_after_s(self) -> float:
-        """Seconds without a final block after which the chain counts as stalled, not counting its rest."""
-        limit_ms = 3 * max(self.heartbeat_ms, self.minimum_interval_ms) + _STALLED_DELAYS * self.delay_ms
-        return max(3.0, limit_ms / 1000)
-
-    def config(self, epoch_length: int, versions: Sequence[int]) -> Config:
-        """Return the configuration of a consensus core that supports these protocol versions."""
-        return Config(
-            self.delay_ms * _MS,
-            epoch_length,
-            heartbeat_ns=self.heartbeat_ms * _MS,
-            minimum_interval_ns=self.minimum_interval_ms * _MS,
-            lowest_version=min(versions),
-            highest_version=max(versions),
-            idle_ns=self.rest_ms * _MS,
-        )
 
 
 class ChainSettings(Strict):
@@ -203,7 +133,7 @@ class Home:
         if settings is None and not self._stamp and (path / "card.yaml").exists():
             remedy = "ask the grid's operator, who can also deliver your readings"
             raise ConfigurationError(f"{path} is a party's folder, but this command needs a node; {remedy}")
-        self.settings = settings or read_settings(path / "node.yaml", NodeSettings)
+        self.settings = settings or read_settings(path / "node.yaml", NodeSettings, cached=True)
 
     def _changed_at(self) -> int:
         file = self.path / "node.yaml"
@@ -258,83 +188,3 @@ class Home:
     def read_revoked(path: Path, authority: bytes) -> frozenset[int]:
         """Return the serial numbers in a signed revocation list. The set is empty if the file does not exist."""
         return read_revocations(path.read_bytes(), authority) if path.is_file() else frozenset()
-
-
-class _Loader(yaml.SafeLoader):
-    """Reads 2020-01-27, 0101 and `no` as text, because they can be names of cases, buses and regions."""
-
-    def fetch_more_tokens(self) -> None:
-        if self.flow_level + len(self.indents) > _DEPTH_MAX:
-            raise RecursionError  # Stop early: the scanner's time grows with the square of the depth.
-        super().fetch_more_tokens()
-
-
-_Loader.yaml_implicit_resolvers = {
-    first: [(tag, form) for tag, form in forms if tag.rpartition(":")[2] not in ("timestamp", "int", "bool")]
-    for first, forms in yaml.SafeLoader.yaml_implicit_resolvers.items()
-}
-_Loader.add_implicit_resolver("tag:yaml.org,2002:int", re.compile(r"[-+]?(0|[1-9][0-9]*)$"), list("-+0123456789"))
-_Loader.add_implicit_resolver("tag:yaml.org,2002:bool", re.compile(r"([Tt]rue|[Ff]alse|TRUE|FALSE)$"), list("tTfF"))
-
-
-def _values(node: yaml.Node, known: dict[int, int]) -> int:
-    """Count the values under a YAML node, with all aliases expanded.
-
-    With aliases, a few lines can expand to billions of values.
-    """
-    if id(node) not in known:
-        known[id(node)] = _VALUES_MAX + 1  # A node that contains itself gets this count, and so exceeds the limit.
-        parts = node.value if isinstance(node, yaml.CollectionNode) else ()
-        children = (child for part in parts for child in (part if isinstance(part, tuple) else (part,)))
-        known[id(node)] = 1 + sum(_values(child, known) for child in children)
-    return known[id(node)]
-
-
-def _repeated_keys(node: yaml.Node | None) -> Iterator[yaml.Node]:
-    seen = set()
-    for part in node.value if isinstance(node, yaml.CollectionNode) else ():
-        key, value = part if isinstance(part, tuple) else (None, part)
-        if isinstance(key, yaml.ScalarNode):
-            yield from [key] if key.value in seen else []
-            seen.add(key.value)
-        yield from _repeated_keys(value)
-
-
-@lru_cache(16)
-def _composed(text: str) -> yaml.Node | None:
-    """Return the YAML nodes of a text. The gateways of many regions read the same long `node.yaml`."""
-    document: yaml.Node | None = yaml.compose(text, _Loader)
-    return document
-
-
-def read_settings(path: Path, kind: type[_Settings], *, refuse_repeats: bool = False) -> _Settings:
-    """Read and check a YAML file. Raises ConfigurationError with the name of the faulty setting.
-
-    If a key is repeated, its last value counts, unless `refuse_repeats` is given.
-    """
-    try:
-        data = path.read_bytes()
-        # Windows PowerShell saves text as UTF-16.
-        text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8")
-        document = _composed(text) if kind is NodeSettings else yaml.compose(text, _Loader)
-        if document is not None and _values(document, {}) > _VALUES_MAX:
-            raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; use fewer aliases (*name)")
-        for key in _repeated_keys(document) if refuse_repeats else ():
-            raise ConfigurationError(f"{path}: line {key.start_mark.line + 1}: {key.value!r:.60} is repeated; keep one")
-        content = None if document is None else _Loader("").construct_document(document)
-    except OSError as error:
-        raise ConfigurationError(f"{path}: {error.strerror}; check the path") from None
-    except UnicodeDecodeError:
-        raise ConfigurationError(f"{path}: is not UTF-8 text; save it as YAML in UTF-8") from None
-    except RecursionError:
-        raise ConfigurationError(f"{path}: is nested over {_DEPTH_MAX} levels deep; check its brackets") from None
-    except yaml.YAMLError as error:
-        mark = getattr(error, "problem_mark", None)
-        line = f"line {mark.line + 1}: " if mark else ""
-        raise ConfigurationError(f"{path}: {line}is not YAML; check indentation, brackets and quotes") from None
-    except ValueError as error:
-        raise ConfigurationError(f"{path}: has a number that cannot be read: {error}") from None
-    try:
-        return kind.model_validate(content)
-    except ValidationError as error:
-        raise ConfigurationError(f"{path}: {explain(error, kind, content)}") from None

@@ -44,7 +44,6 @@ and switches the tie-lines, and agrees to new connections.
 from __future__ import annotations
 
 import datetime
-import math
 import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -52,7 +51,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import numpy as np
-from pydantic import AliasChoices, AwareDatetime, BeforeValidator, Field
+from pydantic import AliasChoices, AwareDatetime, Field
 
 from coordinator.economy import contracts, origin
 from coordinator.economy.sites import sites_section
@@ -61,13 +60,13 @@ from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.region import recovery, sealing
 from coordinator.interval.chain.region.books import CONNECTION_LIMITS
 from coordinator.interval.connections.limits import check_limitable
+from coordinator.interval.connections.ratings import unit_ratings_w as unit_ratings_w
+from coordinator.interval.connections.ratings import whole_limit_w
 from coordinator.interval.statements.changes import (
     BILLING_DELAY_MAX_S,
     GATE_CLOSURE_MAX_S,
     SUSPENSION_PRICE_MAX,
-    WAIT_MAX_S,
 )
-from coordinator.interval.statements.connection_limits import HOLD_MAX_S, LIMIT_MAX_W, LimitRules
 from coordinator.interval.statements.decisions import TIES_MAX
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, ROWS_MAX
 from coordinator.ledger.formats.codec import INT64_MAX
@@ -79,15 +78,29 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET, File, Name, Strict
 from coordinator.node.setup.interval_files import SECRET_BYTES
 from coordinator.node.setup.roles import Blocks, Micro, Sections
+from coordinator.settings.chains import (
+    ConnectionLimits as ConnectionLimits,
+)
+from coordinator.settings.chains import (
+    OptionalLimits as OptionalLimits,
+)
+from coordinator.settings.chains import (
+    OutageList as OutageList,
+)
+from coordinator.settings.chains import (
+    Seconds as Seconds,
+)
+from coordinator.settings.chains import (
+    SuspectSettings as SuspectSettings,
+)
 from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, market_network
 from topology.case_files import choose_regions, read_case, regions_file
 from topology.dc import Convention
 from topology.errors import GridError, suggestion
-from topology.grid import Case, Outages, StoreRow, load_name, outage_list
+from topology.grid import Case, load_name
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
 from topology.regions import Interconnection, RegionCut, RegionGrid, check_feeders, cut_network
-from topology.units import W_PER_MW
 
 _HORIZON = 96
 _RESERVE_PPM = 50_000
@@ -97,10 +110,6 @@ _PAYMENTS = 200
 """Maximum number of contract payments per block, so that a large number of contracts cannot delay a block."""
 _BELIEVED = 2
 """The hub ignores meter readings above this multiple of a tie-line's limit."""
-
-Seconds = Annotated[int, Field(ge=1, le=WAIT_MAX_S)]
-_Floor = Annotated[float, Field(ge=0, le=LIMIT_MAX_W // 1000)]
-OutageList = Annotated[Outages, BeforeValidator(outage_list)]
 
 
 class ExtraResource(Strict):
@@ -135,56 +144,6 @@ class TieMeters(Strict):
     unbilled_per_mille: Annotated[int, Field(ge=0, le=1000)] = 80
     """The allowance for grid losses, in thousandths of the energy that passes through a region. The hub compares the
     region's billed energy with its tie-line readings, and reports any difference that exceeds the allowance."""
-
-
-class SuspectSettings(Strict):
-    """Rules for meters that under-report. Comparison with the grid operator's feeder meters reveals these meters."""
-
-    period_s: Seconds = 86_400
-    """The time between two searches for such meters."""
-    window_s: Annotated[int, Field(ge=1, le=3_888_000)] = 7 * 86_400
-    """Each search uses the readings of the last `window_s` seconds."""
-    losses_per_mille: Annotated[int, Field(ge=0, le=500)] = 25
-    """The allowed line losses behind a feeder meter, in thousandths of the energy that it measures."""
-    tolerance_per_mille: Annotated[int, Field(ge=1, le=100)] = 5
-    """The accuracy of feeder and tie-line meters. Validators allow for this error when they compare readings."""
-    resistance_per_mille: Annotated[int, Field(ge=0, le=10_000)] = 150
-    """The usual ratio of resistance to reactance of the grid's lines. Validators estimate line losses from it."""
-    substitute: Literal["feeder", "schedule", "reading"] = "feeder"
-    """The energy for which a suspect is billed. `feeder`: its reading, plus its share of the unaccounted
-    energy behind the feeder meter. `schedule`: its scheduled energy. `reading`: its reading alone."""
-    unaccounted: Literal["everyone", "operator"] = "everyone"
-    """The party that pays for unaccounted energy if no suspect is billed for it. `everyone`: all customers behind the
-    feeder meter. `operator`: the region's neutral account."""
-    accredited: tuple[Name, ...] = ()
-    """Participants whose check meters override suspected meters."""
-
-
-class ConnectionLimits(Strict):
-    """The rules for the export and import limits of the connections in feeders."""
-
-    import_floor_kw: _Floor = 4.2
-    """The import that each connection may always use, as far as that is safe. It is also the fallback."""
-    export_floor_kw: _Floor = 0.0
-    """The same for exports."""
-    base_load_share: Annotated[float, Field(ge=0, le=1)] = 0.0
-    """The share of its scheduled demand that each connection is trusted to use. With 0, any demand may vanish."""
-    hold_s: Annotated[int, Field(ge=0, le=HOLD_MAX_S)] = 120
-    """Seconds for which devices keep their last limits if the next schedule is late."""
-
-    @property
-    def rules(self) -> LimitRules:
-        """The rules as a chain stores them."""
-        floors_w = round(self.export_floor_kw * 1000), round(self.import_floor_kw * 1000)
-        return LimitRules(*floors_w, round(self.base_load_share * 1000), self.hold_s)
-
-
-def _rules_or_flag(given: object) -> object:
-    return ({} if given else None) if isinstance(given, bool) else given
-
-
-OptionalLimits = Annotated[ConnectionLimits | None, BeforeValidator(_rules_or_flag)]
-"""`true` stands for the default rules."""
 
 
 class IntervalSettings(Strict):
@@ -579,26 +538,8 @@ def resources_of(
     return found
 
 
-def unit_ratings_w(case: Case) -> dict[str, int]:
-    """Return the most power of each unit in either direction, by the name of its resource."""
-    lowest_mw = {unit: float(np.nanmin(values)) for unit, values in case.table.of_element("must_take").items()}
-    return {
-        case.grid.resource_names[unit.id]: _limit_w(max(unit.max_mw, -unit.min_mw, -lowest_mw.get(unit.id, 0.0)))
-        for unit in case.grid.resources
-    } | {store.resource: _limit_w(_rating_mw(case, store)) for store in case.unit_stores}
-
-
-def _rating_mw(case: Case, store: StoreRow) -> float:
-    series = (case.table.columns.get((quantity, store.id), 0.0) for quantity in ("charge_mw", "discharge_mw"))
-    return max(store.charge_mw, store.discharge_mw, *(float(np.nanmax(values)) for values in series))
-
-
-def _limit_w(limit_mw: float) -> int:
-    return math.ceil(min(limit_mw * W_PER_MW, RESOURCE_MAX_W))
-
-
 def _limits_w(stated: Connection, rating_w: int | None) -> dict[str, int]:
     """Return the limits of a connection that are known, as genesis lists them."""
     given = {"withdraws_w": stated.withdraws_mw, "injects_w": stated.injects_mw}
-    limits_w = {key: rating_w if mw is None else _limit_w(mw) for key, mw in given.items()}
+    limits_w = {key: rating_w if mw is None else whole_limit_w(mw) for key, mw in given.items()}
     return {key: limit_w for key, limit_w in limits_w.items() if limit_w is not None}

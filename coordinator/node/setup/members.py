@@ -60,7 +60,7 @@ from coordinator.node.setup.identity import (
     read_identity,
     request_certificate,
 )
-from coordinator.node.setup.setting_errors import PROOF_FORM
+from gridaccord_base.setting_errors import PROOF_FORM
 
 MEMBER = "member.yaml"
 NEXT_KEY = "keys/participant.next.key"

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
-from typing import Annotated, Any
+from typing import Any
 
 from pydantic import Field
 
@@ -22,10 +22,11 @@ from coordinator.consensus.validators import max_faulty
 from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.ledger.region_section import OPENERS_MAX
 from coordinator.escrow.protocol.books import shortest_window_blocks
-from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Pace, Strict
+from coordinator.settings.chains import Blocks as Blocks
+from coordinator.settings.chains import Micro as Micro
 from topology.errors import suggestion
 
 ESCROW_MODULES = (ESCROW_HUB.name, ESCROW_REGION.name, ESCROW_GROUP.name)
@@ -34,8 +35,6 @@ _DELAYS_PER_TIMEOUT = 5
 _NETTING_WINDOWS, _LONGEST_WINDOWS = 4, 100
 
 Sections = dict[str, dict[str, Any]]
-Micro = Annotated[int, Field(ge=0, le=INT64_MAX)]
-Blocks = Annotated[int, Field(ge=1, le=INT64_MAX)]
 
 
 class ChainRole(StrEnum):

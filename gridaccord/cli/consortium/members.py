@@ -39,7 +39,6 @@ from coordinator.node.setup.members import (
     finish_rotation,
     validator_of,
 )
-from coordinator.node.setup.setting_errors import explain
 from gridaccord.backup.snapshots import add_snapshots, install_snapshots
 from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.cli.consortium.contents import encode_change
@@ -57,6 +56,7 @@ from gridaccord.cli.consortium.serve import (
     with_client,
 )
 from gridaccord.terminal import echo
+from gridaccord_base.setting_errors import explain
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from protos.gridaccord.v1 import service_pb2 as service_pb
 

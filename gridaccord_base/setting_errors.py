@@ -11,8 +11,7 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
-from coordinator.ledger.formats.codec import Record
-from topology.errors import nearest, suggestion
+from gridaccord_base.text import nearest, suggestion
 
 _WANTED = {
     "int": "a whole number",
@@ -48,7 +47,7 @@ _FORMS = {
 _SHOWN_CHARACTERS = 60
 
 
-def explain(error: ValidationError, kind: type[BaseModel | Record], content: object) -> str:
+def explain(error: ValidationError, kind: type, content: object) -> str:
     """Return one line about the first error, such as `devices.meters: 0 is not allowed; give at least 1`.
 
     `content` is the content of the file, and `kind` is the model or record that it does not match.
@@ -59,7 +58,7 @@ def explain(error: ValidationError, kind: type[BaseModel | Record], content: obj
     return f"{_key(place)}: {problem}" if place else problem
 
 
-def _problem(error: ErrorDetails, place: tuple[int | str, ...], kind: type[BaseModel | Record]) -> str:
+def _problem(error: ErrorDetails, place: tuple[int | str, ...], kind: type) -> str:
     error_type, context, value = error["type"], error.get("ctx", {}), _shown(error["input"])
     if error_type == "value_error":
         return str(context["error"])
@@ -105,7 +104,7 @@ def _key(place: tuple[int | str, ...]) -> str:
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in place).removeprefix(".")
 
 
-def _other_key(kind: type[BaseModel | Record], place: tuple[int | str, ...]) -> str:
+def _other_key(kind: type, place: tuple[int | str, ...]) -> str:
     """Return a "did you mean" hint for an unknown key. Prefer keys in the same section of the file."""
     *way, name = place
     beside = kind
@@ -119,15 +118,15 @@ def _other_key(kind: type[BaseModel | Record], place: tuple[int | str, ...]) -> 
     return suggestion(str(name), _fields(beside))
 
 
-def _fields(kind: type[BaseModel | Record]) -> dict[str, object]:
+def _fields(kind: type) -> dict[str, object]:
     """Return the type of each key."""
     if issubclass(kind, BaseModel):
         return {field.alias or name: field.annotation for name, field in kind.model_fields.items()}
     hints = typing.get_type_hints(kind)
-    return {field.name: hints[field.name] for field in dataclasses.fields(kind)}  # type: ignore[arg-type]
+    return {field.name: hints[field.name] for field in dataclasses.fields(kind)}
 
 
-def _keys(kind: type[BaseModel | Record], before: str = "") -> Iterator[str]:
+def _keys(kind: type, before: str = "") -> Iterator[str]:
     for name, annotation in _fields(kind).items():
         yield before + name
         inner = _model_in(annotation)
@@ -135,8 +134,8 @@ def _keys(kind: type[BaseModel | Record], before: str = "") -> Iterator[str]:
             yield from _keys(inner, f"{before}{name}.")
 
 
-def _model_in(annotation: object) -> type[BaseModel | Record] | None:
-    if isinstance(annotation, type) and issubclass(annotation, BaseModel | Record):
+def _model_in(annotation: object) -> type | None:
+    if isinstance(annotation, type) and (issubclass(annotation, BaseModel) or dataclasses.is_dataclass(annotation)):
         return annotation
     inner = [model for part in typing.get_args(annotation) if (model := _model_in(part)) is not None]
     return inner[0] if inner else None

@@ -1,0 +1,4 @@
+"""The settings of chains that both scenarios and consortium files have. Reading them loads no node and no chain.
+
+chains         the pace of a chain, and its rules for suspected meters and for connections
+"""

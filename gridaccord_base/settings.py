@@ -1,0 +1,111 @@
+"""Reads YAML files of settings. Scenarios, sweeps, tariffs, gateways and nodes all describe theirs with `Strict`."""
+
+from __future__ import annotations
+
+import re
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Iterator
+from functools import lru_cache
+from pathlib import Path
+from typing import Annotated, TypeVar
+
+import yaml
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
+
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.setting_errors import NAME_FORM, explain
+
+Name = Annotated[str, Field(pattern=NAME_FORM)]
+File = Annotated[Path, BeforeValidator(lambda given: str(given) if isinstance(given, int) else given)]
+"""A path. Numbers are accepted too, because YAML reads a folder name such as 2035 as a number."""
+_VALUES_MAX = 1_000_000
+_DEPTH_MAX = 64
+_Settings = TypeVar("_Settings", bound=BaseModel)
+
+
+class Strict(BaseModel):
+    """Base class for settings. It refuses unknown keys, and reads a number as text where needed, as in `bus: 309`."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, coerce_numbers_to_str=True, allow_inf_nan=False)
+
+
+class _Loader(yaml.SafeLoader):
+    """Reads 2020-01-27, 0101 and `no` as text, because they can be names of cases, buses and regions."""
+
+    def fetch_more_tokens(self) -> None:
+        if self.flow_level + len(self.indents) > _DEPTH_MAX:
+            raise RecursionError  # Stop early: the scanner's time grows with the square of the depth.
+        super().fetch_more_tokens()
+
+
+_Loader.yaml_implicit_resolvers = {
+    first: [(tag, form) for tag, form in forms if tag.rpartition(":")[2] not in ("timestamp", "int", "bool")]
+    for first, forms in yaml.SafeLoader.yaml_implicit_resolvers.items()
+}
+_Loader.add_implicit_resolver("tag:yaml.org,2002:int", re.compile(r"[-+]?(0|[1-9][0-9]*)$"), list("-+0123456789"))
+_Loader.add_implicit_resolver("tag:yaml.org,2002:bool", re.compile(r"([Tt]rue|[Ff]alse|TRUE|FALSE)$"), list("tTfF"))
+
+
+def _values(node: yaml.Node, known: dict[int, int]) -> int:
+    """Count the values under a YAML node, with all aliases expanded.
+
+    With aliases, a few lines can expand to billions of values.
+    """
+    if id(node) not in known:
+        known[id(node)] = _VALUES_MAX + 1  # A node that contains itself gets this count, and so exceeds the limit.
+        parts = node.value if isinstance(node, yaml.CollectionNode) else ()
+        children = (child for part in parts for child in (part if isinstance(part, tuple) else (part,)))
+        known[id(node)] = 1 + sum(_values(child, known) for child in children)
+    return known[id(node)]
+
+
+def _repeated_keys(node: yaml.Node | None) -> Iterator[yaml.Node]:
+    seen = set()
+    for part in node.value if isinstance(node, yaml.CollectionNode) else ():
+        key, value = part if isinstance(part, tuple) else (None, part)
+        if isinstance(key, yaml.ScalarNode):
+            yield from [key] if key.value in seen else []
+            seen.add(key.value)
+        yield from _repeated_keys(value)
+
+
+@lru_cache(16)
+def _composed(text: str) -> yaml.Node | None:
+    """Return the YAML nodes of a text. The gateways of many regions read the same long `node.yaml`."""
+    document: yaml.Node | None = yaml.compose(text, _Loader)
+    return document
+
+
+def read_settings(
+    path: Path, kind: type[_Settings], *, refuse_repeats: bool = False, cached: bool = False
+) -> _Settings:
+    """Read and check a YAML file. Raises ConfigurationError with the name of the faulty setting.
+
+    If a key is repeated, its last value counts, unless `refuse_repeats` is given. A `cached` text is parsed once.
+    """
+    try:
+        data = path.read_bytes()
+        # Windows PowerShell saves text as UTF-16.
+        text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8")
+        document = _composed(text) if cached else yaml.compose(text, _Loader)
+        if document is not None and _values(document, {}) > _VALUES_MAX:
+            raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; use fewer aliases (*name)")
+        for key in _repeated_keys(document) if refuse_repeats else ():
+            raise ConfigurationError(f"{path}: line {key.start_mark.line + 1}: {key.value!r:.60} is repeated; keep one")
+        content = None if document is None else _Loader("").construct_document(document)
+    except OSError as error:
+        raise ConfigurationError(f"{path}: {error.strerror}; check the path") from None
+    except UnicodeDecodeError:
+        raise ConfigurationError(f"{path}: is not UTF-8 text; save it as YAML in UTF-8") from None
+    except RecursionError:
+        raise ConfigurationError(f"{path}: is nested over {_DEPTH_MAX} levels deep; check its brackets") from None
+    except yaml.YAMLError as error:
+        mark = getattr(error, "problem_mark", None)
+        line = f"line {mark.line + 1}: " if mark else ""
+        raise ConfigurationError(f"{path}: {line}is not YAML; check indentation, brackets and quotes") from None
+    except ValueError as error:
+        raise ConfigurationError(f"{path}: has a number that cannot be read: {error}") from None
+    try:
+        return kind.model_validate(content)
+    except ValidationError as error:
+        raise ConfigurationError(f"{path}: {explain(error, kind, content)}") from None
