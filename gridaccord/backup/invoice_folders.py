@@ -17,6 +17,7 @@ from gridaccord.invoices.ledger import (
     CHAIN,
     ELSEWHERE,
     OWN_LEDGER,
+    RESTORED,
     SUPPLIER,
     folder_lock,
     is_invoice_folder,
@@ -28,8 +29,6 @@ from gridaccord.invoices.tariffs import TARIFFS
 from gridaccord.invoices.validator import forget_unfinished_blocks, has_one_validator
 from gridaccord.results.run_ledgers import open_view
 
-RESTORED = "restored.txt"
-"""Marks a folder that cannot know which invoices were sent after its backup."""
 _REPLACED = f"{OWN_LEDGER}.replaced-"
 _LEFT_OUT = ("drafts/", _REPLACED, f"{OWN_LEDGER}.unfinished")
 

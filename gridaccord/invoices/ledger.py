@@ -43,6 +43,8 @@ from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 OWN_LEDGER, ELSEWHERE, SUPPLIER, CHAIN = "ledger", "ledger.yaml", "supplier", "invoices"
+RESTORED = "restored.txt"
+"""Marks a folder that cannot know which invoices were sent after its backup."""
 _YEAR_S = 366 * DAY_S
 _LIMITS = {"late_limit_s": str(30 * _YEAR_S), "early_limit_s": str(10 * _YEAR_S)}
 """The folder keeps all readings. Its only clock is that of its keeper, so it refuses none for their time."""

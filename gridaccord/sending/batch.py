@@ -9,9 +9,8 @@ from pathlib import Path
 from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.records import Invoice, Payment
-from gridaccord.backup.invoice_folders import RESTORED
 from gridaccord.invoices.customers import CUSTOMERS, PAYMENTS, Address, read_addresses
-from gridaccord.invoices.ledger import InvoiceError, Ledger
+from gridaccord.invoices.ledger import RESTORED, InvoiceError, Ledger
 from gridaccord.invoices.pages import checked_email, checked_iban, checked_mandate
 from gridaccord.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.sending.bank import bank_file
