@@ -114,7 +114,25 @@ def test_processes_of_a_run_load_no_graphs_and_no_optimizers() -> None:
     assert not loaded & {"networkx", "scipy.optimize"}, "each of ten processes then needs half a second more to start"
 
 
-def modules_after_import(*names: str) -> set[str]:
-    """Return all modules that a new Python process has after it has imported these."""
-    code = f"import sys, {', '.join(names)}; print(*sys.modules)"
-    return {*subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()}
+@pytest.mark.slow
+def test_clear_loads_no_node_no_chain_and_no_data_frames() -> None:
+    arguments = ["clear", str(ROOT / "examples/five_buses/grid")]
+    loaded = modules_after_import("gridaccord.cli", then=f"gridaccord.cli.app({arguments}, standalone_mode=False)")
+    assert "coordinator.market.coupling.session" in loaded
+    chains = {
+        "coordinator.node.setup.home",
+        "coordinator.consensus.core",
+        "coordinator.ledger.machine.state",
+        "coordinator.ledger.storage",
+        "coordinator.interval.chain.region",
+        "coordinator.interval.chain.hub_books",
+    }
+    libraries = {"cryptography", "grpc", "networkx", "pandas", "pyarrow", "ray"}
+    assert not loaded & (chains | libraries), "imports take most of the time of a small case"
+
+
+def modules_after_import(*names: str, then: str = "pass") -> set[str]:
+    """Return all modules that a new Python process has after it has imported these, and has run a statement."""
+    code = f"import sys, {', '.join(names)}; {then}; print(*sys.modules)"
+    printed = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout
+    return {*printed.splitlines()[-1].split()}

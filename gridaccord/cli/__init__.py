@@ -21,6 +21,8 @@ from __future__ import annotations
 
 import ast
 import gc
+import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
@@ -214,8 +216,20 @@ def options(
         echo(WELCOME)
 
 
+def _import_for_good(module: str) -> None:
+    """Import a module, and hide its objects from the garbage collector. They live until the process ends."""
+    gc.disable()
+    import_module(module)
+    gc.freeze()
+    gc.enable()
+
+
 def main() -> None:
     """Run the command line."""
+    # By default, each thread of NumPy and SciPy spins for 2**28 cycles before it sleeps, from the import on.
+    os.environ.setdefault("OPENBLAS_THREAD_TIMEOUT", "20")
+    if sys.argv[1:] and sys.argv[1] in COMMANDS:
+        _import_for_good(COMMANDS[sys.argv[1]][1])
     # At the default of 700, a tenth of the time on a large grid goes to scanning objects that stay alive.
     gc.set_threshold(max(gc.get_threshold()[0], 10_000))
     app(prog_name="gridaccord")

@@ -81,6 +81,7 @@ RUNS = (
     Run("adequacy --samples 200", "PASS  two areas: lole_h within", "memory grows"),
     Run("feeder_curves --feeders 2,3 --buses 10 --hours 1", "PASS  the cost equals that of a flat hub", "CPU for"),
     Run("first_report --repository {repository}", r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r"),
+    Run("first_prices --against . --rounds 1", r"clear: \d+\.\d\d CPU s before, \d+\.\d\d now", "of the time"),
     Run("invoices --houses 20", "PASS  20 houses are right", "times as long"),
     Run("pypsa_examples {pypsa_network}", r"\| day \| 4 \|"),
     Run("random_commitment --cases 1", "broken limits: 0\n.*above it: 0"),

@@ -1,0 +1,53 @@
+"""Time `gridaccord clear` on five buses, from the start of Python to its end. Most of this time goes to imports.
+
+python -m benchmarks.first_prices --against FOLDER [--rounds N]
+
+FOLDER is a checkout of release 0.5.0. The two trees take turns, with the same libraries, and medians count.
+The exit code is 1 if this tree needs more than 0.6 of the other's CPU time.
+"""
+
+from __future__ import annotations
+
+import argparse
+import resource
+import statistics
+import subprocess
+import sys
+from pathlib import Path
+
+from benchmarks.processes import ROOT, environment
+
+_MOST_SHARE = 0.6
+_CASE = ROOT / "examples/five_buses/grid"
+
+
+def clear_s(tree: Path) -> float:
+    """Return the CPU seconds of the command in a source tree. Raises CalledProcessError."""
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    command = [sys.executable, "-m", "gridaccord.cli", "clear", str(_CASE)]
+    subprocess.run(command, cwd=tree, env=environment(), check=True, capture_output=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+
+
+def main() -> int:
+    """Print the times, and return the exit code."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--against", type=Path, required=True, metavar="FOLDER")
+    parser.add_argument("--rounds", type=int, default=5)
+    arguments = parser.parse_args()
+    if not (arguments.against / "gridaccord/cli").is_dir():
+        parser.error(f"{arguments.against} has no source of GridAccord; give a checkout of release 0.5.0")
+    trees = (arguments.against, ROOT)
+    for tree in trees:
+        clear_s(tree)  # The first call compiles the modules.
+    rounds = [[clear_s(tree) for tree in trees] for _ in range(arguments.rounds)]
+    before_s, now_s = map(statistics.median, zip(*rounds, strict=True))
+    share = now_s / before_s
+    print(f"clear: {before_s:.2f} CPU s before, {now_s:.2f} now")
+    print(f"{'PASS' if share <= _MOST_SHARE else 'FAIL'}  {share:.2f} of the time; the aim is {_MOST_SHARE}")
+    return int(share > _MOST_SHARE)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
