@@ -24,7 +24,7 @@ _SHIFTS_H = 5
 _DAY_PERCENT = np.array(
     [60, 45, 40, 38, 38, 45, 75, 105, 115, 115, 115, 125, 135, 120, 105, 100, 105, 130, 165, 180, 165, 140, 120, 90]
 )
-"""Demand of a typical household in each hour of the day (UTC), roughly as a percentage of its daily mean."""
+"""Demand of a typical household in each hour of the day, roughly as a percentage of its daily mean."""
 _CHANCE_PERCENT = np.array([33, 45, 55, 63, 70, 79, 87, 95, 105, 115, 127, 142, 159, 183, 220, 306])
 """The values of the random factor, all equally likely. They approximate a lognormal distribution with sigma 0.6."""
 _PERCENT_SQUARED = 10_000
@@ -51,11 +51,16 @@ class Households:
         return Households(draw, meters, size, _drawn(draw, "shift", meters) % _SHIFTS_H - _SHIFTS_H // 2)
 
     def weights(self, start_s: int) -> IntArray:
-        """Return the weight of each household in the interval that starts at this time."""
+        """Return the weight of each household at this time, in seconds on the households' clock."""
         hour = (start_s // _HOUR_S + self.shift_h) % _DAY_H
         chance = _CHANCE_PERCENT[_drawn(self.draw, f"demand/{start_s}", self.meters) % len(_CHANCE_PERCENT)]
         weights: IntArray = self.size * _DAY_PERCENT[hour] * chance // _PERCENT_SQUARED
         return weights
+
+    @property
+    def mean_weight(self) -> float:
+        """The expected weight, over all households and all hours of a day."""
+        return float(self.size.mean() * _DAY_PERCENT.mean() * _CHANCE_PERCENT.mean() / _PERCENT_SQUARED)
 
 
 def _drawn(draw: Draw, purpose: str, meters: Sequence[str]) -> IntArray:

@@ -15,7 +15,7 @@ load_profile:
 seed: 1
 devices: {meters: 50, flexible_share: 0}
 vehicles: # thirty buses of a depot
-  - {name: depot, bus: town, power_mw: 3, energy_mwh: 12, used_mwh: 9, arrives: 18, leaves: 6}
+  - {name: depot, bus: town, power_mw: 3, energy_mwh: 12, used_mwh: 9, arrives: 18, leaves: 6, local_time: true}
 heat_pumps:
   - name: school
     bus: town

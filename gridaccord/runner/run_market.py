@@ -20,8 +20,9 @@ from topology.pypsa.reading import is_pypsa
 from topology.region_files import read_region
 
 _FILE = "market.json"
-_FORMAT = Format("market", 3)
-"""Format 2 says that the run read its case with all kinds of records. Format 3 has `Choices.is_before_0_5`."""
+_FORMAT = Format("market", 4)
+"""Format 2 says that the run read its case with all kinds of records. Format 3 has `Choices.is_before_0_5`, and
+format 4 `is_before_0_6`."""
 _CHOICES = TypeAdapter(Choices)
 
 
@@ -33,6 +34,7 @@ def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
         market.parameters.focus_w,
         market.parameters.forecast,
         market.is_before_0_5,
+        is_before_0_6=False,
     )
     replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())
 

@@ -1,6 +1,7 @@
 """Scenario files, and everything that a run derives from them: the case, its intervals, the fleets, the consortium.
 
 packing     turns the numbers and classes of a Python program into values of a scenario
+clock       the local time of each interval, and the entry that it has in the lists of devices
 parties     the YAML keys for households, communities and events
 stores      the YAML keys for batteries, vehicles, heat pumps and other devices that plan ahead
 scenario    the keys of a scenario file

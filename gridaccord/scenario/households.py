@@ -12,28 +12,34 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
+import numpy as np
+
 from actors.fleet.households import Draw, Households
 from actors.fleet.plan import BATTERY, LOAD, PER_MILLE, Limits, PlannedResource, PlannedStore, drawn
 from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, Step
 from gridaccord.scenario.case_plan import WILLINGNESS_MICRO_PER_MWH, Home, StoreSite, load_curve
-from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.scenario.cases import SECONDS_PER_HOUR
+from gridaccord.scenario.clock import Clock
 from gridaccord.scenario.parties import Event, HouseholdGroup
 
 _SUN_PERCENT = (0, 0, 0, 0, 0, 0, 5, 20, 40, 60, 75, 85, 90, 85, 75, 60, 40, 20, 5, 0, 0, 0, 0, 0)
-"""Power of solar panels in each hour of the day (UTC), relative to their power in full sun."""
+"""Power of solar panels in each hour of the local day, relative to their power in full sun."""
 _CLOUDS_PERCENT = 60
 """Clouds reduce solar power by up to this share. On a given day, all households of a group have the same clouds."""
 _W_PER_KW = 1000
 _MEAN_SIZE = 1000
+"""Before release 0.6.0, a household with this weight had the mean demand. The mean weight is a fifth higher."""
 _BATTERY_PER_MILLE = 950
 
 
 def homes_of(
-    groups: Sequence[HouseholdGroup], events: Sequence[Event], seed: int, markets: Sequence[MarketInterval]
+    groups: Sequence[HouseholdGroup], events: Sequence[Event], seed: int, markets: Sequence[Interval]
 ) -> tuple[Home, ...]:
     """Return all households, with an offer for each interval."""
-    return tuple(home for group in groups for home in _homes(group, events, partial(drawn, seed, group.name), markets))
+    clock = Clock.of(markets)
+    return tuple(home for group in groups for home in _homes(group, events, partial(drawn, seed, group.name), clock))
 
 
 def battery_sites(groups: Sequence[HouseholdGroup]) -> tuple[StoreSite, ...]:
@@ -53,20 +59,18 @@ def _battery(group: HouseholdGroup, household: str) -> PlannedStore:
     return replace(battery, physics=(battery.physics_in(0),))
 
 
-def _homes(
-    group: HouseholdGroup,
-    events: Sequence[Event],
-    draw: Draw,
-    markets: Sequence[MarketInterval],
-) -> list[Home]:
+def _homes(group: HouseholdGroup, events: Sequence[Event], draw: Draw, clock: Clock) -> list[Home]:
     households, curves = Households.of(draw, group.members), list[list[Curve]]()
-    for number, market in enumerate(markets):
-        middle_s = market.start_s + market.duration_s // 2
+    mean_w = round(group.demand_kw * _W_PER_KW)
+    w_per_weight = mean_w / households.mean_weight
+    for number, local_s in enumerate(clock.local_s):
+        middle_s = local_s + clock[number].duration_s // 2
         called = [event for event in events if event.households == group.name and event.lasts(number)]
         premium = round(sum(event.premium_per_mwh for event in called) * MICRO)
         sun_w = _sun_w(group, draw, middle_s)
-        demand_w = (round(group.demand_kw * _W_PER_KW) * households.weights(middle_s) // _MEAN_SIZE).tolist()
-        curves.append([_curve(group, used_w - sun_w, premium) for used_w in demand_w])
+        weights = households.weights(middle_s)
+        demand_w = mean_w * weights // _MEAN_SIZE if clock.is_plain else np.rint(w_per_weight * weights).astype(int)
+        curves.append([_curve(group, used_w - sun_w, premium) for used_w in demand_w.tolist()])
     offered = zip(*curves, strict=True)
     return [
         Home(name, bus, PlannedResource(LOAD + name, tuple(own), injected=group.solar_kw > 0, withdrawn=1))

@@ -39,6 +39,7 @@ from gridaccord.scenario.cases import (
     with_free_inverters,
     with_load_profile,
 )
+from gridaccord.scenario.clock import Clock
 from gridaccord.scenario.day_ahead.actual import in_parts, in_real_time, series_of
 from gridaccord.scenario.day_ahead.inputs import (
     committed_units,
@@ -108,6 +109,8 @@ class Choices:
     forecast: Forecast | None = None
     is_before_0_5: bool = True
     """Whether a release before 0.5.0 began the run. Those did not write this field."""
+    is_before_0_6: bool = True
+    """Whether a release before 0.6.0 began the run. Its devices did not follow the clock of the case."""
 
 
 Reshape = Callable[[Grid, Mapping[str, str]], Grid]
@@ -519,8 +522,9 @@ def _market(
             scenario.shown_case,
         )
     outages = announced_outages(case.grid, region_of_site, intervals, scenario.shown_case) if on_chains else ()
+    clock = _clock(scenario, case, intervals, is_plain=bool(choices and choices.is_before_0_6))
     parameters = replace(
-        fleet_parameters(scenario, case, intervals, network),
+        fleet_parameters(scenario, case, intervals, network, clock),
         rules=MarketRules() if on_chains or scenario.cap_offers else rules_for(case),
         focus_w=choices.focus_w if choices else {},
         forecast=choices.forecast if choices else None,
@@ -533,7 +537,7 @@ def _market(
         check_store(site.store, len(intervals), intervals[0].duration_s)
     notes = tuple(_notes(scenario, case, network, parameters, len(regions)))
     for key, store in scenario.stores.items():
-        notes += tuple(f"{key}: {doubt}" for doubt in doubts_about(store, len(intervals), intervals[0].duration_s))
+        notes += tuple(f"{key}: {doubt}" for doubt in doubts_about(store, clock))
     market = ScenarioMarket(
         case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices), is_saved
     )
@@ -659,8 +663,8 @@ def _check_strategies(scenario: Scenario, case: Case) -> None:
             seen.add(unit)
 
 
-def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
-    """Return the intervals to run. A case without series or a load profile has its constant demand in each hour."""
+def _dated(scenario: Scenario, case: Case) -> Case:
+    """Return the case with times. Without series or a load profile, it has its constant demand in each hour."""
     profile, wanted, source = scenario.load_profile, scenario.intervals, scenario.shown_case
     if profile is not None:
         used = {Option.LOAD_PROFILE: True, Option.SERIES: case.series}
@@ -670,8 +674,22 @@ def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
         if (wanted or 1) > MOST_UNDATED_HOURS:
             raise ConfigurationError(f"intervals: {source} has no series; give at most {MOST_UNDATED_HOURS}")
         case = with_load_profile(case, scenario.start or UNDATED, timedelta(hours=1), [1.0] * (wanted or 1))
+    return case
+
+
+def _clock(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], *, is_plain: bool = False) -> Clock:
+    if is_plain or not (scenario.stores or scenario.households):
+        return Clock.of(case_intervals(intervals))
+    times = [interval.time for interval in intervals]
+    return Clock.of_case(_dated(scenario, case).table, case_intervals(intervals), times)
+
+
+def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
+    """Return the intervals to run."""
+    wanted = scenario.intervals
+    source = scenario.shown_case
     start = scenario.start.isoformat() if scenario.start else None
-    intervals = tuple(of_one_length(run_intervals(case, source, None, start), source))
+    intervals = tuple(of_one_length(run_intervals(_dated(scenario, case), source, None, start), source))
     if wanted is not None and wanted > len(intervals):
         problem = f"{wanted} is more than the {len(intervals)} intervals of {scenario.shown_case}"
         raise ConfigurationError(f"intervals: {problem}; give at most {len(intervals)}, or leave this key out")
@@ -686,7 +704,7 @@ def relaxes_minimums(scenario: Scenario, case: Case) -> bool:
 
 
 def fleet_parameters(
-    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], network: DcNetwork
+    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], network: DcNetwork, clock: Clock | None = None
 ) -> FleetParameters:
     """Return the scenario's settings for devices, converted to whole numbers such as per mille and Wh."""
     lying, slow, late = (
@@ -697,7 +715,8 @@ def fleet_parameters(
     strategies |= {name: strategies[store] for store, name in stores_known_by_id(case).items() if store in strategies}
     of_units = {unit.id: strategies.pop(unit.id) for unit in case.grid.resources if unit.id in strategies}
     devices = stores_of(scenario, case, intervals)
-    stores = [(one.bus, planned_at(network, one, case_intervals(intervals))) for one in devices]
+    clock = clock or _clock(scenario, case, intervals)
+    stores = [(one.bus, planned_at(network, one, clock)) for one in devices]
     return FleetParameters(
         seed=scenario.seed,
         meters=scenario.devices.meters,
@@ -706,7 +725,7 @@ def fleet_parameters(
             *(StoreSite(bus, replace(one, strategy=strategies.get(one.name))) for bus, one in stores),
             *battery_sites(scenario.households),
         ),
-        homes=homes_of(scenario.households, scenario.events, scenario.seed, intervals),
+        homes=homes_of(scenario.households, scenario.events, scenario.seed, clock),
         strategies=tuple(of_units.values()),
         lying=(
             *(Lying(one.share_ppm, from_s=one.from_s, until_s=one.until_s) for one in lying),

@@ -34,9 +34,9 @@ class HouseholdGroup(Strict):
     buses: Annotated[tuple[str, ...], Field(min_length=1)]
     """Buses of the case over which the households are spread."""
     demand_kw: Amount = 0.5
-    """Mean demand of a household. The demand depends on the time of day, on the household and on chance."""
+    """Mean demand of a household. The demand depends on the local time of day, on the household and on chance."""
     solar_kw: Amount = 0.0
-    """Power of each household's solar panels in full sun. One meter measures both demand and solar power."""
+    """Power of the solar panels behind each meter in full sun. The sun peaks at local noon, and has no seasons."""
     battery_kwh: Amount = 0.0
     """Capacity of each household's battery. The battery is a separate resource, such as `battery-NAME-001`."""
     battery_kw: Annotated[float, Field(gt=0)] = 3.0

@@ -1,7 +1,7 @@
 """The YAML keys for devices that plan ahead: batteries, tanks, vehicles, heat pumps and others.
 
 batteries: [{name: hill, bus: lake, power_mw: 50, energy_mwh: 200}]
-vehicles: [{name: depot, bus: mill, power_mw: 6, energy_mwh: 24, used_mwh: 16, arrives: 18, leaves: 7}]
+vehicles: [{name: depot, bus: mill, power_mw: 6, energy_mwh: 24, used_mwh: 16, arrives: 18, local_time: true}]
 
 All of them are stores: they can withdraw energy now and use it later. Each class here defines the keys for one kind of
 device. The method `planned` describes the device as a `PlannedStore`, and all other modules use only this description.
@@ -21,6 +21,7 @@ from actors.fleet.errors import FleetError
 from actors.fleet.plan import MILLION, PER_MILLE, Limits, Physics, PlannedStore, PlannedStrategy
 from actors.fleet.strategies import UserObject
 from coordinator.interval.statements.topics import Interval
+from gridaccord.scenario.clock import Clock
 from gridaccord.scenario.packing import packed
 from gridaccord_base.setting_errors import CLASS_FORM
 from gridaccord_base.settings import Name, Strict
@@ -33,7 +34,7 @@ Share = Annotated[float, Field(ge=0, le=1)]
 Positive = Annotated[float, Field(gt=0)]
 NotNegative = Annotated[float, Field(ge=0)]
 _Series = (BeforeValidator(lambda given: given if isinstance(given, list | tuple) else [given]), Field(min_length=1))
-"""A list with a value for each interval, or one value for all. A list that is too short repeats from the start."""
+"""One value for all intervals, or a list. `Clock.values` returns its value in each interval."""
 Powers = Annotated[tuple[NotNegative, ...], *_Series]
 Temperatures = Annotated[tuple[float, ...], *_Series]
 
@@ -155,8 +156,7 @@ class Battery(Electric):
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         one_way, limits = self.efficiency**0.5, []
-        for number in range(len(intervals)):
-            solar_mw = _value(self.solar_mw, number)
+        for solar_mw in _values(self.solar_mw, intervals):
             export_mw = solar_mw + self.power_mw if self.connection_mw is None else self.connection_mw
             surplus_mw = min(self.power_mw, max(0.0, solar_mw - export_mw))
             limits.append(
@@ -181,9 +181,11 @@ class Vehicle(Electric):
     used_mwh: NotNegative
     """Energy that the vehicle needs for each trip. It never leaves with less."""
     arrives: Annotated[float, Field(ge=0, lt=24)] = 18.0
-    """Hour of the day (UTC) at which the vehicle arrives."""
+    """Hour of the day at which the vehicle arrives: in UTC, or in local time with `local_time`."""
     leaves: Annotated[float, Field(ge=0, lt=24)] = 7.0
-    """Hour of the day (UTC) at which the vehicle leaves."""
+    """Hour of the day at which the vehicle leaves."""
+    local_time: bool | None = None
+    """Whether these hours are in the case's local time. By default they are UTC, with a warning if that differs."""
     injects: bool = False
     """Whether the vehicle can also inject energy into the grid, at the same power."""
     efficiency: Annotated[float, Field(gt=0, le=1)] = 0.9
@@ -197,15 +199,17 @@ class Vehicle(Electric):
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         power_w, limits = _whole(self.power_mw), []
-        parked = [self._is_parked(interval) for interval in intervals]
+        parked = self.parked(Clock.of(intervals), in_local_time=bool(self.local_time))
         for before, now in pairwise([parked[0], *parked]):
             used_wh = _whole(self.used_mwh) if before and not now else 0
             limits.append(Limits(power_w * now, power_w * now * self.injects, used_wh))
         return self.store(limits, self.energy_mwh, (self.efficiency**0.5, self.efficiency**0.5))
 
-    def _is_parked(self, interval: Interval) -> bool:
-        since_arrival = (interval.start_s / _SECONDS_PER_HOUR - self.arrives) % _HOURS_OF_DAY
-        return since_arrival < (self.leaves - self.arrives) % _HOURS_OF_DAY
+    def parked(self, clock: Clock, *, in_local_time: bool) -> list[bool]:
+        """Return for each interval whether the vehicle is parked as it starts."""
+        starts_s = clock.local_s if in_local_time else (interval.start_s for interval in clock)
+        stay_h = (self.leaves - self.arrives) % _HOURS_OF_DAY
+        return [(start_s / _SECONDS_PER_HOUR - self.arrives) % _HOURS_OF_DAY < stay_h for start_s in starts_s]
 
 
 class HeatPump(Electric):
@@ -231,9 +235,10 @@ class HeatPump(Electric):
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         capacity, loss, hours = self.heat_capacity_mwh_per_k, self.heat_loss_mw_per_k, _hours(intervals)
         base_c, limits = min(self.lowest_c), []
-        for number in range(len(intervals)):
-            used_mw = loss * (base_c - _value(self.outside_c, number)) + _value(self.drawn_mw, number)
-            least_mwh = capacity * (_value(self.lowest_c, number) - base_c)
+        series = (_values(listed, intervals) for listed in (self.outside_c, self.lowest_c, self.drawn_mw))
+        for outside_c, lowest_c, drawn_mw in zip(*series, strict=True):
+            used_mw = loss * (base_c - outside_c) + drawn_mw
+            least_mwh = capacity * (lowest_c - base_c)
             limits.append(Limits(_whole(self.power_mw), 0, _whole(used_mw * hours), _whole(least_mwh)))
         return self.store(limits, capacity * (self.highest_c - base_c), (self.cop, 1.0), 1 - loss * hours / capacity)
 
@@ -395,16 +400,20 @@ def planned_at(network: DcNetwork, store: Store, intervals: Sequence[Interval]) 
     return replace(planned, limits=(*limits, replace(last, least_wh=final_wh)))
 
 
-def doubts_about(store: Store, count: int, duration_s: int) -> Iterator[str]:
+def doubts_about(store: Store, clock: Clock) -> Iterator[str]:
     """Yield a warning for each value of a device that is probably not meant as it will be used."""
     for key, values in store:
-        if isinstance(values, tuple) and len(values) == _HOURS_OF_DAY < count and duration_s != _SECONDS_PER_HOUR:
-            repeat_h = len(values) * duration_s / _SECONDS_PER_HOUR
-            remedy = f"for a daily pattern, give one for each interval of {duration_s / 60:g} minutes"
-            yield f"the 24 values of `{key}` repeat every {repeat_h:g} hours; {remedy}"
+        if isinstance(values, tuple) and len(values) > 1 and (doubt := clock.doubt(len(values))):
+            yield f"the {len(values)} values of `{key}` {doubt}"
+    if (
+        isinstance(store, Vehicle)
+        and store.local_time is None
+        and store.parked(clock, in_local_time=True) != store.parked(clock, in_local_time=False)
+    ):
+        yield "`arrives` and `leaves` are in UTC, but the case is not; add `local_time: true`, or `false` to keep UTC"
     if isinstance(store, Battery) and store.connection_mw is not None:
-        lost_mw = (_value(store.solar_mw, number) - store.connection_mw - store.power_mw for number in range(count))
-        if lost_mwh := sum(max(power_mw, 0) for power_mw in lost_mw) * duration_s / _SECONDS_PER_HOUR:
+        lost_mw = (solar_mw - store.connection_mw - store.power_mw for solar_mw in clock.values(store.solar_mw))
+        if lost_mwh := sum(max(power_mw, 0) for power_mw in lost_mw) * _hours(clock):
             yield f"{lost_mwh:,.6g} MWh of `solar_mw` are lost, because they exceed `connection_mw` plus `power_mw`"
     if isinstance(store, ChpPlant) and store.electric_efficiency + store.heat_efficiency > _CONDENSING:
         yield "its two efficiencies add up to more than its fuel can give; check them"
@@ -417,7 +426,7 @@ def _physics(capacity_mwh: float, *shares: float) -> Physics:
 def _supplied(power_mw: float, used_mw: Sequence[float], intervals: Sequence[Interval]) -> list[Limits]:
     """Return the limits of a store that can charge at any time, while its owner draws `used_mw` from it."""
     power_w, hours = _whole(power_mw), _hours(intervals)
-    return [Limits(power_w, used_wh=_whole(_value(used_mw, number) * hours)) for number in range(len(intervals))]
+    return [Limits(power_w, used_wh=_whole(drawn_mw * hours)) for drawn_mw in _values(used_mw, intervals)]
 
 
 def _hours(intervals: Sequence[Interval]) -> float:
@@ -425,9 +434,8 @@ def _hours(intervals: Sequence[Interval]) -> float:
     return intervals[0].duration_s / _SECONDS_PER_HOUR
 
 
-def _value(series: Sequence[float], number: int) -> float:
-    """Return the value for an interval."""
-    return series[number % len(series)]
+def _values(listed: Sequence[float], intervals: Sequence[Interval]) -> list[float]:
+    return Clock.of(intervals).values(listed)
 
 
 def _whole(quantity: float) -> int:
