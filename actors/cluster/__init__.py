@@ -13,6 +13,7 @@ node_thread     a node in a thread with its own event loop
 fleet_handle    the interface of a fleet in this process or another one
 reading_delivery  delivers the readings of a region's fleets to its chain
 region_gateway  takes one region through an interval: offers, schedule, dispatch, readings
+part            the folders and plans with which a region starts
 remote_fleet    a fleet in another process
 backend         the interface to start and stop all actors of a run
 local_backend   runs all actors in this process

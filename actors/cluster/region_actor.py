@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from actors.cluster.backend import Part
+from actors.cluster.part import Part
 from actors.cluster.region_gateway import RegionGateway
 from actors.cluster.remote_fleet import RemoteFleet
 from actors.cluster.restarts import Forgot
