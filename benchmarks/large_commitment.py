@@ -26,6 +26,7 @@ from benchmarks.stages import is_met
 from benchmarks.studies import ONE_THREAD, PEERS
 from gridaccord import Study
 from gridaccord.scenario.market import market_of
+from gridaccord.scenario.market_stages import DayPlanner
 from topology.case_files import read_case
 from topology.grid import Case, CostRow, SeriesRow, UnitRules
 from topology.pypsa.writing import write_pypsa
@@ -83,7 +84,7 @@ def planned(case: Case) -> Figures:
     study = Study(case, day_ahead=True, plan_gap=GAP)
     market = market_of(study.scenario, study.case, on_chains=False, with_plans=False).focused().ahead
     assert market is not None
-    (day,) = market.planned_days(lambda line: progress(f"{time.process_time() - started_s:5.1f} s  {line}"))
+    (day,) = DayPlanner(market).planned_days(lambda line: progress(f"{time.process_time() - started_s:5.1f} s  {line}"))
     assert day.cost is not None
     return {"cost": day.cost.cost, "bound": day.cost.bound, "cpu_s": time.process_time() - started_s}
 

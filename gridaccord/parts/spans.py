@@ -67,7 +67,7 @@ class Span:
             ahead=market.ahead and self.cut(market.ahead),
             forced_outages={at - numbers.start: out for at, out in market.forced_outages.items() if at in numbers},
             levels_wh=_reachable(market, self.levels_wh, (self.start_s, self.end_s, self.horizon_s)),
-            warm_up_until_s=self.start_s,
+            planning=market.planning._replace(warm_up_until_s=self.start_s),
         )
 
 

@@ -25,7 +25,8 @@ from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.reserves import unbought_warnings
 from gridaccord.scenario.day_ahead.stores import beginning_at, with_reachable_limits
-from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.market_model import Planning, ScenarioMarket
+from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from topology.case_files import read_case
 from topology.dc import DcNetwork, Feeder
@@ -179,7 +180,7 @@ class RegionForecast:
             if name not in levels
         } | dict(levels)
         horizon = range(first, first + len(forecast.horizon(day)))
-        self._known = self._market.updated(horizon, self._update, self._levels)
+        self._known = DayPlanner(self._market).updated(horizon, self._update, self._levels)
         self.expected = self._span(self._numbers)
 
     def _span(self, numbers: range) -> RegionDay:
@@ -198,8 +199,8 @@ class RegionForecast:
         return replace(self.expected, assets=assets, site_of=site_of, offers=self._offers(self._numbers, site_of))
 
     def _offers(self, numbers: range, planned: Collection[str]) -> list[list[Offer]]:
-        known = self._known
-        offered = (known.offers(number) + self._market.outlook().bids(number, known.revised_w) for number in numbers)
+        known, revised_w = self._known
+        offered = (known.offers(number) + self._market.outlook().bids(number, revised_w) for number in numbers)
         return [
             [offer for offer in offers if known.region_of_site[offer.bus] == self._region and offer.id not in planned]
             for offers in offered
@@ -209,7 +210,7 @@ class RegionForecast:
         """Return a day with a look-ahead of `count` intervals, and the value of what its stores have left then."""
         later = range(self._numbers.stop, self._numbers.stop + count)
         # Regions that cannot read fine energy cannot read a day's water value either.
-        day_stop = later.start if self._has_fine_energy and self._market.is_priced else None
+        day_stop = later.start if self._has_fine_energy and self._market.planning.is_priced else None
         worth_of = self._market.outlook().recorded_values(later.stop, day_stop) if day.assets.stores else {}
         if not later:
             return looking_ahead(day, None, worth_of)
@@ -222,7 +223,7 @@ class RegionForecast:
         def begin(day: RegionDay) -> RegionDay:
             return replace(day, assets=self.in_state(day.assets, states))
 
-        return replace(self._market, is_priced=True).planned_day(self._numbers, begin, self._update, self._levels)
+        return DayPlanner(self._market.priced()).planned_day(self._numbers, begin, self._update, self._levels)
 
 
 def reservoirs(case: Case) -> frozenset[str]:
@@ -246,6 +247,7 @@ def _market(
     intervals = tuple(timed for timed in forecast.intervals[stretch.start : stretch.stop] if timed.start_s >= from_s)
     first_levels = levels if intervals[0].start_s == day.start_s else {}
     stores = tuple(_at_level(site, first_levels) for site in sites_of_case(case, intervals))
+    look_ahead_h = min(forecast.look_ahead_h, forecast.look_ahead_most_s // SECONDS_PER_HOUR)
     return _RegionMarket(
         case,
         case.grid.region_of_site(region_of_bus),
@@ -253,10 +255,8 @@ def _market(
         owners={},
         parameters=FleetParameters(flexible_per_mille=0, stores=stores, rules=known.rules, cap_offers=True),
         plans={},
-        look_ahead_h=min(forecast.look_ahead_h, forecast.look_ahead_most_s // SECONDS_PER_HOUR),
-        is_priced=forecast.is_priced,
+        planning=Planning(look_ahead_h=look_ahead_h, effort=forecast.effort, is_priced=forecast.is_priced),
         refilled=refilled,
-        effort=forecast.effort,
         network=known.grid.network if {*region_of_bus} == {region} else None,
         feeders=known.grid.network.feeders,
     )

@@ -32,6 +32,7 @@ from gridaccord.runner.run_market import stored_case, stored_choices, stored_mar
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.forecast import expected_prices
 from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.scenario.market_stages import as_sold, forecast_and_actual
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.simulation.incidents.shortfall import Shortfall
 from topology.dc import DcNetwork
@@ -96,7 +97,7 @@ class RunCase:
             case = stored_case(folder, scenario)
             if scenario.day_ahead or Emissions(case).usual_t_per_mwh:
                 self._market = market_of(scenario, case, choices=choices, with_plans=False)
-        self._ahead = self._market.as_sold() if self._market else None
+        self._ahead = as_sold(self._market) if self._market else None
         self._changes = {one.start_s: one.changes for one in self._ahead.intervals} if self._ahead else {}
         self.has_forecast, self.is_lost = self._ahead is not None, path.is_file() and scenario is None
 
@@ -125,7 +126,7 @@ class RunCase:
         """Yield a row for each interval and series of demand or available power."""
         if (market := self._market) is None or market.ahead is None:
             return
-        forecasts, actuals = market.forecast_and_actual()
+        forecasts, actuals = forecast_and_actual(market)
         for key, forecast_mw in forecasts.items():
             quantity, _, owner = key.partition(":")
             name = load_name(owner) if quantity == "demand" else market.case.grid.resource_names[owner]

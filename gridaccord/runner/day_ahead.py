@@ -19,6 +19,7 @@ from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.day_ahead.planning import plans_for_chains as plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.market_stages import DayPlanner
 
 _FILE = "plans.bin"
 
@@ -39,7 +40,7 @@ class _Days(Record):
 
 def make_plans(market: ScenarioMarket, say: Say = quiet) -> list[PlannedDay]:
     """Take all regions through the day-ahead stage in this process. Raises CommitmentError, SolverError."""
-    return list(market.planned_days(say))
+    return list(DayPlanner(market).planned_days(say))
 
 
 def check_sizes(days: Sequence[PlannedDay]) -> None:

@@ -17,5 +17,8 @@ day_ahead/  the day-ahead stage of a case: its inputs, and its plans
 households  the offers and batteries of households with accounts of their own
 agreements  the contracts of households, communities and events
 consortium  the chains, and the organizations that validate them
-market      the whole market of a scenario
+market_checks  refuses keys that do not fit the case, and warns of those without effect
+market_model   a market as data: grid, regions, intervals, offers, and what stores expect
+market_stages  plans the days of a market, and relates its forecast to real time
+market      makes the market of a scenario
 """

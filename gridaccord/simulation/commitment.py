@@ -17,6 +17,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.market_stages import DayPlanner
 from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW
 from topology.validation import counted
@@ -27,7 +28,7 @@ Operated = Sequence[tuple[str, Unit, UnitPlan]]
 
 def days_of(market: ScenarioMarket) -> list[PlannedDay]:
     """Plan each day from the true costs. Raises the errors of `planned_days`."""
-    return list(market.planned_days())
+    return list(DayPlanner(market).planned_days())
 
 
 class Sold(NamedTuple):

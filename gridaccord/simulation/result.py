@@ -14,6 +14,7 @@ from rich.progress import track
 
 from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
+from gridaccord.scenario.market_stages import forecast_and_actual
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold
@@ -311,7 +312,7 @@ def _result(
             "day_ahead_prices": frame(np.array([one.prices[is_shown] for one in sold]), buses, "bus"),
             "reserve_prices": pd.DataFrame([one.reserve_prices for one in sold], index).rename_axis(columns="product"),
         }
-        for name, series in zip(("forecasts", "actuals"), setting.market.forecast_and_actual(), strict=True):
+        for name, series in zip(("forecasts", "actuals"), forecast_and_actual(setting.market), strict=True):
             passed = {key: values[recorded] for key, values in series.items()}
             of_stages[name] = pd.DataFrame(passed, index).rename_axis(columns="series")
     limited = list(dict.fromkeys(name for own in connections for name in own))

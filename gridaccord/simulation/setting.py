@@ -15,7 +15,10 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
 from gridaccord.scenario.day_ahead.inputs import committed_units, stores_known_by_id
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
-from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of, pricing_warnings
+from gridaccord.scenario.market import market_of
+from gridaccord.scenario.market_checks import pricing_warnings
+from gridaccord.scenario.market_model import Reshape, ScenarioMarket
+from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario, tree_of
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.offers import OfferTables
@@ -74,7 +77,7 @@ class Setting:
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
         market = cut(market) if cut else market
-        self.say = say if market.has_long_plans else quiet
+        self.say = say if DayPlanner(market).takes_long else quiet
         by_id = stores_known_by_id(market.case)
         market = market.reshaped(tuple(reshapes)).with_price_takers([by_id.get(name, name) for name in strategic])
         used = {Option.DAY_AHEAD: scenario.day_ahead, Option.OTHER_PRICING: self.rule is not nodal}
@@ -98,7 +101,8 @@ class Setting:
         if self._strategic or stores or is_steered or scenario.commitment:
             market = market.focused()
         # With two stages, a plan depends on how the day before went, so each simulation makes its own.
-        self.plans = DayPlans(market.planned_days(self.say) if scenario.commitment and not scenario.day_ahead else ())
+        is_planned = scenario.commitment and not scenario.day_ahead
+        self.plans = DayPlans(DayPlanner(market).planned_days(self.say) if is_planned else ())
         if scenario.day_ahead:
             market = market.with_offers(
                 dict.fromkeys((one.start_s for one in market.intervals), _idle_offers(market.case))
@@ -108,7 +112,7 @@ class Setting:
             first = replace(market, reshapes=(*market.reshapes, self.rule.grid))
             if isinstance(self.rule, FlowBased) and (stores or scenario.commitment or has_quadratic_costs(market.case)):
                 first = replace(first, intervals=_with_demand(first.intervals))
-            first = first.with_plans(first.planned_days(self.say)) if scenario.commitment else first
+            first = first.with_plans(DayPlanner(first).planned_days(self.say)) if scenario.commitment else first
         self.tables = OfferTables(first, self._strategic, is_repeated=is_steered)
         self._name_resources(first)
 

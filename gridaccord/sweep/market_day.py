@@ -28,7 +28,7 @@ from coordinator.market.sites import electric_shares, values_at_sites
 from gridaccord.scenario.cases import Row
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.scenario.grid_changes import networks_of
-from gridaccord.scenario.market import Reshape
+from gridaccord.scenario.market_model import Reshape
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.setting import Setting

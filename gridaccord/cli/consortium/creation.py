@@ -103,7 +103,7 @@ def assemble(
 def _unused_parts(intervals: IntervalSettings, base: Path) -> list[str]:
     """Return warnings about the grid's files, and about what they hold that the chains lack."""
     from gridaccord.scenario.day_ahead.inputs import store_name
-    from gridaccord.scenario.market import pricing_warnings
+    from gridaccord.scenario.market_checks import pricing_warnings
     from topology.case_files import case_files, read_case
     from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
     from topology.plausibility import voltage_warnings

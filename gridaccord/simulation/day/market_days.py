@@ -31,6 +31,7 @@ from gridaccord.scenario.day_ahead.actual import differs
 from gridaccord.scenario.day_ahead.inputs import committed_units, region_days
 from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
+from gridaccord.scenario.market_stages import DayPlanner, forecast_and_actual, outages_before
 from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.day.instructions import instructions
 from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
@@ -121,7 +122,7 @@ class MarketDays:
         self.stores = RunningStores(market)
         self.bidders = {name: Committed(tables.curves[name], Course()) for name in strategic if name in tables.curves}
         self.bidders |= {name: unit.bidder for name, unit in self.units.items()}
-        forecast_mw, actual_mw = market.forecast_and_actual()
+        forecast_mw, actual_mw = forecast_and_actual(market)
         self._error_mw = np.zeros(len(market.intervals))
         for name, expected_mw in forecast_mw.items():
             key = tuple(name.split(":", 1))
@@ -208,7 +209,7 @@ class MarketDays:
         index, periods = next(day for day in enumerate(self._days) if self._opened // self._parts in day[1])
         self._numbers = range(periods.start * self._parts, periods.stop * self._parts)
         self.has_deviated = False
-        outages = self._setting.market.outages_before(periods.start)
+        outages = outages_before(self._setting.market, periods.start)
         if self.has_positions:
             self.planned.append(self._sold_day(periods, outages, strategies))
         else:
@@ -246,7 +247,7 @@ class MarketDays:
 
         heading = f"day {len(self.planned) + 1} of {len(self._days)}: "
         known = partial(with_outages, outages=outages)
-        day = market.ahead.planned_day(
+        day = DayPlanner(market.ahead).planned_day(
             periods, begin, known, self.stores.levels, lambda line: self._say(heading + line)
         )
         focus_w = {name: w for planned in day.stage.planned.values() for name, w in (planned.focus_w or {}).items()}
@@ -321,7 +322,7 @@ class MarketDays:
             return replace(day, assets=assets, reserve_w=reserve_w, reserves=None)
 
         self._say(f"day {len(self.planned)} of {len(self._days)}: committing units again at {now.time}")
-        return market.ahead.planned_day(periods, begin, known, self.stores.levels)
+        return DayPlanner(market.ahead).planned_day(periods, begin, known, self.stores.levels)
 
     def _expected(self) -> list[Expected]:
         """Return the open interval, and the later periods up to the end of the plan's look-ahead."""

@@ -12,6 +12,7 @@ from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.market_stages import outages_before
 from gridaccord.simulation.incidents.causes import ALONE, SAME_PER_MWH, SCARCITY, SURPLUS, Diagnosis
 from gridaccord.simulation.incidents.facts import ROUNDING_W, ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import Causes, IncidentLog, Kind
@@ -113,7 +114,7 @@ class Monitor:
         causes: dict[str, list[str]] = {DAY_AHEAD_MARKET: []}
         if market and (ahead := market.ahead):
             begun = (day.start for day in ahead.days if ahead.intervals[day.start].start_s <= cleared.interval.start_s)
-            for series, name in market.outages_before(max(begun, default=0)):
+            for series, name in outages_before(market, max(begun, default=0)):
                 shown = f"line {name}" if series in ("branch_in_service", "link_in_service") else name
                 causes.setdefault("its plan assumed that the outage of {} lasts all day", []).append(shown)
         self._note_prices(cleared, prices, causes)

@@ -17,6 +17,7 @@ from coordinator.commitment.stage import plan_day
 from coordinator.market.offers import Offer
 from gridaccord.api.studies import StudyWarning
 from gridaccord.scenario.market import market_of
+from gridaccord.scenario.market_stages import DayPlanner
 from tests.benchmarks.test_commitment import random_instance
 from tests.coordinator.commitment.test_stage import EUR, MW, RULES, days, in_order, sessions
 from tests.gridaccord.support import gridaccord
@@ -47,7 +48,8 @@ def test_the_optimum_lies_between_the_bound_and_the_cost(lumpy, keys, is_large, 
         request.getfixturevalue("all_days_are_large")
     study = ga.Study(path, commitment=True, **keys)
     lines = []
-    (day,) = market_of(study.scenario, study.case, on_chains=False, with_plans=False).planned_days(lines.append)
+    market = market_of(study.scenario, study.case, on_chains=False, with_plans=False)
+    (day,) = DayPlanner(market).planned_days(lines.append)
     assert day.cost.bound - 0.01 <= optimum <= day.cost.cost + 0.01
     used_nodes = re.findall(r"gap [\d.]+% after (\d+) of", "\n".join(lines))
     assert max(map(int, used_nodes)) <= study.scenario.plan_nodes

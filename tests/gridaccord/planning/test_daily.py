@@ -9,7 +9,7 @@ from coordinator.node.setup.home import read_settings
 from gridaccord.gateway.plan import plan as described
 from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
-from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.market_stages import DayPlanner
 from tests.gridaccord.planning.support import REGIONS, RESERVE, hours, pilot, prices, series, sold_mw, weather, write
 
 pytestmark = pytest.mark.slow
@@ -32,8 +32,8 @@ def test_three_days_have_the_plans_of_the_study(tmp_path, monkeypatch):
             live.until(lambda: live.round() < 0)
         assert not live.alerts()
     studied = []
-    plan_day = ScenarioMarket.planned_day
-    monkeypatch.setattr(ScenarioMarket, "planned_day", lambda *given: studied.append(plan_day(*given)) or studied[-1])
+    plan_day = DayPlanner.planned_day
+    monkeypatch.setattr(DayPlanner, "planned_day", lambda *given: studied.append(plan_day(*given)) or studied[-1])
     ga.Study(tmp_path / "case", day_ahead=True).simulate()
     for day, on_chains, study in zip(days, plans, studied, strict=True):
         for region, expected in plans_for_chains(study).items():

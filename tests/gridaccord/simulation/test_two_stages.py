@@ -9,6 +9,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.scenario.market import market_of
+from gridaccord.scenario.market_stages import forecast_and_actual
 from tests.gridaccord.simulation.stages import random_days, series, two_areas, windy, with_reserve
 from tests.gridaccord.simulation.support import Markup
 
@@ -189,7 +190,7 @@ def test_errors_follow_the_seed_and_have_the_stated_size():
 
     def drawn(seed, **errors):
         study = ga.Study(frames, day_ahead=True, seed=seed, forecast_errors=errors)
-        return market_of(study.scenario, study.case, on_chains=False, with_plans=False).forecast_and_actual()[1]
+        return forecast_and_actual(market_of(study.scenario, study.case, on_chains=False, with_plans=False))[1]
 
     first = drawn(1, available=0.2, demand=0.05, hours=2)
     wind = first["available:wind"]

@@ -1,0 +1,137 @@
+"""Refuses the keys of a scenario that do not fit its case or each other, and warns of those without effect."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+
+from actors.fleet.plan import MILLION
+from coordinator.interval.statements.schedules import STEPS_MAX
+from coordinator.market.offers import MICRO, MarketRules
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.case_plan import (
+    FleetParameters,
+)
+from gridaccord.scenario.cases import (
+    tied_inverters,
+)
+from gridaccord.scenario.day_ahead.inputs import (
+    committed_units,
+    stores_known_by_id,
+)
+from gridaccord.scenario.day_ahead.reserves import unbought_warnings
+from gridaccord.scenario.scenario import (
+    DEFAULT_MIN_MARGIN,
+    DEFAULT_WINDOW_PER_MWH,
+    Scenario,
+)
+from gridaccord.scenario.stores import CaseStore, Store
+from gridaccord_base.combinations import Option, check_combination
+from topology.ac.feeders import feeder_warnings
+from topology.csv_folder.layout import BORDERS
+from topology.dc import DcNetwork
+from topology.errors import suggestion
+from topology.grid import Case
+from topology.plausibility import convention_warnings, outage_warnings, voltage_warnings, warnings_with_stores
+from topology.validation import counted
+
+
+def pricing_warnings(unused: Sequence[str]) -> list[str]:
+    """Return a warning for each of these files and keys for zones."""
+    rules = {name: "zonal" if name == BORDERS else "flow-based" for name in unused}
+    return [f"{name} is not used; it is for studies and sweeps with `pricing: {rule}`" for name, rule in rules.items()]
+
+
+def check_keys(scenario: Scenario, on_chains: bool) -> None:
+    """Raise ConfigurationError for a key that chains or the day-ahead stage cannot follow."""
+    used = {
+        Option.CHAINS: on_chains,
+        Option.COMMITMENT: scenario.commitment,
+        Option.DAY_AHEAD: scenario.day_ahead,
+        Option.MANY_SEGMENTS: (scenario.segments or 0) > STEPS_MAX,
+        # A simulation can replace the scenario's rule, so it checks its own.
+        Option.OTHER_PRICING: on_chains and scenario.pricing != "nodal",
+        Option.MIN_MARGIN: scenario.min_margin != DEFAULT_MIN_MARGIN,
+        Option.PLAN: scenario.plan,
+        Option.PART_DAYS: scenario.part_days,
+        Option.WINDOW: scenario.market.window_per_mwh != DEFAULT_WINDOW_PER_MWH,
+    }
+    check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {scenario.pricing}`"})
+
+
+def warnings_about(
+    scenario: Scenario, case: Case, network: DcNetwork, parameters: FleetParameters, regions: int
+) -> Iterator[str]:
+    """Yield the warnings about the case, and about what its market leaves out."""
+    rules = parameters.rules
+    of_case = {CaseStore.of(row).resource for row in case.stores}
+    added = (site.store for site in parameters.stores if site.store.name not in of_case)
+    added_w = sum(
+        max(limits.charge_w if store.direction > 0 else limits.discharge_w + limits.solar_w for limits in store.limits)
+        for store in added
+    )
+    yield from warnings_with_stores(case, added_w / MILLION)
+    yield from (*convention_warnings(case.grid), *outage_warnings(case.grid, network))
+    yield from feeder_warnings(case.grid, network)
+    yield from voltage_warnings(case)
+    if case.series and (tied := tied_inverters(case)):
+        yield counted("units that may be curtailed without need, because all cost the same (give costs)", tied)
+    if case.stores and scenario.idle_stores and not scenario.commitment:
+        problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
+        yield counted(problem, [store.id for store in case.stores])
+    if not scenario.day_ahead:
+        yield from unbought_warnings(case, is_planned=scenario.commitment)
+        if case.actual is not None:
+            yield f"the actual values ({case.actual.name}) are not used; they are for a market with `day_ahead`"
+    if scenario.commitment and not (scenario.day_ahead or scenario.segments):
+        planned = committed_units(case)
+        if curved := [one.resource for one in case.costs if one.resource in planned and any(one.polynomial[2:])]:
+            problem = "planned units whose quadratic costs set prices in ten steps (`day_ahead` or `segments` is finer)"
+            yield counted(problem, curved)
+    if rules != MarketRules():
+        lost = rules.value_of_lost_load_micro_per_mwh // MICRO
+        yield f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh"
+    if scenario.regions.isdecimal() and int(scenario.regions) != regions:
+        yield f"automatic regions: asked for {scenario.regions}, but the grid is divided into {regions}"
+
+
+def check_devices_fit(scenario: Scenario, case: Case, stores: Sequence[Store]) -> None:
+    """Raise ConfigurationError if a device or a strategy names something that the case lacks."""
+    for key, store in scenario.stores.items():
+        if store.bus not in case.grid.bus_position:
+            known = suggestion(store.bus, case.grid.bus_position)
+            problem = f"there is no bus {store.bus} in {scenario.shown_case}{known}"
+            raise ConfigurationError(f"{key}.bus: {problem}")
+    _check_households(scenario, case.grid.bus_position)
+    _check_strategies(scenario, case, stores)
+
+
+def _check_households(scenario: Scenario, buses: Collection[str]) -> None:
+    """Raise ConfigurationError if households are at an unknown bus, or if a group or community name is taken."""
+    taken = {*scenario.organizations}
+    names = {f"households[{number}]": one.name for number, one in enumerate(scenario.households)}
+    names |= {f"communities[{number}]": one.name for number, one in enumerate(scenario.communities)}
+    for key, name in names.items():
+        if name in taken:
+            raise ConfigurationError(f"{key}.name: {name} is taken; choose another name")
+        taken.add(name)
+    for number, group in enumerate(scenario.households):
+        for bus in group.buses:
+            if bus not in buses:
+                problem = f"there is no bus {bus} in {scenario.shown_case}{suggestion(bus, buses)}"
+                raise ConfigurationError(f"households[{number}].buses: {problem}")
+
+
+def _check_strategies(scenario: Scenario, case: Case, stores: Sequence[Store]) -> None:
+    """Raise ConfigurationError if a strategy names an unknown unit, or if a unit has two strategies."""
+    known, seen = [unit.id for unit in case.grid.resources if unit.in_service], set[str]()
+    known += [store.resource for store in stores]
+    known += stores_known_by_id(case)
+    for number, strategy in enumerate(scenario.strategies):
+        for unit in strategy.units:
+            key = f"strategies[{number}].units"
+            if unit not in known:
+                problem = f"there is no unit {unit} in service in {scenario.shown_case}{suggestion(unit, known)}"
+                raise ConfigurationError(f"{key}: {problem}")
+            if unit in seen:
+                raise ConfigurationError(f"{key}: unit {unit} is listed twice; give it only one strategy")
+            seen.add(unit)

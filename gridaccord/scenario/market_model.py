@@ -1,0 +1,284 @@
+"""A market as data: its grid, regions and intervals, the offers in each, and what its stores expect."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from statistics import fmean
+from typing import Any, NamedTuple
+
+from actors.fleet.plan import Course, FleetPlan, PlannedStore, Target
+from actors.fleet.roles import Identity
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import USUAL_EFFORT, Effort
+from coordinator.market.offers import Offer, OfferBook, build_book
+from gridaccord.scenario.case_plan import (
+    FleetParameters,
+    StoreSite,
+    expected_dispatch,
+    plans_of_case,
+    prices_of_stores,
+)
+from gridaccord.scenario.cases import (
+    SECONDS_PER_HOUR,
+    MarketInterval,
+)
+from gridaccord.scenario.day_ahead.inputs import (
+    days,
+    region_days,
+    store_name,
+)
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
+from gridaccord.scenario.day_ahead.store_outlook import Levels, Powers, StoreOutlook
+from gridaccord.scenario.forecast import Forecast
+from gridaccord.scenario.horizon import (
+    check_store_series,
+)
+from gridaccord.scenario.market_checks import pricing_warnings
+from gridaccord.scenario.scenario import (
+    Fault,
+)
+from gridaccord.scenario.units import error_warnings, has_quadratic_costs
+from topology.ac.feeders import market_network, with_reactive_of
+from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
+from topology.dc import DcNetwork
+from topology.grid import Case, Grid
+from topology.regions import RegionCut, cut_network
+from topology.varying import Values
+
+Reshape = Callable[[Grid, Mapping[str, str]], Grid]
+"""Takes the grid of an interval and the region of each site, and returns the grid that a market sees instead."""
+
+
+class Planning(NamedTuple):
+    """How the days of a market are planned, if it `is_committed`. A plan that `is_priced` also has positions."""
+
+    is_committed: bool = False
+    look_ahead_h: int = 0
+    effort: Effort = USUAL_EFFORT
+    is_priced: bool = False
+    warm_up_until_s: int | None = None
+    """In a part of a study: the time at which its results begin."""
+
+
+class NewerForecast(NamedTuple):
+    """A market with what has become known since, and the powers of the stores that plans cannot move."""
+
+    market: ScenarioMarket
+    revised_w: Powers
+
+
+@dataclass(frozen=True, slots=True)
+class ScenarioMarket:
+    """The market that a scenario describes. `plans` and `owners` have an entry for each region, in the same order."""
+
+    case: Case
+    region_of_site: Mapping[str, str]
+    intervals: tuple[MarketInterval, ...]
+    owners: Mapping[str, str]
+    parameters: FleetParameters
+    plans: Mapping[str, FleetPlan]
+    outages: tuple[Fault, ...] = ()
+    """The outages in the series of the case, which regions announce on their chains."""
+    notes: tuple[str, ...] = ()
+    """The warnings about the case, and about what the market leaves out of it."""
+    is_stored: bool = False
+    """Whether a stored run has chosen the focus and the forecast."""
+    is_saved: bool = False
+    """Whether the units of `case` have the costs of leaving their saved dispatch."""
+    reshapes: tuple[Reshape, ...] = ()
+    planning: Planning = field(default_factory=Planning)
+    ahead: ScenarioMarket | None = None
+    """With two stages: the market that is expected a day ahead. This one then has the intervals of real time."""
+    forced_outages: Mapping[int, Values] = field(default_factory=dict)
+    """With two stages: the outages and derates that the forecast lacks, by the number of the interval."""
+    is_before_0_5: bool = False
+    """Whether this is a stored run of a release before 0.5.0. It keeps that release's days, actual values and bids."""
+    unplanned: StoreOutlook | None = field(default=None, compare=False, repr=False)
+    """If offers follow plans: what stores expected before these were made."""
+    refilled: frozenset[str] = frozenset()
+    """The stores that are to end the last interval with their first energy."""
+    levels_wh: Levels = field(default_factory=dict)
+    """In a part of a study: the levels of all stores at its seams."""
+    identities: Mapping[str, Identity] = field(default_factory=dict, repr=False)
+    """What each resource is, by its name."""
+    _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
+    _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
+
+    @property
+    def regions(self) -> list[str]:
+        """The names of the regions."""
+        return list(self.owners)
+
+    @property
+    def days(self) -> list[range]:
+        """The numbers of the intervals in each market day."""
+        return days(self.intervals, from_midnight=not self.is_before_0_5)
+
+    @property
+    def parts(self) -> int:
+        """The number of intervals in a period of the plans."""
+        return len(self.intervals) // len((self.ahead or self).intervals)
+
+    @property
+    def repetitions(self) -> float:
+        """How many times the intervals count in totals, on average. Without weights, this is 1."""
+        return fmean(one.hours / (one.duration_s / SECONDS_PER_HOUR) for one in self.intervals)
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The `notes`, the files that chains do not use, and a bound for the error of the steps of quadratic costs."""
+        grid = self.case.grid
+        unused = [name for name, rows in ((BORDERS, grid.borders), (SHIFT_KEYS, grid.shift_keys)) if rows]
+        return (*self.notes, *pricing_warnings(unused), *self.step_warnings(grid.resource_names.values()))
+
+    def step_warnings(self, units: Iterable[str]) -> tuple[str, ...]:
+        """Return a bound for the error that steps cause, if no clearing refines those of these resources."""
+        names = set(units)
+        intervals = self.intervals if names and has_quadratic_costs(self.case) else ()
+        offers = (self.parameters.unit_offers(self.case, one) for one in intervals)
+        return error_warnings([one for one in given if one.id in names] for given in offers)
+
+    def network_of(self, grid: Grid) -> DcNetwork:
+        """Return the network that the market sees, given the grid of an interval. Raises GridError."""
+        usual = self.case.grid
+        if grid is not usual:
+            is_same = usual.voltage and not self.reshapes and replace(grid, voltage=usual.voltage) == usual
+            return with_reactive_of(self.network_of(usual), grid) if is_same else self._built(grid)
+        if not self._usual:
+            self._usual.append(self._built(grid))
+        return self._usual[0]
+
+    def _built(self, grid: Grid) -> DcNetwork:
+        for reshape in self.reshapes:
+            grid = reshape(grid, self.region_of_site)
+        return market_network(grid)
+
+    def cut_of(self, network: DcNetwork) -> RegionCut:
+        """Divide a network into the market's regions."""
+        return cut_network(network, [self.region_of_site[bus] for bus in network.bus_ids])
+
+    def offers(self, number: int) -> list[Offer]:
+        """Return the honest offers of an interval, without those of stores."""
+        return self.parameters.offers(self.case, self.intervals[number], number)
+
+    def book(self, number: int) -> OfferBook:
+        """Return the `offers` of an interval as arrays."""
+        return build_book(self.offers(number), {}, self.case.grid.site_position, self.parameters.rules)
+
+    def outlook(self, book_of: Callable[[int], OfferBook] | None = None) -> StoreOutlook:
+        """Return the look-ahead of the stores. The first caller may give a quicker way to the same `book`."""
+        if not self._outlook:
+            parameters = self.parameters
+            plans = parameters.planned if isinstance(parameters.planned, DayPlans) else None
+            inputs = self.case.grid, self.intervals, parameters.stores, book_of or self.book, self.network_of
+            self._outlook.append(
+                StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned, self.levels_wh)
+            )
+        return self._outlook[0]
+
+    def region_days(
+        self, first: int, count: int, newer: NewerForecast | None = None, effort: Effort | None = None
+    ) -> dict[str, RegionDay]:
+        """Return what each region brings to the day-ahead stage for these intervals. Raises CommitmentError.
+
+        Before 0.5.0, the stage knew only the stores of the case.
+        """
+        known, revised_w = newer or NewerForecast(self, {})
+        numbers = range(first, first + count)
+        outlook = None if self.is_before_0_5 else self.outlook()
+        return region_days(
+            self.case,
+            known.intervals[first : numbers.stop],
+            self.region_of_site,
+            [known.offers(number) + (outlook.bids(number, revised_w) if outlook else []) for number in numbers],
+            self.parameters.rules,
+            self.parameters.segments,
+            day_ahead=self.planning.is_priced,
+            stores=outlook.records(numbers) if outlook else None,
+            effort=effort or self.planning.effort,
+        )
+
+    def with_plans(self, days: Iterable[PlannedDay] | DayPlans) -> ScenarioMarket:
+        """Return the market in which units offer what these plans allow, and stores keep near them."""
+        return self.with_offers(days if isinstance(days, DayPlans) else DayPlans(days))
+
+    def with_offers(
+        self, planned: Mapping[int, Mapping[str, Offer]], courses: Mapping[str, Course] | None = None
+    ) -> ScenarioMarket:
+        """Return the market with these offers of planned resources, by the start of the interval, and their courses."""
+        market = replace(self._with(planned=planned, courses=courses or {}), unplanned=self.outlook())
+        # Before 0.5.0, a planned store had its offers from the plan, like a unit.
+        fixed = next(iter(planned.values())) if self.is_before_0_5 else ()
+        stores = tuple(site for site in self.parameters.stores if site.store.name not in fixed)
+        return market.with_fleets(stores) if self.plans else market._with(stores=stores)
+
+    def with_price_takers(self, names: Collection[str]) -> ScenarioMarket:
+        """Return the market in which the stores with these names plan alone. Raises ConfigurationError."""
+        check_store_series(self.case, "strategies", {row.id for row in self.case.stores if store_name(row) in names})
+        sites = self.parameters.stores
+        stores = tuple(replace(at, store=at.store.as_price_taker()) if at.store.name in names else at for at in sites)
+        return replace(self._with(stores=stores), ahead=self.ahead and self.ahead.with_price_takers(names))
+
+    def with_targets(self, targets: Mapping[str, Sequence[Target]]) -> ScenarioMarket:
+        """Return the market whose stores, also those in its fleets, have these targets."""
+
+        def aimed(store: PlannedStore) -> PlannedStore:
+            return replace(store, targets=tuple(targets.get(store.name, ())))
+
+        def with_prices(plan: FleetPlan) -> FleetPlan:
+            stores = tuple(map(aimed, plan.stores))
+            prices = {store.name: store.planned_prices for store in stores if store.targets}
+            return replace(plan, stores=stores, forecast_micro_per_mwh={**plan.forecast_micro_per_mwh, **prices})
+
+        stores = tuple(replace(site, store=aimed(site.store)) for site in self.parameters.stores)
+        plans = {region: with_prices(plan) for region, plan in self.plans.items()}
+        return replace(self._with(stores=stores), plans=plans)
+
+    def priced(self) -> ScenarioMarket:
+        """Return the market whose plans have prices and positions."""
+        return replace(self, planning=self.planning._replace(is_priced=True))
+
+    def focused(self) -> ScenarioMarket:
+        """Return the market in which quadratic costs have narrow steps around their expected dispatch."""
+        market = self._with(focus_w=expected_dispatch(self.case, self.intervals, self.parameters, self.network_of))
+        return replace(market, ahead=self.ahead and self.ahead.focused())
+
+    def reshaped(self, reshapes: tuple[Reshape, ...]) -> ScenarioMarket:
+        """Return the market that sees another grid, in both stages."""
+        return replace(self, reshapes=reshapes, ahead=self.ahead and self.ahead.reshaped(reshapes))
+
+    def with_fleets(self, stores: tuple[StoreSite, ...]) -> ScenarioMarket:
+        """Return the market with a forecast for price takers, and with the `plans` of fleets that have `stores`.
+
+        The other stores get their targets, unless a stored run has them, or the day-ahead stage must come first.
+        """
+        forecast = self.parameters.forecast if self.is_stored else self.forecast()
+        market = self._with(stores=stores, forecast=forecast)
+        plans = plans_of_case(self.case, self.intervals, self.region_of_site, self.owners, market.parameters)
+        market = replace(market, plans=plans)
+        if self.is_stored or self.ahead or (self.planning.is_committed and not self.parameters.planned):
+            return market
+        return market.with_targets(self.outlook().targets())
+
+    def forecast(self) -> Forecast:
+        """Return the prices at the buses of price takers. With two stages, they are those expected a day ahead."""
+        expected = (self.ahead or self).outlook().forecast
+        return {bus: tuple(price for price in prices for _ in range(self.parts)) for bus, prices in expected.items()}
+
+    def _with(self, **parameters: Any) -> ScenarioMarket:
+        return replace(self, parameters=replace(self.parameters, **parameters))
+
+    def expected_prices(self) -> dict[str, tuple[int, ...]]:
+        """Return the prices that each store would expect if its forecast had no random error."""
+        resources = [one for plan in self.plans.values() for one in plan.resources]
+        return prices_of_stores(self.case, self.parameters, resources)
+
+    @property
+    def places(self) -> dict[str, tuple[float, float]]:
+        """Mean latitude and longitude of each region's buses, in degrees. Regions without coordinates are left out."""
+        found: dict[str, list[tuple[float, float]]] = {}
+        for bus in self.case.grid.buses:
+            if bus.latitude_deg is not None and bus.longitude_deg is not None:
+                found.setdefault(self.region_of_site[bus.id], []).append((bus.latitude_deg, bus.longitude_deg))
+        return {region: (fmean(at[0] for at in spots), fmean(at[1] for at in spots)) for region, spots in found.items()}

@@ -1,0 +1,131 @@
+"""The day-ahead stage of a market: the plan of each day, and how its forecast relates to real time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import LARGE_FROM, USUAL_EFFORT, Effort
+from coordinator.commitment.stage import Say, quiet
+from gridaccord.scenario.cases import (
+    MarketInterval,
+)
+from gridaccord.scenario.day_ahead import planning
+from gridaccord.scenario.day_ahead.actual import in_parts, series_of
+from gridaccord.scenario.day_ahead.inputs import (
+    committed_units,
+)
+from gridaccord.scenario.day_ahead.look_ahead import hours_after, look_ahead_hours, looking_ahead
+from gridaccord.scenario.day_ahead.outages import with_outages
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.market_model import NewerForecast, ScenarioMarket
+from topology.arrays import FloatArray
+from topology.regions import RegionCut
+from topology.varying import Values, varied_grid
+
+_BRIEF_EFFORT = Effort(gap=0.02, nodes=1)
+_BRIEF_FROM = 600
+"""With fewer choices, a full search is quick. A large day needs its nodes to find any good plan."""
+Update = Callable[[MarketInterval], MarketInterval]
+"""Adds to the forecast of an interval what has become known since."""
+
+
+@dataclass(frozen=True, slots=True)
+class DayPlanner:
+    """Plans the days of a market from the true costs. Raises the errors of `planning.planned_days`."""
+
+    market: ScenarioMarket
+
+    @property
+    def takes_long(self) -> bool:
+        """Whether a day to plan is large, or the user has chosen the effort."""
+        settings = self.market.planning
+        return settings.is_committed and (self._choices > LARGE_FROM or settings.effort != USUAL_EFFORT)
+
+    def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
+        market = self.market
+        rules = market.parameters.rules
+        return planning.planned_days(market.intervals, self._inputs, self._cut_with, rules, say, market.levels_wh)
+
+    def planned_day(
+        self,
+        numbers: range,
+        begin: Callable[[RegionDay], RegionDay],
+        update: Update,
+        levels: Mapping[str, int],
+        say: Say = quiet,
+    ) -> PlannedDay:
+        """Plan a day, or its rest. `begin` gives each region its first state; `levels` has the energy in each store."""
+        newer = self.updated(range(numbers.start, self._look_ahead(numbers).stop), update, levels)
+        inputs = {region: begin(day) for region, day in self._inputs(numbers.start, len(numbers), newer).items()}
+        intervals = newer.market.intervals[numbers.start :]
+        return planning.planned_day(intervals, inputs, self._cut_with, self.market.parameters.rules, say)
+
+    def updated(self, numbers: range, update: Update, levels: Mapping[str, int]) -> NewerForecast:
+        """Return a newer forecast of these intervals, given the real `levels` as they begin."""
+        intervals = list(self.market.intervals)
+        intervals[numbers.start : numbers.stop] = (update(self.market.intervals[number]) for number in numbers)
+        known = replace(self.market, intervals=tuple(intervals))
+        return NewerForecast(known, self.market.outlook().revised_powers(numbers, known.outlook(), levels))
+
+    @property
+    def _choices(self) -> int:
+        """The committed units times the intervals of a day."""
+        return len(committed_units(self.market.case)) * max(map(len, (self.market.ahead or self.market).days))
+
+    def _effort_in(self, number: int) -> Effort:
+        """Return the effort for the plan of an interval. A warm-up only has to show which units run as it ends."""
+        settings = self.market.planning
+        until_s = settings.warm_up_until_s
+        is_warm_up = until_s is not None and self.market.intervals[number].start_s < until_s
+        if is_warm_up and settings.effort == USUAL_EFFORT and _BRIEF_FROM < self._choices <= LARGE_FROM:
+            return _BRIEF_EFFORT
+        return settings.effort
+
+    def _look_ahead(self, day: range) -> range:
+        market = self.market
+        hours = look_ahead_hours(market.case, market.planning.look_ahead_h, has_stores=bool(market.outlook().followers))
+        return hours_after(market.intervals, day, hours)
+
+    def _inputs(self, first: int, count: int, newer: NewerForecast | None = None) -> dict[str, RegionDay]:
+        market = self.market
+        given = market.region_days(first, count, newer, self._effort_in(first))
+        later = self._look_ahead(range(first, first + count))
+        ahead = market.region_days(later.start, len(later), newer, self._effort_in(later.start)) if later else {}
+        worth_of = market.outlook().recorded_values(later.stop, later.start if market.planning.is_priced else None)
+        return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}
+
+    def _cut_with(self, values: Values) -> RegionCut:
+        return self.market.cut_of(self.market.network_of(varied_grid(self.market.case.grid, values)))
+
+
+def outages_before(market: ScenarioMarket, period: int) -> Values:
+    """Return the forced outages that a day-ahead plan knows if it begins with this period."""
+    first = period * market.parts
+    follows = first and market.intervals[first - 1].end_s == market.intervals[first].start_s
+    return market.forced_outages.get(first - 1, {}) if follows else {}
+
+
+def as_sold(market: ScenarioMarket) -> ScenarioMarket | None:
+    """Return the market `ahead`, in which each day has the outages that its plan knew."""
+    if (ahead := market.ahead) is None:
+        return None
+    known = (with_outages(ahead.intervals[at], outages_before(market, day.start)) for day in ahead.days for at in day)
+    return replace(ahead, intervals=tuple(known))
+
+
+def forecast_and_actual(market: ScenarioMarket) -> tuple[dict[str, FloatArray], dict[str, FloatArray]]:
+    """Return the expected and the real MW of each series of demand and available power, in each real interval."""
+    grid, known = market.case.grid, market.ahead or market
+    usual = {("demand", bus.id): bus.demand_mw for bus in grid.buses}
+    usual |= {("available", unit.id): unit.max_mw for unit in grid.resources}
+    expected = in_parts(market.case, known.intervals, market.parts, is_stepped=market.is_before_0_5)
+    real = series_of(market.intervals)
+    keys = [key for key in real if key in usual]
+    return (
+        {":".join(key): expected.get(key, np.full(len(market.intervals), usual[key])) for key in keys},
+        {":".join(key): real[key] for key in keys},
+    )
