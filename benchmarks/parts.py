@@ -32,7 +32,8 @@ from benchmarks.stages import is_met
 from gridaccord import Study
 from gridaccord.parts.inputs import Inputs, SentScenario, sent_case
 from gridaccord.parts.jobs import Job, JobRunner
-from gridaccord.simulation.simulation import ClearedOutcome, Simulation
+from gridaccord.simulation.outcome import ClearedOutcome
+from gridaccord.simulation.simulation import Simulation
 from gridaccord.study_folder.folder import StudyFolder
 from gridaccord.study_folder.part import Part
 from gridaccord.tasks.pool import TaskPool

@@ -6,6 +6,7 @@ series_files/  reads values by time from files as portals export them
 variants/  adds, changes and removes elements of a case
 tasks/     independent tasks on this machine's cores or on a Ray cluster
 scenario/  turns a scenario file into a market and a consortium
+figures/   one set of tables, and one definition of each figure
 simulation/  the market in memory, with pricing rules and for learning agents
 study/     couples the regions of a case, without chains or devices
 runner/    runs a scenario, interval after interval

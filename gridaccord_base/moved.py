@@ -465,6 +465,11 @@ NAMES = {
         "revoke": "gridaccord.cli.consortium.certificates",
     },
     "gridaccord.cli.proofs.audit": {"audit_command": "gridaccord.cli.proofs.audit:audit"},
+    "actors.fleet.production": {
+        "Operation": "gridaccord.simulation.operation",
+        "operation": "gridaccord.simulation.operation",
+    },
+    "gridaccord.simulation.simulation": {"Outcome": "gridaccord.simulation.outcome"},
     "gridaccord.report.command": {"examine": "gridaccord.report.command:create_report"},
     "gridaccord.report.figures": {"VALIDATOR": "coordinator.ledger.formats.records"},
     "gridaccord.results.hub_history": {
@@ -472,7 +477,11 @@ NAMES = {
         "read_hub_record": "gridaccord.results.hub_history:read_hub_history",
     },
     "gridaccord.results.interval_outcome": {"per_mwh": "actors.fleet.production"},
-    "gridaccord.results.production": {"commitment_rows": "gridaccord.results.economy_rows"},
+    "gridaccord.results.production": {
+        "commitment_rows": "gridaccord.results.economy_rows",
+        "production_rows": "gridaccord.results.scheduled_tables",
+        "production_totals": "gridaccord.results.overview",
+    },
     "gridaccord.results.region_history": {
         "RegionRecord": "gridaccord.results.region_history:RegionHistory",
         "read_region_record": "gridaccord.results.region_history:read_region_history",
@@ -511,7 +520,7 @@ NAMES = {
         "relaxes_minimum": "gridaccord.study.study",
     },
     "gridaccord.study.output": {"input_files": "topology.case_files"},
-    "gridaccord.study.reading": {"SMALLEST_SHADOW_PRICE": "gridaccord.study.coupled"},
+    "gridaccord.study.reading": {"SMALLEST_SHADOW_PRICE": "gridaccord.figures.tables:LEAST_SHADOW_PRICE_PER_MWH"},
     "gridaccord.study.summary": {"COMMITMENT_NOTE": "gridaccord.study.summary:RELAXED_COMMITMENT"},
     "gridaccord.sweep.command": {"sweep_command": "gridaccord.sweep.command:sweep"},
     "topology.ac.power_flow": {"library": "topology.imports.powsybl:import_powsybl"},

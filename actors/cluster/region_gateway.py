@@ -18,6 +18,7 @@ from actors.cluster.fleet_handle import FleetHandle
 from actors.cluster.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
 from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.orders import Reason, Refusal, make_order
+from actors.fleet.roles import registered_identities
 from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
@@ -175,9 +176,12 @@ class RegionGateway:
         self._calls = NodeCalls(home, region, _STANDSTILL_S)
         self._fleets = tuple(fleets)
         self._delivery = ReadingDelivery(home, self._calls, meter_keys)
-        shares = electric_shares(read_region(Home(home).chain_folder(region) / GRID).network)
+        network = read_region(Home(home).chain_folder(region) / GRID).network
+        shares = electric_shares(network)
         section: Any = self._calls.genesis.content["modules"]
-        self._electric_shares = {name: shares[one.bus] for name, one in read_resources(section[NAME], NAME)}
+        resources = dict(read_resources(section[NAME], NAME))
+        self._electric_shares = {name: shares[one.bus] for name, one in resources.items()}
+        self._identities = registered_identities(resources, network.bus_ids)
         metered = any(tie + INJECTED in meter_keys for tie in self._ties())
         self._tie_flows = TieFlows(hub_home or home, region) if metered else None
 
@@ -258,7 +262,7 @@ class RegionGateway:
         snapshots = tuple(fleet.snapshot for fleet in self._fleets)
         marks.append(time.monotonic())
         is_alone, rows = agreed.topic.attempt == ALONE, agreed.schedule.rows
-        area = scheduled_lmp(rows, self._electric_shares)
+        area = scheduled_lmp(rows, self._electric_shares, self._identities)
         return RegionInterval(
             region=self.region,
             rounds=0 if is_alone else agreed.topic.round,

@@ -1,8 +1,6 @@
-"""Computes the price of an area as a demand-weighted average LMP. All commands, tables and pages use this price.
+"""Computes the price of an area from its schedules, for nodes and gateways that follow a chain.
 
-Each LMP is weighted by the demand that is served at that price. A battery that charges does not count as demand. If an
-area has no demand, its price is the unweighted mean of the LMPs at its units and loads. If the area has no units or
-loads either, it has no price. The page docs/reference/output.md describes the same rule.
+The rule is that of the figure `lmp_weighted` in `gridaccord.figures.definitions`.
 """
 
 from __future__ import annotations
@@ -12,8 +10,9 @@ from statistics import fmean
 from types import MappingProxyType
 from typing import NamedTuple
 
-from actors.fleet.plan import BATTERY, CONVERTER, TANK
+from actors.fleet.plan import BATTERY, CHP, CONVERTER, STORES, TANK, UNIT
 from actors.fleet.production import per_mwh
+from actors.fleet.roles import Identity, Role
 from coordinator.interval.statements.schedules import Scheduled
 from topology.units import W_PER_MW
 
@@ -35,19 +34,28 @@ def weighted_lmp(parts: Iterable[PricedDemand]) -> float | None:
 
 
 def scheduled_lmp(
-    rows: Iterable[Scheduled], electric_shares: Mapping[str, float] = MappingProxyType({})
+    rows: Iterable[Scheduled],
+    electric_shares: Mapping[str, float] = MappingProxyType({}),
+    identities: Mapping[str, Identity] = MappingProxyType({}),
 ) -> PricedDemand:
     """Return the price of electricity in an area, and the demand for electricity, from the resources' schedules.
 
     Converters are left out. So are resources of other carriers, which have the value 0 in `electric_shares` (see
     `coordinator.market.sites.electric_shares`).
     """
-    electric = [
-        row for row in rows if electric_shares.get(row.resource, 1.0) and not row.resource.startswith(CONVERTER)
-    ]
-    parts = [PricedDemand(per_mwh(row.price), _demand_mw(row)) for row in electric]
+    parts = []
+    for row in rows:
+        identity = identities.get(row.resource) or identity_by_name(row.resource)
+        if electric_shares.get(row.resource, 1.0) and not identity.role.is_converter:
+            parts.append(
+                PricedDemand(per_mwh(row.price), 0.0 if identity.gives_back else max(0, -row.power_w) / W_PER_MW)
+            )
     return PricedDemand(weighted_lmp(parts), sum(part.demand for part in parts))
 
 
-def _demand_mw(row: Scheduled) -> float:
-    return 0.0 if row.resource.startswith((BATTERY, TANK)) else max(0, -row.power_w) / W_PER_MW
+def identity_by_name(name: str) -> Identity:
+    """Return what the beginning of a name meant in earlier releases, whose programs pass no identities."""
+    if name.startswith(STORES):
+        return Identity(Role.STORE, name, "", name.startswith((BATTERY, TANK)), name.startswith(CHP))
+    role = Role.PRODUCER if name.startswith(UNIT) else Role.LOAD
+    return Identity(Role.CONVERTER if name.startswith(CONVERTER) else role, name, "")

@@ -23,6 +23,7 @@ def generated() -> dict[str, str]:
         **keys.key_tables(),
         "varied-keys": keys.varied_keys(),
         "run-tables": columns.run_tables(),
+        "figures": columns.figures(),
         "sweep-columns": columns.sweep_columns(),
         "metrics": columns.metrics(),
         "exports": exports.exports(),

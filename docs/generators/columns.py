@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.generators.text import code_list, inline, sentence, table
+from gridaccord.figures.definitions import FIGURES
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
-from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, FOLDER, LMP, LMP_MEAN, PROFIT, SEED
+from gridaccord.sweep.columns import COMBINATION, ERROR, FOLDER, LMP, LMP_MEAN, OWN_COLUMNS, PROFIT, SEED
 
 
 def run_tables() -> str:
@@ -17,9 +18,15 @@ def run_tables() -> str:
     return table(["Table", "A row for each", "Columns"], rows)
 
 
+def figures() -> str:
+    """Return the unit and the meaning of each figure."""
+    rows = ([f"`{name}`", one.unit, sentence(inline(one.meaning))] for name, one in FIGURES.items())
+    return table(["Figure", "Unit", "Meaning"], rows)
+
+
 def sweep_columns() -> str:
-    """Return the columns of the table of a sweep."""
-    columns = (COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, FOLDER, ERROR)
+    """Return the columns that only the table of a sweep has."""
+    columns = (COMBINATION, SEED, *OWN_COLUMNS, LMP, LMP_MEAN, PROFIT, FOLDER, ERROR)
     return table(["Column", "Meaning"], ([f"`{one.name}`", sentence(inline(one.meaning))] for one in columns))
 
 

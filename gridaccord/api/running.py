@@ -117,7 +117,7 @@ def run(
     from gridaccord.report.incidents import read_warnings
     from gridaccord.results.checks.ac import check_ac_inputs
     from gridaccord.results.checks.audits import Auditors
-    from gridaccord.results.production import production_totals
+    from gridaccord.results.overview import production_totals
     from gridaccord.runner.first_release import EARLIER, begin_again, is_of_first_release
     from gridaccord.runner.run_folder import COMPLETE, RunFolder
 

@@ -13,7 +13,7 @@ import typer
 from gridaccord.tasks.options import INTERRUPTED, Address, Workers
 from gridaccord.terminal import echo
 
-_SHOWN = ("net_cost", "production_cost", "consumer_payments", "shed_mwh", "curtailed_mwh", "co2_t")
+_SHOWN = ("total_cost", "net_cost", "production_cost", "consumer_payments", "shed_mwh", "curtailed_mwh", "co2_t")
 
 
 def study(
@@ -69,7 +69,10 @@ def study(
         echo(f"warning: {text}", err=True)
     if as_json:
         seams = [seam._asdict() for seam in folder.seams()]
-        echo(json.dumps(summary | {"totals": totals, "seams": seams, "warnings": folder.warnings()}, indent=2))
+        results = {"totals": totals, "seams": seams, "warnings": folder.warnings(), "notes": folder.notes_on_defaults()}
+        echo(json.dumps(summary | results, indent=2))
         return
     for name, value in (summary | {name: f"{totals[name]:z,.2f}" for name in _SHOWN}).items():
         echo(f"{name:<18} {value}")
+    for note in folder.notes_on_defaults():
+        echo(f"{'note':<18} {note}")

@@ -36,11 +36,13 @@ def compare(
         releases = {run.name: run.releases for run in comparison.runs}
         document: dict[str, object] = {
             "runs": found,
+            "currency": comparison.currency,
+            "notes": comparison.notes,
             "releases": releases,
             "warnings": comparison.warnings,
             "page": str(output),
         }
-        if any(run.is_study for run in comparison.runs):
+        if comparison.gains or any(run.is_study for run in comparison.runs):
             document |= {"gains": comparison.gains, "adequacy_changes": comparison.adequacy_changes}
         echo(json.dumps(document, indent=2, allow_nan=False))
         return
@@ -67,7 +69,7 @@ def _lines(comparison: Comparison) -> list[str]:
     ]
     lines = _aligned(rows, text_columns=2)
     for name, gains in comparison.gains.items():
-        heading = f"gains of {name} against {comparison.runs[0].name}, in EUR"
+        heading = f"gains of {name} against {comparison.runs[0].name}, in {comparison.currency}"
         lines += ["", heading, *_aligned(gain_rows(gains), text_columns=1)]
     return [*lines, "", *comparison.notes] if comparison.notes else lines
 

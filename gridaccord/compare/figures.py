@@ -5,32 +5,28 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
 from functools import cached_property
 from math import isclose
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pandas as pd
 import pyarrow as pa
-import pyarrow.parquet as pq
 
-from actors.fleet.area_price import PricedDemand, weighted_lmp
 from gridaccord.adequacy.folder import adequacy_with_warnings
 from gridaccord.adequacy.result import Adequacy
 from gridaccord.compare.adequacy import adequacy_changes, adequacy_values, indices
-from gridaccord.compare.gains import Gains, RegionTotals, gains, regions_with_other_loads
-from gridaccord.report.lines import BINDING_TABLES, congested_intervals
+from gridaccord.compare.gains import Gains, RegionTotals, gains, has_surpluses, regions_with_other_loads
+from gridaccord.figures.definitions import FIGURES, MONEY, PRICE
+from gridaccord.figures.overview import Overview
 from gridaccord.results.errors import RunError
-from gridaccord.results.production import production_totals
+from gridaccord.results.overview import read_table, run_overview
 from gridaccord.results.tables import FOLDER
 from gridaccord.runner.run_folder import RunFolder, releases_of
 from gridaccord.study_folder.folder import StudyFolder
-from gridaccord.study_folder.overview import Overview, studies_of_sweep
+from gridaccord.study_folder.overview import StoredStudy, studies_of_sweep
 
-_SECONDS_PER_HOUR = 3600
 _UNNUMBERED = "0.1.0"
-_PRICE = "lmp_weighted_eur_per_mwh"
 _MINOR_COSTS = ("flexed_cost_eur", "stored_value_eur", "withdrawal_value_eur", "shed_cost_eur")
 
 
@@ -41,23 +37,20 @@ class Figure(NamedTuple):
     digits: int = 0
 
 
-_FIGURES = (
+def _chosen(*names: str, digits: int = 0) -> Iterator[Figure]:
+    return (Figure(FIGURES[name].key, FIGURES[name].label, FIGURES[name].unit, digits) for name in names)
+
+
+_ROWS = (
     Figure("hours", "length", "h", 2),
-    Figure("production_cost_eur", "production cost", "EUR"),
-    Figure("flexed_cost_eur", "value of flexed demand", "EUR"),
-    Figure("stored_value_eur", "value added to stores", "EUR"),
-    Figure("withdrawal_value_eur", "value of units' withdrawals", "EUR"),
-    Figure("shed_cost_eur", "cost of shed demand", "EUR"),
-    Figure("total_cost_eur", "total cost", "EUR"),
-    Figure("unit_profits_eur", "profit of units", "EUR"),
-    Figure("tie_rent_eur", "rent of tie-lines", "EUR"),
-    Figure("demand_mwh", "served demand", "MWh", 1),
-    Figure("shed_mwh", "shed demand", "MWh", 1),
-    Figure("curtailed_mwh", "curtailed", "MWh", 1),
-    Figure("congested_hours", "time with congestion", "h", 2),
+    *_chosen("production_cost", "flexed_cost", "stored_value", "withdrawal_value", "shed_cost", "total_cost"),
+    *_chosen("unit_profits"),
+    Figure("tie_rent_eur", "rent of tie-lines", MONEY),
+    *_chosen("demand_mwh", "shed_mwh", "curtailed_mwh", digits=1),
+    *_chosen("congested_hours", digits=2),
     Figure("uncoupled_hours", "time without all regions", "h", 2),
-    Figure("lmp_weighted", "price", "EUR/MWh", 2),
-    Figure("co2_t", "CO2", "t", 1),
+    *_chosen("lmp_weighted", digits=2),
+    *_chosen("co2_t", digits=1),
 )
 
 
@@ -73,17 +66,19 @@ class RunFigures:
     """The releases that have worked on the run. None is known if it has no manifest."""
     solver: str = ""
     is_study: bool = False
-    """A study is a simulation without chains. Only a study has a title, parts and regions."""
+    """A study is a simulation without chains. Only a study has a title and parts."""
     title: str = ""
     parts: int = 0
     regions: RegionTotals = field(default_factory=dict)
     adequacy: Adequacy | None = None
     warnings: tuple[str, ...] = ()
+    currency: str = "EUR"
+    notes: tuple[str, ...] = ()
 
     def has(self, figure: Figure) -> bool:
-        """Return whether a figure needs a row. A study leaves out the parts of its total cost that are zero."""
-        if self.is_study and figure.key in _MINOR_COSTS:
-            return bool(self.values.get(figure.key))
+        """Return whether a figure needs a row. The parts of the total cost that are zero need none."""
+        if figure.key in _MINOR_COSTS:
+            return self.values.get(figure.key, 0) != 0
         return figure.key in self.values
 
 
@@ -94,24 +89,33 @@ class Comparison:
     runs: tuple[RunFigures, ...]
 
     @property
+    def currency(self) -> str:
+        """The currency of all runs, or the list of their currencies."""
+        return " or ".join(dict.fromkeys(run.currency for run in self.runs if run.intervals.size)) or "EUR"
+
+    @property
     def figures(self) -> list[Figure]:
         """The figures that any run has, then the price of each region, then adequacy."""
         keys = dict.fromkeys(key for run in self.runs for key in run.values if key.startswith("lmp_weighted_"))
         sampled = {key: index for run in self.runs for key, index in indices(run.adequacy).items()}
-        return [
-            *(figure for figure in _FIGURES if any(run.has(figure) for run in self.runs)),
-            *(Figure(key, f"price in {key.removeprefix('lmp_weighted_')}", "EUR/MWh", 2) for key in keys),
+        rows = [
+            *(figure for figure in _ROWS if any(run.has(figure) for run in self.runs)),
+            *(Figure(key, f"price in {key.removeprefix('lmp_weighted_')}", PRICE, 2) for key in keys),
             *(Figure(key, index.label, index.unit, 2) for key, index in sampled.items()),
         ]
+        return [row._replace(unit=row.unit.replace(MONEY, self.currency)) for row in rows]
 
     @cached_property
     def gains(self) -> dict[str, Gains]:
-        """The gains of each study that has the period and the regions of the first one."""
+        """The gains of each run or study that has the period, the currency and the regions of the first one."""
         first, *others = self.runs
         return {
             run.name: gains(first.regions, run.regions)
             for run in others
-            if run.regions and run.regions.keys() == first.regions.keys() and _has_same_period(first, run)
+            if has_surpluses(first.regions)
+            and has_surpluses(run.regions)
+            and run.regions.keys() == first.regions.keys()
+            if _has_same_period(first, run) and run.currency == first.currency
         }
 
     @cached_property
@@ -158,6 +162,7 @@ class Comparison:
     def notes(self) -> list[str]:
         """The origin of the figures of studies."""
         notes = [f"{run.name}: {run.title}" for run in self.runs if run.is_study]
+        notes += [f"{run.name}: {text}" for run in self.runs for text in run.notes]
         if notes:
             notes.append("These studies are simulations. No chain has verified them.")
         if any(run.adequacy for run in self.runs):
@@ -183,9 +188,8 @@ def _other_method(first: RunFigures, run: RunFigures) -> Iterator[str]:
     """Yield the ways in which a study was made differently from the first one."""
     if run.regions and first.regions and run.regions.keys() != first.regions.keys():
         yield f"{run.name} has other regions than {first.name}, so its gains are left out"
-    study = run if run.is_study else first
-    if run.is_study != first.is_study and any(totals["storage_charging_mwh"] for totals in study.regions.values()):
-        yield f"served demand includes the charging of the case's stores in a run, but not in the study {study.name}"
+    if run.regions and first.regions and run.currency != first.currency:
+        yield f"{run.name} counts money in {run.currency}, but {first.name} in {first.currency}; nothing is converted"
     if run.parts and first.parts and run.parts != first.parts:
         yield f"{run.name} is divided into other parts than {first.name}; this alone can change figures"
     if run.adequacy and first.adequacy:
@@ -229,7 +233,7 @@ def _variants(folder: Path) -> list[tuple[Path, Path]]:
 def _read(folder: Path, name: str) -> RunFigures:
     adequacy, warnings = adequacy_with_warnings(folder)
     if StudyFolder(folder).exists():
-        return _with_adequacy(_study_figures(Overview.read(folder), name), adequacy, warnings)
+        return _with_adequacy(_study_figures(StoredStudy.read(folder), name), adequacy, warnings)
     if adequacy and not (folder / FOLDER).exists():
         intervals = pd.DataFrame(columns=["hours", "price", "cost"], dtype=float)
         figures = RunFigures(name, False, {}, intervals, is_study=True, title=adequacy.name)
@@ -248,68 +252,49 @@ def _with_adequacy(run: RunFigures, adequacy: Adequacy | None, warnings: Sequenc
     return replace(run, values=values, adequacy=adequacy, warnings=(*run.warnings, *warnings))
 
 
-def _study_figures(study: Overview, name: str) -> RunFigures:
-    manifest = study.folder.manifest()
-    hours = study.intervals["hours"]
-    cost_per_h = study.by_region("production_cost").sum(axis=1) / hours
-    prices = {f"lmp_weighted_{region}": totals["lmp_weighted"] for region, totals in study.regions.items()}
+def _of_overview(overview: Overview, name: str, cost_per_h: pd.Series[float]) -> RunFigures:
+    prices = {f"lmp_weighted_{region}": totals["lmp_weighted"] for region, totals in overview.region_totals.items()}
     return RunFigures(
         name,
         is_verified=False,
-        values=study.totals | prices,
-        intervals=pd.DataFrame({"hours": hours, "price": study.prices, "cost": cost_per_h}),
+        values={"hours": float(overview.hours.sum()), **overview.keyed_totals, **prices},
+        intervals=pd.DataFrame({"hours": overview.hours, "price": overview.prices, "cost": cost_per_h}),
+        regions=overview.region_totals,
+        currency=overview.currency,
+    )
+
+
+def _study_figures(study: StoredStudy, name: str) -> RunFigures:
+    manifest = study.folder.manifest()
+    overview = study.overview
+    return replace(
+        _of_overview(overview, name, overview.by_region("production_cost").sum(axis=1) / overview.hours),
         releases=(manifest["versions"]["gridaccord"],),
         solver=f"highspy {manifest['versions']['highspy']}",
         is_study=True,
         title=manifest["name"],
         parts=manifest["parts"],
-        regions=study.regions,
         warnings=tuple(study.folder.warnings()),
+        notes=tuple(study.folder.notes_on_defaults()),
     )
 
 
 def _figures(folder: Path, name: str) -> RunFigures:
-    def table(title: str, *columns: str) -> pd.DataFrame:
-        frame: pd.DataFrame = pq.read_table(folder / FOLDER / f"{title}.parquet", columns=list(columns)).to_pandas()
-        return frame
-
-    intervals = table("intervals", "interval", "duration_s", "coupled", "excluded", "production_cost_eur_per_h")
+    overview = run_overview(folder)
+    intervals = read_table(folder, "intervals", "interval", "coupled", "excluded", "production_cost_eur_per_h")
     intervals = intervals.set_index("interval")
-    hours = intervals["duration_s"] / _SECONDS_PER_HOUR
-    regions = table("regions", "interval", "region", _PRICE, "demand_mw")
-    regions["demand_mwh"] = regions["demand_mw"] * regions["interval"].map(hours)
-    dispatch, checks = table("dispatch", "interval", "profit_eur_per_h"), table("checks", "failures")
-    profit = dispatch["profit_eur_per_h"] * dispatch["interval"].map(hours)
-    is_congested = hours.index.isin(_congested(folder))
     is_whole = intervals["coupled"] & (intervals["excluded"].map(len) == 0)
-    values: dict[str, float | None] = {
-        "hours": float(hours.sum()),
-        **production_totals(folder),
-        "unit_profits_eur": float(profit.sum()) if profit.notna().any() else None,
-        "tie_rent_eur": float(table("tie_lines", "rent_eur")["rent_eur"].sum()),
-        "demand_mwh": float(regions["demand_mwh"].sum()),
-        "congested_hours": float(hours[is_congested].sum()),
-        "uncoupled_hours": float(hours[~is_whole].sum()),
-        "lmp_weighted": _price(regions),
-        **{f"lmp_weighted_{region}": _price(rows) for region, rows in regions.groupby("region", sort=False)},
+    of_chains = {
+        "tie_rent_eur": float(read_table(folder, "tie_lines", "rent_eur")["rent_eur"].sum()),
+        "uncoupled_hours": float(overview.hours[~is_whole].sum()),
     }
-    prices: dict[Any, float | None] = {start: _price(rows) for start, rows in regions.groupby("interval")}
-    by_interval = {
-        "hours": hours,
-        "price": pd.Series(prices, dtype=float),
-        "cost": intervals["production_cost_eur_per_h"],
-    }
-    is_verified = bool(len(checks)) and not checks["failures"].any()
+    failures = read_table(folder, "checks", "failures")["failures"]
     manifest = RunFolder(folder).manifest() if (folder / "manifest.json").is_file() else {}
-    made_by = tuple(releases_of(manifest)), str(manifest.get("solver", ""))
-    return RunFigures(name, is_verified, values, pd.DataFrame(by_interval, intervals.index), *made_by)
-
-
-def _congested(folder: Path) -> set[datetime]:
-    files = {name: folder / FOLDER / f"{name}.parquet" for name in ("flows", *BINDING_TABLES)}
-    return congested_intervals({name: pq.read_table(file) for name, file in files.items() if file.exists()})
-
-
-def _price(regions: pd.DataFrame) -> float | None:
-    known = regions.dropna(subset=[_PRICE, "demand_mwh"])
-    return weighted_lmp(map(PricedDemand, known[_PRICE].tolist(), known["demand_mwh"].tolist()))
+    figures = _of_overview(overview, name, intervals["production_cost_eur_per_h"])
+    return replace(
+        figures,
+        is_verified=bool(len(failures)) and not failures.any(),
+        values=figures.values | of_chains,
+        releases=tuple(releases_of(manifest)),
+        solver=str(manifest.get("solver", "")),
+    )

@@ -12,10 +12,14 @@ GROUPS = {
     "stores": "store_surplus",
     "congestion_rent": "congestion_rent",
 }
-"""The quantity of a study's table `regions` that each group gets."""
+"""The figure that each group gets."""
 
 RegionTotals = Mapping[str, Mapping[str, float | None]]
 Gains = dict[str, dict[str, float]]
+
+
+def has_surpluses(regions: RegionTotals) -> bool:
+    return bool(regions) and all(totals.get(key) is not None for totals in regions.values() for key in GROUPS.values())
 
 
 def gains(base: RegionTotals, variant: RegionTotals) -> Gains:

@@ -19,6 +19,7 @@ def page(comparison: Comparison) -> str:
         **steps.document,
         "period": f"{starts[0]:%Y-%m-%d %H:%M} to {starts[-1]:%Y-%m-%d %H:%M} UTC" if len(starts) else "",
         "only_studies": all(run.is_study for run in runs),
+        "currency": comparison.currency,
         "notes": comparison.notes,
         "gains": [{"name": name, "rows": gain_rows(gains)} for name, gains in comparison.gains.items()],
         "regions": [run.name for run in runs],

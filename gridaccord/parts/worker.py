@@ -9,9 +9,10 @@ from gridaccord.parts.inputs import Inputs
 from gridaccord.parts.seams import State, state_of
 from gridaccord.parts.spans import Span
 from gridaccord.parts.strategies import without_memory
+from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.result import Recorder
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import ClearedOutcome, Simulation
+from gridaccord.simulation.simulation import Simulation
 from gridaccord.study_folder.part import Part
 from topology.grid import Case
 
@@ -37,6 +38,7 @@ class Notes(TypedDict):
     warnings: list[str]
     incidents: list[dict[str, Any]]
     figures: Any
+    defaults: list[str]
 
 
 def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) -> Generator[float, None, Part]:
@@ -68,5 +70,6 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         warnings=[text for text in warnings if text not in simulation.monitor.warnings],
         incidents=simulation.monitor.log.records(),
         figures=observer.figures(dict(result.totals)) if observer else None,
+        defaults=scenario.devices.notes_on_defaults,
     )
     return Part.of(result, warnings, notes)

@@ -1,5 +1,6 @@
 """`gridaccord report`: the results of a run on one HTML page that needs no network. The browser draws the charts.
 
+totals   the totals, as the command prints them
 lines    the figures of outages and losses
 figures  the data for the charts, from the tables of a run
 ac       the findings of the AC check

@@ -23,6 +23,7 @@ from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
 from gridaccord.report.stores import store_figures
 from gridaccord.report.study import study_lines, study_page, study_summary
+from gridaccord.report.totals import total_lines, totals_json
 from gridaccord.results.checks.ac import write_ac_check
 from gridaccord.results.checks.audits import Auditors
 from gridaccord.results.checks.verdict import Verification
@@ -30,16 +31,17 @@ from gridaccord.results.checks.verification import verify_record, write_verifica
 from gridaccord.results.collect import MANIFEST, read_run, write_record
 from gridaccord.results.errors import RunError
 from gridaccord.results.interval_outcome import RULES
-from gridaccord.results.production import STORE_TOTALS, production_totals
+from gridaccord.results.overview import run_overview
 from gridaccord.results.tables import FOLDER, read_tables
 from gridaccord.study_folder.folder import StudyFolder
-from gridaccord.study_folder.overview import Overview, studies_of_sweep
+from gridaccord.study_folder.overview import StoredStudy, studies_of_sweep
 from gridaccord.terminal import echo
 from topology.ac.check import summary_lines
 from topology.units import W_PER_MW
 
 REPORT = "report.html"
 _FAILURES_SHOWN = 20
+_PRINTED = ("production_cost", "flexed_cost", "stored_value", "total_cost", "shed_mwh", "curtailed_mwh")
 
 RunPath = Annotated[
     Path,
@@ -66,8 +68,12 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: With
 
     verification, counts = create_report(run, show_progress, ac)
     if as_json:
-        totals = production_totals(run)
-        document = {"report": str(run / REPORT), "tables": counts, "totals": totals, **verdict(verification)}
+        document = {
+            "report": str(run / REPORT),
+            "tables": counts,
+            **totals_json(run_overview(run)),
+            **verdict(verification),
+        }
         echo(
             json.dumps(
                 document | {"ac": read_ac_summary(run), "warnings": read_warnings(run)}, indent=2, allow_nan=False
@@ -80,14 +86,14 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: With
 
 
 def _report_study(folder: Path, as_json: bool) -> None:
-    study = Overview.read(folder, allow_unfinished=True)
+    study = StoredStudy.read(folder, allow_unfinished=True)
     summary = study_summary(study)
     file = folder / REPORT
     file.write_text(study_page(study, summary), encoding="utf-8")
     if as_json:
         echo(json.dumps({"report": str(file), **summary}, indent=2, allow_nan=False))
         return
-    for label, text in study_lines(summary):
+    for label, text in study_lines(study, summary):
         echo(f"{label:<16} {text}")
     _show_paths(file)
 
@@ -207,14 +213,9 @@ _OPTIMAL_FOR_ROWS = (
 
 def show(verification: Verification, file: Path) -> None:
     """Print the totals of a run, the results of its verification, and the paths of its page and tables."""
-    totals = production_totals(file.parent)
-    for name, total in totals.items():
-        if name in STORE_TOTALS and not round(total or 0, 2):
-            continue
-        label, _, unit = (
-            name.replace("_", " ").replace("eur", "EUR").replace("mwh", "MWh").replace("co2", "CO2").rpartition(" ")
-        )
-        echo(f"{label:<16} {'unknown' if total is None else f'{total:,.2f} {unit}'}")
+    overview = run_overview(file.parent)
+    for label, text in total_lines(overview, _PRINTED, unless_zero=("co2_t", "missing_mwh", "spilled_mwh")):
+        echo(f"{label:<16} {text}")
     heading = "verified" if verification.passed else "NOT verified"
     if verification.passed and verification.is_apart:
         heading = "verified in part"
@@ -239,7 +240,7 @@ def show(verification: Verification, file: Path) -> None:
     answers["feasible"] += "".join(more.get(check.name, "") for check in verification.checks if not check.failures)
     if used := _last_resorts(file.parent):
         answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
-    if totals["missing_mwh"]:
+    if overview.keyed_totals.get("missing_mwh"):
         answers["feasible"] = f"{answers['feasible'].removeprefix('yes: ')}; but stores lack energy"
     for question, names in _QUESTIONS.items():
         if question == "committed" and not any(check.checked for check in verification.checks if check.name in names):

@@ -10,24 +10,18 @@ import numpy as np
 import pandas as pd
 
 from gridaccord.adequacy.folder import adequacy_with_warnings
+from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
 from gridaccord.report.page import filled
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
-from gridaccord.study_folder.overview import LEAST_SHADOW_PRICE_PER_MWH, Overview
+from gridaccord.report.totals import total_lines, totals_json
+from gridaccord.study_folder.overview import StoredStudy
 from gridaccord_base.errors import GridAccordError
 
 _MOST_DRAWN = 12
-_PRINTED = {
-    "hours": ("length", "h"),
-    "production_cost_eur": ("production cost", "EUR"),
-    "total_cost_eur": ("total cost", "EUR"),
-    "lmp_weighted": ("price", "EUR/MWh"),
-    "shed_mwh": ("shed", "MWh"),
-    "curtailed_mwh": ("curtailed", "MWh"),
-    "co2_t": ("CO2", "t"),
-}
+_PRINTED = ("production_cost", "total_cost", "lmp_weighted", "shed_mwh", "curtailed_mwh", "co2_t")
 
 
-def study_summary(study: Overview) -> dict[str, Any]:
+def study_summary(study: StoredStudy) -> dict[str, Any]:
     """Return the results as `report --json` prints them."""
     warnings = [f"{study.progress}; all figures cover only these"] if study.progress else []
     try:
@@ -39,19 +33,18 @@ def study_summary(study: Overview) -> dict[str, Any]:
         "verified": False,
         "complete": not study.progress,
         "parts": len(study.numbers),
-        "totals": study.totals,
-        "regions": study.regions,
+        **totals_json(study.overview),
+        "notes": study.folder.notes_on_defaults(),
         "seams": [seam._asdict() for seam in study.folder.seams()],
         "adequacy": adequacy.summary() if adequacy else None,
         "warnings": [*warnings, *doubts, *study.folder.warnings()],
     }
 
 
-def study_lines(summary: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def study_lines(study: StoredStudy, summary: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield a label and a text for each line in the terminal."""
-    for key, (label, unit) in _PRINTED.items():
-        total = summary["totals"][key]
-        yield label, "unknown" if total is None else f"{total:z,.2f} {unit}"
+    yield "length", f"{study.overview.hours.sum():,.2f} h"
+    yield from total_lines(study.overview, _PRINTED)
     if adequacy := summary["adequacy"]:
         yield "LOLE", f"{adequacy['lole_h']:,.2f} ± {adequacy['lole_h_error']:,.2f} h"
         yield "EENS", f"{adequacy['eens_mwh']:,.2f} ± {adequacy['eens_mwh_error']:,.2f} MWh"
@@ -62,18 +55,20 @@ def study_lines(summary: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
             "seams",
             f"{broken} of {summary['parts'] - 1} do not join; the report lists them" if broken else "all join",
         )
+    for note in summary["notes"]:
+        yield "note", note
     for warning in summary["warnings"]:
         yield "warning", warning
 
 
-def study_page(study: Overview, summary: Mapping[str, Any]) -> str:
+def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
     """Return the HTML of the report. Its size hardly depends on the length of the study."""
     manifest = study.folder.manifest()
     starts = study.intervals.index
     hours = study.intervals["hours"]
     steps = Steps(starts)
     end = datetime.fromtimestamp(starts[-1].timestamp() + study.intervals["duration_s"].iloc[-1], UTC)
-    prices = study.by_region("lmp_weighted")
+    prices = study.overview.by_region("lmp_weighted")
     mix_mw = study.table("mix")
     stored_mwh = study.table("stored")
     document = {
@@ -89,7 +84,10 @@ def study_page(study: Overview, summary: Mapping[str, Any]) -> str:
             region: {kind: steps.values(power_mw) for kind, power_mw in mix_mw[region].items()}
             for region in mix_mw.columns.unique("region")
         },
-        **{name: steps.values(study.by_region(f"{name}_mwh").sum(axis=1) / hours) for name in ("curtailed", "shed")},
+        **{
+            name: steps.values(study.overview.by_region(f"{name}_mwh").sum(axis=1) / hours)
+            for name in ("curtailed", "shed")
+        },
         "stores": [_band(steps, stored_mwh[name]) for name in _largest(stored_mwh.max())],
         "limits": _limits(study, steps),
     }
@@ -113,7 +111,7 @@ def _duration_curve(values: pd.Series[float], hours: pd.Series[float]) -> list[f
     return shortened(ordered.to_numpy()[np.searchsorted(passed_h, np.linspace(0, passed_h[-1], count))])
 
 
-def _limits(study: Overview, steps: Steps) -> list[dict[str, object]]:
+def _limits(study: StoredStudy, steps: Steps) -> list[dict[str, object]]:
     """Return the limits at which one more MW would have saved most."""
     hours = study.intervals["hours"]
     binds = study.shadow_prices >= LEAST_SHADOW_PRICE_PER_MWH

@@ -12,7 +12,9 @@ region_history    reads the offers, schedules and bills of each interval from a 
 interval_outcome  prices and flows of an interval on the whole grid
 economy_rows      payments of contracts, responses to events, and certificates of origin
 settlement_rows   the payments of each interval, and their reasons
-production        the production cost of each interval
+production        the true costs, the emissions and the levels of stores
+scheduled_tables  fills the tables of `figures` from the regions' chains
+overview          reads the figures of a run from its stored tables
 carrier_rows      prices and balances of several carriers, and the savings from coupling them
 suspects          meters that show too little, and readings that are inconsistent with the grid
 collect/          reads the history of a run, builds all tables and writes them

@@ -12,7 +12,8 @@ from itertools import product
 
 import numpy as np
 
-from actors.fleet.plan import BATTERY, TANK
+from actors.fleet.area_price import identity_by_name
+from actors.fleet.roles import Identity
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.central import solve_central
 from coordinator.market.errors import InfeasibleError
@@ -43,7 +44,7 @@ def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
 
 
 def _injections(
-    region: RegionHistory, network: DcNetwork, outcome: IntervalOutcome
+    region: RegionHistory, network: DcNetwork, outcome: IntervalOutcome, identities: Mapping[str, Identity] | None
 ) -> Iterator[tuple[int, str, str, float]]:
     """Yield the bus, role, kind and MW of each injection.
 
@@ -58,7 +59,7 @@ def _injections(
         own, role = ends.get(resource.bus, []), DEMAND if row.power_w < 0 else SUPPLY
         if len(own) > 1:
             role = CONVERSION
-        elif row.resource.startswith((BATTERY, TANK)):
+        elif (identities[row.resource] if identities else identity_by_name(row.resource)).gives_back:
             role = STORAGE
         kind = next((kind_inside[bus] for bus, _ in own if bus in kind_inside), resource.kind)
         for bus, ratio in own:
@@ -66,19 +67,23 @@ def _injections(
                 yield bus, role, kind, ratio * row.power_w / W_PER_MW
 
 
-def balance_rows(region: RegionHistory, grid: RegionGrid, outcome: IntervalOutcome) -> Iterator[Row]:
+def balance_rows(
+    region: RegionHistory, grid: RegionGrid, outcome: IntervalOutcome, identities: Mapping[str, Identity] | None = None
+) -> Iterator[Row]:
     """Yield the injection into each carrier of a region, by role and kind."""
     total_mw = defaultdict[tuple[str, str, str], float](float)
-    for bus, role, kind, power_mw in _injections(region, grid.network, outcome):
+    for bus, role, kind, power_mw in _injections(region, grid.network, outcome, identities):
         total_mw[grid.network.carriers[bus], role, kind] += power_mw
     for names, power_mw in total_mw.items():
         yield (outcome.interval.start_s * 1000, region.name, *names, power_mw)
 
 
-def carrier_rows(region: RegionHistory, grid: RegionGrid, outcome: IntervalOutcome) -> Iterator[Row]:
+def carrier_rows(
+    region: RegionHistory, grid: RegionGrid, outcome: IntervalOutcome, identities: Mapping[str, Identity] | None = None
+) -> Iterator[Row]:
     """Yield the price and the demand of each carrier of a region, in the unit of the carrier."""
     network, demand_mw = grid.network, np.zeros(grid.network.bus_count)
-    for bus, role, _, power_mw in _injections(region, network, outcome):
+    for bus, role, _, power_mw in _injections(region, network, outcome, identities):
         if role == DEMAND:
             demand_mw[bus] -= power_mw
     for carrier in network.markets:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from actors.fleet.production import operation, per_mwh
+from actors.fleet.production import costs_per_h, per_mwh
+from actors.fleet.roles import Identity
 from coordinator.commitment.bands import bands
 from coordinator.commitment.costs import as_operated, switches, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay
@@ -130,13 +131,13 @@ def _priced(region: RegionHistory) -> Iterator[tuple[DayPlan, Priced]]:
 
 
 def position_rows(
-    region: RegionHistory, true_days: Callable[[Interval], Mapping[str, RegionDay]], stores: Container[str] = ()
+    region: RegionHistory, true_days: Callable[[Interval], Mapping[str, RegionDay]], identities: Mapping[str, Identity]
 ) -> Iterator[Row]:
     """Yield a row for each interval and resource with a position. `true_days` has the costs that differ from offers."""
     for planned, priced in _priced(region):
         price_at, costs = (
             dict(priced.prices),
-            _planned_costs_per_h(planned, priced, true_days(planned.day).get(region.name), stores),
+            _planned_costs_per_h(planned, priced, true_days(planned.day).get(region.name), identities),
         )
         for interval, number in _intervals(region, planned):
             lines = region.day_ahead.settled.get(interval)
@@ -151,15 +152,14 @@ def position_rows(
 
 
 def _planned_costs_per_h(
-    planned: DayPlan, priced: Priced, true: RegionDay | None, stores: Container[str]
+    planned: DayPlan, priced: Priced, true: RegionDay | None, identities: Mapping[str, Identity]
 ) -> dict[str, list[float]]:
     """Return the cost of each position in each interval: of production, starts and stops, and of flexed demand."""
     numbers, position_w = range(planned.assets.count), {one.name: one.power_w for one in priced.positions}
 
     def per_h(name: str, output: Output | None, number: int) -> float:
         curve = Curve.of((output or Output(0)).offer(name, ""))
-        done = operation([(name, curve, position_w[name][number])], stores)
-        return done.production_cost + done.flexed_cost
+        return sum(costs_per_h(identities[name], curve, position_w[name][number]))
 
     costs = {store.name: [0.0] * len(numbers) for store in planned.assets.stores}
     costs |= {bid.name: [per_h(bid.name, bid.output(at), at) for at in numbers] for bid in priced.book.bids if bid.name}

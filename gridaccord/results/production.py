@@ -1,4 +1,4 @@
-"""Computes the production cost of each interval from the schedules and offers on the regions' chains.
+"""The true costs, the emissions and the levels of stores that belong to the schedules on the regions' chains.
 
 Some inputs are not on the chains, and come from the run's folder. The limits of stores in `stores.json` and the
 forecast in `market.json` value stored energy. `scenario.yaml` names the case that has the true costs of the units,
@@ -7,30 +7,24 @@ their emissions, and the forecasts.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-import pyarrow.parquet as pq
-
-from actors.fleet.plan import PER_MILLE, STORES, PlannedStore
-from actors.fleet.production import honest_offers, operation
+from actors.fleet.plan import PER_MILLE, PlannedStore
+from actors.fleet.production import honest_offers
+from actors.fleet.roles import Identity, registered_identities
 from actors.fleet.storage import UNITS_PER_WH, stored_and_spilled
-from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
-from gridaccord.results.economy_rows import switching
 from gridaccord.results.region_history import RegionHistory
-from gridaccord.results.tables import FOLDER, PRODUCTION, Row
+from gridaccord.results.tables import Row
 from gridaccord.runner.day_ahead import as_planned
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.runner.run_market import stored_case, stored_choices, stored_market
-from gridaccord.scenario.cases import SECONDS_PER_HOUR
-from gridaccord.scenario.forecast import expected_prices
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.market_stages import as_sold, forecast_and_actual
 from gridaccord.scenario.scenario import Scenario, read_scenario
@@ -40,7 +34,6 @@ from topology.grid import load_name
 from topology.units import W_PER_MW
 from topology.varying import Emissions, of_network, varied_grid
 
-STORE_TOTALS = ("missing_mwh", "spilled_mwh")
 Costs = Mapping[tuple[Interval, str], Curve]
 """True costs by interval and resource, for units whose offers may differ from their costs."""
 
@@ -93,7 +86,9 @@ class RunCase:
         folder, path = RunFolder(run), run / "scenario.yaml"
         scenario = _trusted(run, read_scenario(path)) if path.is_file() else None
         self._strategic = {unit for one in scenario.strategies for unit in one.units} if scenario else set()
-        if scenario and (choices := stored_choices(folder)):
+        choices = stored_choices(folder) if scenario else None
+        self.is_known = choices is not None
+        if scenario and choices:
             case = stored_case(folder, scenario)
             if scenario.day_ahead or Emissions(case).usual_t_per_mwh:
                 self._market = market_of(scenario, case, choices=choices, with_plans=False)
@@ -207,55 +202,10 @@ def store_rows(run: Path, regions: Sequence[RegionHistory], intervals: Sequence[
         yield (*who, level_wh / W_PER_MW, spilled_wh / W_PER_MW, missing_wh / W_PER_MW, value)
 
 
-def production_rows(
-    run: Path,
-    network: DcNetwork,
-    costs: Costs,
-    regions: Sequence[RegionHistory],
-    intervals: Sequence[Interval],
-    members: Callable[[Interval], Sequence[RegionHistory]] | None = None,
-) -> dict[Interval, Row]:
-    """Return the columns `PRODUCTION` of each interval for which every region has a schedule.
-
-    If regions join or leave, `members` returns those that trade in an interval.
-    """
-    trading = {interval: regions if members is None else members(interval) for interval in intervals}
-    known = [interval for interval in intervals if all(interval in region.schedules for region in trading[interval])]
-    choices, site_of = stored_choices(RunFolder(run)), sites_of(regions)
-    if choices is None or choices.forecast is None:
-        prices = expected_prices(network, site_of, (offers_at_cost(trading[one], one, costs) for one in known))
-    else:
-        prices = {name: choices.forecast.get(site, ()) for name, site in site_of.items()}
-    stores = {store.name: store for store in RunFolder(run).stores()}
-    inventories = {
-        name: Inventory.of(store, prices.get(name, ()), store.targets, known[0].duration_s)
-        for name, store in stores.items()
-        if known
-    }
-    gained = defaultdict[Interval, float](float)
-    for step in store_steps(stores.values(), regions, intervals if known else ()):
-        value_at = inventories[step.store.name].gained
-        gained[step.interval] += value_at(step.after / UNITS_PER_WH) - value_at(step.before / UNITS_PER_WH)
-    rows: dict[Interval, Row] = {}
-    switching_micro = _switching_micro(regions)
-    for interval in known:
-        dispatched = list(_dispatched(trading[interval], interval, costs))
-        done, worth = operation(dispatched, stores), None
-        if all(name in stores for name, _, _ in dispatched if name.startswith(STORES)):
-            worth = gained[interval] * SECONDS_PER_HOUR / interval.duration_s
-        cost = done.production_cost + switching_micro[interval] / MICRO * SECONDS_PER_HOUR / interval.duration_s
-        rows[interval] = (cost, done.flexed_cost, worth, done.shed_mw, done.curtailed_mw)
-    return rows
-
-
-def _switching_micro(regions: Sequence[RegionHistory]) -> Counter[Interval]:
-    """Return the cost of the starts and stops of planned units in each interval."""
-    found = Counter[Interval]()
-    for region in regions:
-        for day in region.day_ahead.days.values():
-            for name, interval, _, cost in switching(region, day):
-                found[interval] += cost * day.binds(name, interval)
-    return found
+def identities_of(region: RegionHistory, network: DcNetwork, stores: Iterable[PlannedStore]) -> dict[str, Identity]:
+    """Return what each resource of a region is. Its bus may have been built after `network`, that of genesis."""
+    buses = {resource.bus for resource in region.resources.values()} - {*network.conversions.ids}
+    return registered_identities(region.resources, buses, stores)
 
 
 def sites_of(regions: Sequence[RegionHistory]) -> dict[str, str]:
@@ -265,41 +215,8 @@ def sites_of(regions: Sequence[RegionHistory]) -> dict[str, str]:
 
 def offers_at_cost(regions: Sequence[RegionHistory], interval: Interval, costs: Costs) -> dict[str, Curve]:
     """Return all offers of an interval. If a unit has a strategy, its true costs replace its offer."""
-    return {name: curve for name, curve, _ in _dispatched(regions, interval, costs)}
-
-
-def _dispatched(regions: Sequence[RegionHistory], interval: Interval, costs: Costs) -> Iterator[tuple[str, Curve, int]]:
-    """Yield the name of each resource, its offer at true cost, and its scheduled injection in W."""
-    for region in regions:
-        curves = region.offers[interval]
-        for row in region.schedules[interval].schedule.rows:
-            yield row.resource, costs.get((interval, row.resource), curves[row.resource]), row.power_w
-
-
-def production_totals(run: Path) -> dict[str, float | None]:
-    """Return the run's total for each column in `PRODUCTION`, its CO2 in t if units emit, and `STORE_TOTALS`.
-
-    A sum is None if an interval lacks the value, or if the verification has found the run incomplete.
-    """
-    names = [column.name for column in PRODUCTION]
-    table = pq.read_table(run / FOLDER / "intervals.parquet", columns=["duration_s", *names])
-    hours = [seconds / SECONDS_PER_HOUR for seconds in table["duration_s"].to_pylist()]
-    failures = run / FOLDER / "failures.parquet"
-    is_partial = failures.exists() and "complete" in pq.read_table(failures, columns=["check"])["check"].to_pylist()
-    totals: dict[str, float | None] = {}
-    for name in names:
-        values = table[name].to_pylist()
-        total = name.removesuffix("_per_h") if name.endswith("_per_h") else f"{name}h"
-        totals[total] = None if is_partial or None in values else sum(v * h for v, h in zip(values, hours, strict=True))
-    if (emitted := run / FOLDER / "emissions.parquet").is_file():
-        totals["co2_t"] = None if is_partial else sum(pq.read_table(emitted)["co2_t"].to_pylist())
-    return totals | (dict.fromkeys(STORE_TOTALS) if is_partial else _store_totals(run))
-
-
-def _store_totals(run: Path) -> dict[str, float | None]:
-    """Return the `STORE_TOTALS`. They are unknown if the table `stores` lacks a store that has a schedule."""
-    scheduled = pq.read_table(run / FOLDER / "dispatch.parquet", columns=["resource"])["resource"].unique().to_pylist()
-    file = run / FOLDER / "stores.parquet"
-    columns = pq.read_table(file, columns=["resource", *STORE_TOTALS]).to_pydict() if file.is_file() else {}
-    is_known = {name for name in scheduled if name.startswith(STORES)} <= set(columns.get("resource", ()))
-    return {name: sum(columns.get(name, ()), 0.0) if is_known else None for name in STORE_TOTALS}
+    return {
+        row.resource: costs.get((interval, row.resource), region.offers[interval][row.resource])
+        for region in regions
+        for row in region.schedules[interval].schedule.rows
+    }

@@ -9,6 +9,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from gridaccord.figures.columns import Column
 from gridaccord_base.release import release
 
 FOLDER = "tables"
@@ -17,16 +18,6 @@ Row = Sequence[Cell]
 
 _TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _TIME, _NAMES = pa.timestamp("ms", tz="UTC"), pa.list_(pa.string())
-
-
-@dataclass(frozen=True, slots=True)
-class Column:
-    """A column. `unit` is empty for names, counts and flags. Times are milliseconds since 1970, and stored as UTC."""
-
-    name: str
-    type: pa.DataType
-    unit: str
-    meaning: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +98,7 @@ REGIONS = Table(
         ),
         Column("lmp_min_eur_per_mwh", _REAL, "EUR/MWh", "lowest LMP of its buses"),
         Column("lmp_max_eur_per_mwh", _REAL, "EUR/MWh", "highest LMP of its buses"),
-        Column("demand_mw", _REAL, "MW", "demand that is served, excluding battery charging"),
+        Column("demand_mw", _REAL, "MW", "demand that is served, without stores that charge to inject later"),
         Column("loss_mw", _REAL, "MW", "produced losses of its lines, and of its halves of tie-lines"),
         Column(
             "loss_refund_eur", _REAL, "EUR", "surplus of loss prices that its consumers got back with the first bill"
@@ -470,9 +461,11 @@ PRODUCTION = (
     ),
     Column("stored_value_eur_per_h", _REAL, "EUR/h", "change in the value of stored energy; null if unknown"),
     Column("shed_mw", _REAL, "MW", "demand that was not served"),
-    Column("curtailed_mw", _REAL, "MW", "power that was offered at no cost and not taken"),
+    Column("curtailed_mw", _REAL, "MW", "power that the figure `curtailed_mwh` counts"),
 )
 """The columns for an interval's costs, shed demand and curtailment. They are null until every region has a schedule."""
+PRODUCTION_FIGURES = ("production_cost", "flexed_cost", "stored_value", "shed_mwh", "curtailed_mwh")
+"""The figures that these columns have per hour."""
 INTERVALS = Table(
     "intervals",
     "interval that the hub has ended",
@@ -723,7 +716,19 @@ WARNINGS = Table(
         Column("text", _TEXT, "", "the warning, with its cause"),
     ),
 )
+FIGURE_VALUES = Table(
+    "figures",
+    "interval, region and figure",
+    (
+        _INTERVAL,
+        Column("region", _TEXT, "", "name of the region; null for a figure that only the whole system has"),
+        Column("figure", _TEXT, "", "name of the figure, such as `total_cost`"),
+        Column("value", _REAL, "", "its value according to the schedules; null if unknown"),
+        Column("unit", _TEXT, "", "its unit, with the market's asset as the currency"),
+    ),
+)
 OPTIONAL_TABLES = (
+    FIGURE_VALUES,
     Table(
         "positions",
         "interval and resource in the day-ahead market",

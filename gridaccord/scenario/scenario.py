@@ -80,6 +80,14 @@ class Devices(Strict):
     gateway_batches: bool = False
     """Whether a region's gateway verifies its meters' signatures and signs each batch, so that validators need not."""
 
+    @property
+    def notes_on_defaults(self) -> list[str]:
+        """A case without a scenario file has no flexible demand, so results point out the default."""
+        if self.flexible_share != Devices().flexible_share:
+            return []
+        default = f"{self.flexible_share * 100:g} % of the demand is flexible, as is the default in a scenario file"
+        return [f"{default}; set `devices: {{flexible_share: 0}}` to get the demand of the bare case"]
+
 
 class LoadProfile(Strict):
     """Demand over time for a case without series. In each interval, every load's demand is multiplied by a factor."""

@@ -5,6 +5,7 @@ Devices behave as in `gridaccord run`, but there are no chains, meters or folder
 money        a larger unit of money, for coupling very high prices
 market       the coupling of all regions in one process
 book         the offers of an interval, as arrays
+operation    the costs and energies that follow from offers and their dispatch
 offers       the offers of all intervals: from tables, or from stores and strategies
 clearing     the optimal dispatch and its LMPs
 flow_based   the margins of lines, and how the exports of zones use them
@@ -16,8 +17,10 @@ day/         plans each day, runs its units in real time, and closes it
 incidents/   warns of shed energy, broken limits and extreme prices, with their causes
 connections  the export and import limits of connections
 ac_check     the AC check of the dispatches
+outcome      the result of one interval
+transfers    the payments between regions, and the refunds of losses
+tally        fills the tables of `figures`, and adds them up
 simulation   offers, clearing and payments, one interval after another
-regional     the energy, costs and surpluses of each region
 result       the data frames of a simulation
 environment  the simulation as a PettingZoo environment
 """

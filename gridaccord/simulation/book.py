@@ -10,6 +10,7 @@ import numpy as np
 
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, BookLoads, MarketRules, OfferBook, Step
+from gridaccord.figures.tables import Resources
 from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW
 
@@ -53,10 +54,13 @@ class Book:
         """Return the part of each step that is used if the resources run at this power."""
         return np.minimum(np.maximum(power_w[self.owner] - self.begin_w, 0), self.width_w)
 
-    def curtailed_w(self, power_w: FloatArray) -> FloatArray:
-        """Return the power that each resource offers at no cost, and does not inject."""
-        free_w = self.fixed_w + self.by_resource(self.width_w * (self.price_micro_per_mwh <= 0))
-        return np.asarray(np.maximum(free_w - np.maximum(power_w, 0), 0))
+    def curtailed_w(self, power_w: FloatArray, resources: Resources | None = None) -> FloatArray:
+        """Return the power that each resource does not inject, although it is free or depends on the weather."""
+        is_free = self.price_micro_per_mwh <= 0
+        if resources:
+            is_free |= resources.follows_weather[self.owner]
+        unused_w = np.maximum(self.fixed_w + self.by_resource(self.width_w * is_free) - np.maximum(power_w, 0), 0)
+        return np.asarray(unused_w * resources.can_be_curtailed if resources else unused_w)
 
     def steps_cost_per_h(self, low_w: FloatArray, high_w: FloatArray) -> FloatArray:
         """Return the cost of each resource for a change of its power, at the prices of its steps."""

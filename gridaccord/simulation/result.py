@@ -14,12 +14,14 @@ from rich.progress import track
 
 from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
+from gridaccord.figures.overview import regional_frame
 from gridaccord.scenario.market_stages import forecast_and_actual
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold
-from gridaccord.simulation.regional import RegionalAccounts
-from gridaccord.simulation.simulation import ClearedOutcome, Simulation
+from gridaccord.simulation.outcome import ClearedOutcome
+from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.tally import shadow_prices_of_links
 from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.errors import GridAccordError
 from topology.ac.check import COLUMNS, Rows
@@ -28,8 +30,8 @@ from topology.grid import INSIDE
 from topology.units import W_PER_MW
 
 _INTERVALS_WITH_PROGRESS = 1000
-_KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", "payment", "cost", "profit", "co2_t")
-_OF_STORES = ("spilled_mwh", "energy_value_per_mwh")
+_KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "payment")
+_OF_STORES = ("stored_mwh", "spilled_mwh", "energy_value_per_mwh")
 
 _SOLD = {
     "positions": "position_mw",
@@ -61,7 +63,7 @@ class StudyResult:
     """A finished simulation. Rows are the starts of intervals in UTC. Money is that of the whole interval."""
 
     totals: pd.Series[float]
-    """Sums over all intervals, such as `production_cost` and `consumer_payments`."""
+    """The figures of all intervals together, such as `total_cost` and `consumer_payments`."""
     prices: pd.DataFrame = field(repr=False)
     """The price per MWh at each bus, by the pricing rule."""
     lmp: pd.DataFrame = field(repr=False)
@@ -111,7 +113,7 @@ class StudyResult:
     real_time_payments: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The part of `payments` that is the dispatch less the position, times the real-time price."""
     side_payments: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
-    """The rest of `payments`: what keeps a unit from a loss, and what consumers pay for that."""
+    """The rest of `payments`: what keeps a unit from a loss, what consumers pay for that, and refunds of losses."""
     forecasts: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The forecast of each series of demand and available power in MW, in columns such as `available:wind`."""
     actuals: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
@@ -136,11 +138,13 @@ class StudyResult:
     intervals: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The `duration_s` of each interval, and the `hours` that it stands for in totals."""
     regions: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
-    """The energy, costs and surpluses of each region, such as `regions["consumer_surplus"]`."""
+    """The figures of each region, such as `regions["consumer_surplus"]`."""
     mix: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The injection of electricity in MW, by region and kind of resource."""
     seams: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """A row for each state that differs `before` and `after` the start of a part. This needs the key `part_days`."""
+    currency: str = "EUR"
+    """The market's asset, in which all money is counted."""
 
     @cached_property
     def price_parts(self) -> pd.DataFrame:
@@ -184,14 +188,16 @@ class Recorder:
     def __init__(self, simulation: Simulation, *, ac: bool = False) -> None:
         setting = simulation.setting
         self._simulation = simulation
-        self._totals_before = simulation.totals if simulation.number else {}
-        self._stored_values_before = simulation.stored_values if simulation.number else {}
+        simulation.restart_totals(keeps_intervals=True)
         self.first = simulation.number
         self._intervals = setting.market.intervals[self.first :]
-        self.accounts = RegionalAccounts(setting)
+        sells = np.flatnonzero(~setting.is_load)
+        self._columns: dict[str, IntArray | slice] = dict.fromkeys((*_KEPT, *_OF_STORES), slice(None))
+        self._columns |= {"cost": sells, "profit": sells, "co2_t": np.flatnonzero(setting.is_unit)}
         self.count = 0
         self.arrays: dict[str, FloatArray] = {}
         self.limits: list[tuple[int, LimitResult]] = []
+        self.link_prices: list[tuple[int, str, float]] = []
         self.connections: list[dict[str, tuple[int, int]]] = []
         self.zonal: list[ZonalResult] = []
         self.sold: list[Sold] = []
@@ -206,18 +212,21 @@ class Recorder:
             self._ac_rows.append(self._ac_check.add(self._intervals[self.count], outcome.cleared))
         self.connections.append({limit.name: (limit.export_w, limit.import_w) for limit in outcome.connection_limits})
         self.limits += ((self.count, limit) for limit in outcome.cleared.limits)
+        network = outcome.cleared.network
+        if network and network.link_ids:
+            prices = shadow_prices_of_links(network, outcome.cleared.link_w, outcome.lmp).tolist()
+            self.link_prices += ((self.count, *pair) for pair in zip(network.link_ids, prices, strict=True) if pair[1])
         self.zonal += [outcome.zonal] if outcome.zonal else []
         self.sold += [outcome.sold] if outcome.sold else []
         stated = outcome.cleared.voltages
         self.taps.append(stated.tap_positions if stated else {})
         self.reactive_var.append(stated.reactive_var if stated else {})
         self.causes.add(outcome.cleared)
-        for key in (*_KEPT, *_OF_STORES):
-            values = getattr(outcome, key)
+        for key, columns in self._columns.items():
+            values = getattr(outcome, key)[columns]
             if not self.count:
                 self.arrays[key] = np.empty((len(self._intervals), *np.shape(values)))
             self.arrays[key][self.count] = values
-        self.accounts.add(outcome, self._intervals[self.count].hours)
         self.count += 1
 
     def result(self, stored_values: Mapping[str, float] | None = None) -> StudyResult:
@@ -225,14 +234,8 @@ class Recorder:
 
         `stored_values` replaces the value that each store has gained in them.
         """
-        totals = _since(self._totals_before, self._simulation.totals)
-        if stored_values is None:
-            stored_values = _since(self._stored_values_before, self._simulation.stored_values)
-        correction = sum(stored_values.values()) - totals["stored_value"]
-        totals["stored_value"] += correction
-        totals["store_profits"] += correction
-        totals["net_cost"] -= correction
-        return _result(self._simulation, self, totals, stored_values)
+        simulation = self._simulation
+        return _result(simulation, self, simulation.gained_values if stored_values is None else stored_values)
 
     def ac_result(self, index: pd.Index) -> AcResult | None:
         if self._ac_check is None:
@@ -244,10 +247,6 @@ class Recorder:
             frames[table.removeprefix("ac_")] = pd.DataFrame(values, starts, list(columns))
         parts = self._ac_check.summary | frames
         return AcResult(**{part.name: parts[part.name] for part in fields(AcResult)})
-
-
-def _since(before: Mapping[str, float], now: Mapping[str, float]) -> dict[str, float]:
-    return {name: value - before.get(name, 0.0) for name, value in now.items()}
 
 
 def finished(simulation: Simulation, *, ac: bool = False) -> StudyResult:
@@ -266,9 +265,7 @@ def finished(simulation: Simulation, *, ac: bool = False) -> StudyResult:
     return history.result()
 
 
-def _result(
-    simulation: Simulation, history: Recorder, totals: dict[str, float], stored_values: Mapping[str, float]
-) -> StudyResult:
+def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[str, float]) -> StudyResult:
     setting = simulation.setting
     recorded = slice(history.first, history.first + history.count)
     intervals = setting.market.intervals[recorded]
@@ -283,16 +280,16 @@ def _result(
     sells, is_shown = setting.is_unit | setting.is_store, np.array([bus.carrier != INSIDE for bus in grid.buses])
     buses = [bus.id for bus in grid.buses if bus.carrier != INSIDE]
     branches = {branch.id for branch in grid.branches}
-    links = [f"link {link.id}" if link.id in branches else link.id for link in grid.links]
-    lines = [*(branch.id for branch in grid.branches), *links]
+    links = {link.id: f"link {link.id}" if link.id in branches else link.id for link in grid.links}
+    lines = [*(branch.id for branch in grid.branches), *links.values()]
     column = {name: place for place, name in enumerate(dict.fromkeys([*lines, *(one.name for _, one in limits)]))}
     shadow_prices, overloads = np.zeros((2, len(intervals), len(column)))
     for number, one in limits:
         place = number, column[one.name]
         shadow_prices[place], overloads[place] = one.shadow_price_per_mwh, one.overload_w / W_PER_MW
-    for name, link in zip(links, grid.links, strict=True):
-        near, far = (found["lmp"][:, grid.bus_position[bus]] for bus in (link.from_bus, link.to_bus))
-        shadow_prices[:, column[name]] = np.abs(far - near) * link.in_service
+    for number, link, shadow_price in history.link_prices:
+        shadow_prices[number, column[links[link]]] = shadow_price
+    figures, mix_mw = simulation.tally.by_interval(stored_values)
 
     def frame(values: FloatArray, names: Sequence[str] | np.ndarray, kind: str = "resource") -> pd.DataFrame:
         return pd.DataFrame(values, index, pd.Index(list(names), name=kind), copy=False)
@@ -319,24 +316,24 @@ def _result(
     limit_w = np.array([[own.get(name, (np.nan, np.nan)) for name in limited] for own in connections])
     export_mw, import_mw = np.moveaxis(limit_w.reshape(len(intervals), -1, 2), 2, 0) / W_PER_MW
     return StudyResult(
-        totals=pd.Series(totals, dtype=np.float64),
+        totals=pd.Series(simulation.totals_with(stored_values), dtype=np.float64),
         prices=frame(found["prices"][:, is_shown], buses, "bus"),
         lmp=frame(found["lmp"][:, is_shown], buses, "bus"),
         dispatch=frame(found["power_mw"], resources),
         redispatch=frame(found["redispatch_mw"], resources),
         flows=frame(found["flow_mw"], lines, "line"),
         payments=frame(found["payment"], resources),
-        costs=frame(found["cost"][:, sells], resources[sells]),
-        profits=frame(found["profit"][:, sells], resources[sells]),
-        stored=frame(found["stored_mwh"], resources[setting.bids_as_store]),
-        spilled=frame(found["spilled_mwh"], resources[setting.bids_as_store]),
-        energy_values=frame(found["energy_value_per_mwh"], resources[setting.bids_as_store]),
+        costs=frame(found["cost"], resources[sells]),
+        profits=frame(found["profit"], resources[sells]),
+        stored=frame(found["stored_mwh"], resources[setting.is_store]),
+        spilled=frame(found["spilled_mwh"], resources[setting.is_store]),
+        energy_values=frame(found["energy_value_per_mwh"], resources[setting.is_store]),
         strategies=simulation.strategies,
         shadow_prices=frame(shadow_prices, list(column), "limit"),
         overloads=frame(overloads, list(column), "limit"),
         export_limits=frame(export_mw, limited, "connection"),
         import_limits=frame(import_mw, limited, "connection"),
-        emissions=frame(found["co2_t"][:, setting.is_unit], resources[setting.is_unit]),
+        emissions=frame(found["co2_t"], resources[setting.is_unit]),
         **(_zonal_frames(zonal, index, lines[: len(branches)]) if len(zonal) == len(index) else {}),
         **of_stages,
         voltages=voltages,
@@ -346,8 +343,11 @@ def _result(
         intervals=pd.DataFrame(
             [(timed.duration_s, timed.hours) for timed in intervals], index, ["duration_s", "hours"]
         ),
-        regions=history.accounts.regions(index, stored_values),
-        mix=history.accounts.mix(index),
+        regions=regional_frame(figures, index, simulation.tally.resources.regions),
+        mix=pd.DataFrame(
+            mix_mw, index, pd.MultiIndex.from_tuples(simulation.tally.mix_columns, names=("region", "kind"))
+        ),
+        currency=setting.scenario.market.asset,
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
 

@@ -127,7 +127,6 @@ class Setting:
         self.is_load = self.has_role(Role.LOAD)
         self.is_unit = ~(self.is_store | self.is_load)
         self.store_names = frozenset(store.name for store in stores)
-        self.bids_as_store = np.isin(names, [*self.store_names])
         units = (one for one in market.case.grid.resources if one.in_service and one.kind != LINK_LOSSES)
         saved_mw = {self.units[one.id]: one.saved_mw for one in units if market.is_saved}
         self.saved_mw = np.array([saved_mw.get(name, np.nan) for name in names])

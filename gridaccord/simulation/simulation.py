@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from copy import copy, deepcopy
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
 from itertools import compress
@@ -14,12 +12,10 @@ import numpy as np
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy
-from actors.fleet.roles import Role
 from actors.fleet.storage import UNITS_PER_WH
 from actors.fleet.strategies import LiveStrategy
 from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
-from coordinator.interval.statements.connection_limits import ConnectionLimit
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.direct.refinement import Refiner
 from coordinator.market.errors import (
@@ -35,7 +31,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
-from gridaccord.simulation.commitment import Due, Sold
+from gridaccord.simulation.commitment import Due
 from gridaccord.simulation.connections import Connections
 from gridaccord.simulation.day.market_days import MarketDays
 from gridaccord.simulation.day.switching import Trial
@@ -44,13 +40,14 @@ from gridaccord.simulation.incidents.log import IncidentLog
 from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders
-from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
+from gridaccord.simulation.outcome import ClearedOutcome
+from gridaccord.simulation.pricing import Auction, PricingRule, Venue, nodal, settled
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.zones import ZonalResult
+from gridaccord.simulation.tally import Tally
+from gridaccord.simulation.transfers import loss_refunds_per_h
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid
-from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 from topology.varying import Values, of_network, varied_grid
 
@@ -63,53 +60,6 @@ def named_strategies(strategies: Mapping[str, object]) -> dict[str, object]:
         if not callable(getattr(given, "offer", None)):
             raise ConfigurationError(f"strategies[{unit!r}]: {given!r} has no method `offer`; give a Strategy")
     return {str(unit): given for unit, given in strategies.items()}
-
-
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    """The result of an interval. Money is that of the whole interval.
-
-    `lmp` and `prices` are by bus, and `flow_mw` by branch and link. The other arrays have an entry for each resource.
-    `value` is the true worth of its withdrawal, as far as it bids.
-    """
-
-    lmp: FloatArray
-    prices: FloatArray
-    flow_mw: FloatArray
-    power_mw: FloatArray
-    redispatch_mw: FloatArray
-    payment: FloatArray
-    cost: FloatArray
-    value: FloatArray
-    price_paid: FloatArray
-    extra: float
-    flexed_cost: float
-    shed_mwh: float
-    stored_mwh: FloatArray
-
-    @property
-    def profit(self) -> FloatArray:
-        return self.payment + self.value - self.cost
-
-
-@dataclass(frozen=True, slots=True)
-class ClearedOutcome(Outcome):
-    """An outcome with its origin: the offers that were cleared, the true costs, and the result of the clearing.
-
-    `co2_t` has the emission of each resource, and `zonal` the market before redispatch, under a zonal rule.
-    With two stages, `sold` is the day-ahead market. The last two arrays are by store, like `stored_mwh`.
-    """
-
-    book: Book
-    honest: Book
-    cleared: Dispatch
-    connection_limits: Sequence[ConnectionLimit]
-    co2_t: FloatArray
-    zonal: ZonalResult | None
-    sold: Sold | None
-    spilled_mwh: FloatArray
-    energy_value_per_mwh: FloatArray
-    curtailed_w: FloatArray
 
 
 class _Network:
@@ -174,9 +124,9 @@ class Simulation:
             self._bidders = Bidders(setting.tables, self._strategic, target_of=target_of)
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
-        self._money = np.zeros((3, len(setting.resources)))
-        self._can_be_curtailed = ~setting.has_role(Role.STORE, Role.CONVERTER, Role.LINK_LOSSES)
-        self._sums = defaultdict[str, float](float)
+        self.tally = Tally(setting)
+        self._other_totals_before: Mapping[str, float] = {}
+        self._stored_values_before: Mapping[str, float] = {}
         stores = (site.store for site in setting.market.parameters.stores)
         identities = dict(zip(setting.tables.names, setting.identities, strict=True))
         self.monitor = Monitor(Roster(identities, setting.market.parameters.rules, stores, setting.market.case))
@@ -305,9 +255,15 @@ class Simulation:
         flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
         is_store, paid_per_h, hours = setting.is_store, price_paid * power_mw + extra, timed.hours
         nothing = np.zeros(len(power_w))
-        lmp = auction.at_resources(cleared.lmp) * (MICRO << PRICE_BITS)
-        due = self.days.close(power_w, lmp, paid_per_h) if self.days else Due(nothing, nothing)
+        due = Due(nothing, nothing)
+        if self.days:
+            due = self.days.close(power_w, auction.at_resources(cleared.lmp) * (MICRO << PRICE_BITS), paid_per_h)
         switching_cost, side_payment, sold = due
+        refund = nothing
+        if self._rule is nodal and network.venue.network.resistance is not None:
+            refund = loss_refunds_per_h(cleared, self.tally.resources) * hours
+            sold = sold and sold._replace(side_payment=side_payment + refund)
+        unserved_w = shed_w(book, power_w) * ~is_store
         stores = self._bidders.stores.values()
         outcome = ClearedOutcome(
             lmp=cleared.lmp,
@@ -315,13 +271,13 @@ class Simulation:
             flow_mw=flow_mw,
             power_mw=power_mw,
             redispatch_mw=redispatch_mw,
-            payment=sold.payment if sold else paid_per_h * hours + side_payment,
+            payment=sold.payment if sold else paid_per_h * hours + side_payment + refund,
             cost=np.where(is_store, setting.fuel_per_mwh * power_mw, cost_per_h) * hours + switching_cost,
             value=np.where(is_store, 0.0, value_per_h) * hours,
             price_paid=price_paid,
             extra=float(extra.sum() * hours + np.maximum(side_payment, 0).sum()),
             flexed_cost=float(forgone_per_h[setting.is_load].sum()) * hours,
-            shed_mwh=float(shed_w(book, power_w)[~is_store].sum()) * hours / W_PER_MW,
+            shed_mwh=float(unserved_w.sum()) * hours / W_PER_MW,
             stored_mwh=self.stored_mwh,
             cleared=cleared,
             book=book,
@@ -332,14 +288,16 @@ class Simulation:
             sold=sold,
             spilled_mwh=np.array([store.spilled_wh / W_PER_MW for store in stores]),
             energy_value_per_mwh=np.array([store.value_micro_per_mwh(self.number - 1) / MICRO for store in stores]),
-            curtailed_w=honest.curtailed_w(power_w) * self._can_be_curtailed,
+            curtailed_w=honest.curtailed_w(power_w, self.tally.resources),
+            shed_w=unserved_w,
+            forgone_value=forgone_per_h * hours,
+            switching_cost=switching_cost,
+            extra_payment=extra * hours,
+            side_payment=side_payment,
+            loss_refund=refund,
         )
-        if stores:
-            self._sums["spilled_mwh"] += float(outcome.spilled_mwh.sum()) * hours * SECONDS_PER_HOUR / timed.duration_s
-        if settlement.zonal:
-            self._sums["redispatch_cost"] += float(extra.sum() + price_paid @ redispatch_mw) * hours
-        self._count(outcome, hours)
         self._watch(self.number - 1, network.venue.network, outcome)
+        self.tally.add(outcome, timed, self.monitor.lacking_mwh)
         return outcome
 
     def _watch(self, number: int, network: DcNetwork, outcome: ClearedOutcome) -> None:
@@ -423,18 +381,6 @@ class Simulation:
             network.coupled = CoupledClearing(self.markets.at(network.values), tables.names, tables.sites)
         return network.coupled.clear(interval, book)
 
-    def _count(self, outcome: ClearedOutcome, hours: float) -> None:
-        self._money += (outcome.payment, outcome.cost, outcome.value)
-        sums = self._sums
-        sums["flexed_cost"] += outcome.flexed_cost
-        sums["shed_mwh"] += outcome.shed_mwh
-        sums["curtailed_mwh"] += float(outcome.curtailed_w.sum()) * hours / W_PER_MW
-        sums["co2_t"] += float(outcome.co2_t.sum())
-        sums["extra_payments"] += outcome.extra
-        sums["redispatch_mwh"] += float(np.abs(outcome.redispatch_mw).sum()) * hours
-        for limit in (one for one in outcome.cleared.limits if one.overload_w):
-            sums["overload_mwh"] += limit.overload_w / W_PER_MW * hours
-
     @property
     def stored_values(self) -> dict[str, float]:
         """The value of the energy that each store has gained since the start."""
@@ -448,35 +394,31 @@ class Simulation:
             values[name] = repetitions * inventory.gained(bidder.stored_wh)
         return values
 
+    def restart_totals(self, *, keeps_intervals: bool = False) -> None:
+        """Let the totals and the `tally` begin with the next interval."""
+        self.tally = Tally(self.setting, keeps_intervals=keeps_intervals)
+        self._other_totals_before = self._other_totals()
+        self._stored_values_before = self.stored_values if self.number else {}
+
+    @property
+    def gained_values(self) -> dict[str, float]:
+        """The part of `stored_values` that belongs to the totals."""
+        return _since(self._stored_values_before, self.stored_values)
+
     @property
     def totals(self) -> dict[str, float]:
-        """The sums over the intervals so far. Profits and the net cost count the change of the energy in stores."""
-        setting, (paid, cost, value), sums = self.setting, self._money, self._sums
-        profit = paid + value - cost
-        stored_value = sum(self.stored_values.values())
-        withdrawal_value = value[setting.is_unit].sum()
-        totals = {
-            "production_cost": cost.sum(),
-            "flexed_cost": sums["flexed_cost"],
-            "shed_mwh": sums["shed_mwh"],
-            "consumer_payments": -paid[setting.is_load].sum(),
-            "unit_profits": profit[setting.is_unit].sum(),
-            "store_profits": profit[setting.is_store].sum() + stored_value,
-            "operator_surplus": -paid.sum(),
-            "extra_payments": sums["extra_payments"],
-            "redispatch_mwh": sums["redispatch_mwh"],
-            "overload_mwh": sums["overload_mwh"],
-            "stored_value": stored_value,
-            "withdrawal_value": withdrawal_value,
-            "net_cost": cost.sum() + sums["flexed_cost"] - stored_value - withdrawal_value,
-            "redispatch_cost": sums["redispatch_cost"],
-            "co2_t": sums["co2_t"],
-            "missing_mwh": self.monitor.missing_mwh,
-            "spilled_mwh": sums["spilled_mwh"],
-            "curtailed_mwh": sums["curtailed_mwh"],
-        }
-        totals |= self.stages.totals(cost.sum() + sums["flexed_cost"]) if self.stages else {}
-        return {name: float(total) + 0.0 for name, total in (totals | self._connections.totals).items()}
+        """The total of each figure so far, and those that only some markets have."""
+        return self.totals_with(self.gained_values)
+
+    def totals_with(self, stored_values: Mapping[str, float]) -> dict[str, float]:
+        """Return the totals, given the value that each store has gained."""
+        totals = self.tally.totals(stored_values) | _since(self._other_totals_before, self._other_totals())
+        if self.stages:
+            totals["forecast_error_cost"] += totals["production_cost"] + totals["flexed_cost"]
+        return totals
+
+    def _other_totals(self) -> dict[str, float]:
+        return (self.stages.totals(real_cost=0.0) if self.stages else {}) | self._connections.totals
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -484,6 +426,10 @@ class Simulation:
         planned = self.days.warnings if self.days else ()
         own = (*planned, *self._connections.warnings)
         return (*self.setting.warnings, *own, *self.monitor.warnings)
+
+
+def _since(before: Mapping[str, float], now: Mapping[str, float]) -> dict[str, float]:
+    return {name: float(total - before.get(name, 0.0)) + 0.0 for name, total in now.items()}
 
 
 def _own_object(unit: str, given: object) -> object:

@@ -290,7 +290,8 @@ def clear(
         say=lambda line: _progress(line, quiet),
     )
     _progress(f"coupling {len(study.region_names)} regions", quiet)
-    result = study.couple(interval)
+    result = study.couple(interval, restarts_totals=True)
+    totals = {"totals": study.totals}
     report = display.ClearReport(
         settings=study.settings,
         relaxed_minimum=relaxes_minimum(content, settings),
@@ -306,7 +307,7 @@ def clear(
         else list(study.day_ahead.plan_rows(interval if interval.time else study.intervals[0])),
     )
     if as_json:
-        _print_json(display.clear_json(report, content.grid.name) | study.controls | _ac_json(study))
+        _print_json(display.clear_json(report, content.grid.name) | totals | study.controls | _ac_json(study))
     else:
         display.show_clear(report, content.grid.name)
         display.show_controls(study.controls)
@@ -435,7 +436,8 @@ def _run_scenario(
                 yield result
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
-        summary = replace(summary, missing_mwh=study.totals["missing_mwh"], spilled_mwh=study.totals["spilled_mwh"])
+        totals = study.totals
+        summary = replace(summary, missing_mwh=totals["missing_mwh"], spilled_mwh=totals["spilled_mwh"], totals=totals)
         inputs = {path.name: path for path in input_files(folder, settings.regions)}
         if (day_ahead := study.day_ahead) is not None:
             summary = summary.with_day_ahead(replace(day_ahead.report(), real_time=study.real_time))

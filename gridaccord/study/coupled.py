@@ -11,6 +11,7 @@ from math import nan
 from statistics import fmean
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
+from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
 from gridaccord.scenario.cases import MarketInterval
 from topology.grid import ELECTRICITY, Measure
 
@@ -18,10 +19,6 @@ from topology.grid import ELECTRICITY, Measure
 def area_label(region: str, carrier: str) -> str:
     """Return the name of a region's market for a carrier. The market for electricity has the name of the region."""
     return region if carrier == ELECTRICITY else f"{region} {carrier}"
-
-
-SMALLEST_SHADOW_PRICE = 1e-6
-"""A limit is treated as binding if its shadow price is at least this high: one micro-unit per MWh."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,8 +124,7 @@ class LinkFlow:
 class UnitDispatch:
     """The dispatch of a unit. `offered_mw` is the highest power that it offered. A converter's power is what it draws.
 
-    `curtailed_mw` is the part of the unit's fixed injection that the market rejected. Some units, such as wind farms,
-    have an `available` series. For them, it also includes rejected power that was offered at a price <= 0.
+    `curtailed_mw` is the power that the figure `curtailed_mwh` counts.
     """
 
     unit: str
@@ -160,7 +156,9 @@ class RegionResult:
     lmp_mean: float = nan
     """The plain mean of the LMPs of the buses."""
     loss_mw: float = 0.0
-    """The losses of the region's lines, and of its halves of tie-lines. They are neither demand nor export."""
+    """The losses of its lines, its halves of tie-lines, and the links that feed it. They are no demand or export."""
+    priced_mw: float = 0.0
+    """The weight of its price: the demand without converters, and without stores that charge to inject later."""
 
     @property
     def label(self) -> str:
@@ -248,12 +246,12 @@ class IntervalResult:
     @property
     def lmp_weighted(self) -> float | None:
         """The demand-weighted average LMP of all regions."""
-        return weighted_lmp(PricedDemand(region.lmp_weighted, region.demand_mw) for region in self.regions)
+        return weighted_lmp(PricedDemand(region.lmp_weighted, region.priced_mw) for region in self.regions)
 
     @property
     def congested(self) -> tuple[BranchFlow, ...]:
         """The branches whose limit binds."""
-        return tuple(branch for branch in self.flows if branch.shadow_price >= SMALLEST_SHADOW_PRICE)
+        return tuple(branch for branch in self.flows if branch.shadow_price >= LEAST_SHADOW_PRICE_PER_MWH)
 
     @property
     def congested_ties(self) -> tuple[BranchFlow, ...]:

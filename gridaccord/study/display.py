@@ -410,6 +410,7 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
         {
             "objective": f"{summary.objective:,.2f} {asset} in {summary.hours:g} hours",
             "production cost": f"{summary.production_cost:,.2f} {asset}",
+            **({"total cost": f"{summary.totals['total_cost']:z,.2f} {asset}"} if summary.totals else {}),
             **({"CO2": f"{summary.co2_t:,.2f} t"} if summary.co2_t else {}),
             "certified gap": f"at most {summary.gap_max:.6f} {asset}/h, "
             f"{_relative(summary.gap_relative_max)} of the objective",

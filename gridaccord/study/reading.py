@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cached_property
 
 import numpy as np
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from actors.fleet.production import production_cost
+from actors.fleet.roles import Identity, Role
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.clearing import Clearing, loss_and_voltage_prices
 from coordinator.market.coupling.session import Outcome, combined_clearing
@@ -17,9 +19,10 @@ from coordinator.market.limits import LimitResult, Limits
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
 from coordinator.market.outages import OutageLimits
 from coordinator.market.sites import injection_at_buses
+from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH, Resources
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.simulation.book import Book
 from gridaccord.study.coupled import (
-    SMALLEST_SHADOW_PRICE,
     BranchFlow,
     BusPrice,
     IntervalResult,
@@ -48,6 +51,15 @@ class CoupledInterval:
     book: OfferBook
     tables: Sequence[TabulatedBook]
     outcome: Outcome
+    identities: Mapping[str, Identity] = field(default_factory=dict)
+    """What each offer comes from, by its id. By default, that is a unit without a kind."""
+
+    @cached_property
+    def resources(self) -> Resources:
+        converters = {*self.cut.network.conversions.ids}
+        roles = ((offer.id, Role.CONVERTER if offer.bus in converters else Role.PRODUCER) for offer in self.offers)
+        identities = [self.identities.get(name) or Identity(role, name, "") for name, role in roles]
+        return Resources(identities, [""] * len(identities), [""])
 
 
 def read_outcome(coupled: CoupledInterval) -> IntervalResult:
@@ -122,13 +134,23 @@ def _regions(
     `site_w` is the injection at each site (bus or converter).
     """
     network = coupled.cut.network
-    injection_w, demand_w = injection_at_buses(network, site_w), _demand_w(coupled, site_w, dispatch)
-    results, priced = [], _priced_demand(coupled, price, demand_w)
+    # The converter inside a lossy link is neither supply nor demand. What it does not deliver is a loss.
+    in_links_w = np.zeros_like(site_w)
+    for place in np.flatnonzero(coupled.resources.is_link_loss):
+        site = network.site_ids.index(coupled.offers[place].bus)
+        in_links_w[site] = site_w[site]
+    site_w = site_w - in_links_w
+    loss_w = loss_w - injection_at_buses(network, in_links_w)[: network.bus_count]
+    injection_w = injection_at_buses(network, site_w)
+    withdrawn_w = _withdrawn_w(coupled, dispatch)
+    demand_w = withdrawn_w + _drawn_by_converters_w(network, site_w)
+    results, priced = [], _priced_demand(coupled, price, withdrawn_w, dispatch)
     for region in coupled.cut.regions:
         carriers = np.array([network.carriers[bus] for bus in region.buses])
         for carrier in region.network.markets:
             buses = region.buses[carriers == carrier]
             net_w, own_demand_w, lost_w = (int(power_w[buses].sum()) for power_w in (injection_w, demand_w, loss_w))
+            parts = [part for bus in buses.tolist() for part in priced[bus]]
             results.append(
                 RegionResult(
                     name=region.name,
@@ -136,20 +158,21 @@ def _regions(
                     buses=len(buses),
                     bytes_sent=coupled.outcome.traffic.by_sender[region.name],
                     lmp_min=float(price[buses].min()),
-                    lmp_weighted=weighted_lmp(part for bus in buses.tolist() for part in priced[bus]),
+                    lmp_weighted=weighted_lmp(parts),
                     lmp_mean=float(price[buses].mean()),
                     lmp_max=float(price[buses].max()),
                     supply_mw=(net_w + own_demand_w) / W_PER_MW,
                     demand_mw=own_demand_w / W_PER_MW,
                     net_position_mw=(net_w - lost_w) / W_PER_MW,
                     loss_mw=lost_w / W_PER_MW,
+                    priced_mw=sum(part.demand for part in parts),
                 )
             )
     return tuple(results)
 
 
-def _demand_w(coupled: CoupledInterval, site_w: IntArray, dispatch: Sequence[UnitDispatch]) -> IntArray:
-    """Return the demand that is served at each bus, including the power that units and converters draw there."""
+def _withdrawn_w(coupled: CoupledInterval, dispatch: Sequence[UnitDispatch]) -> IntArray:
+    """Return the demand that is served at each bus, including the power that units and stores withdraw."""
     network = coupled.cut.network
     position = {site: place for place, site in enumerate(network.site_ids)}
     demand_w = coupled.book.withdrawal_w.copy()
@@ -159,24 +182,32 @@ def _demand_w(coupled: CoupledInterval, site_w: IntArray, dispatch: Sequence[Uni
     for offer, unit in zip(coupled.offers, dispatch, strict=True):
         offered_w = min(sum(step.width_w for step in offer.steps), -offer.fixed_w) if offer.fixed_w < 0 else 0
         demand_w[position[offer.bus]] -= max(0, min(watts(unit.mw) - offer.fixed_w, offered_w))
-    ends = network.conversions
-    np.add.at(demand_w, ends.bus, np.maximum(-scaled(site_w[network.bus_count :][ends.converter], ends.ratio), 0))
     return demand_w[: network.bus_count]
 
 
-def _priced_demand(coupled: CoupledInterval, price: FloatArray, demand_w: IntArray) -> list[list[PricedDemand]]:
-    """Return the inputs of `weighted_lmp` for each bus: the LMP, weighted by the served demand.
+def _drawn_by_converters_w(network: DcNetwork, site_w: IntArray) -> IntArray:
+    ends = network.conversions
+    drawn_w = np.zeros(network.bus_count, np.int64)
+    np.add.at(drawn_w, ends.bus, np.maximum(-scaled(site_w[network.bus_count :][ends.converter], ends.ratio), 0))
+    return drawn_w
 
-    For each unit, the LMP of its bus is also listed, with a weight of 0. These extra entries matter only if a region
-    has no demand: `weighted_lmp` then takes the plain mean of all listed LMPs.
+
+def _priced_demand(
+    coupled: CoupledInterval, price: FloatArray, withdrawn_w: IntArray, dispatch: Sequence[UnitDispatch]
+) -> list[list[PricedDemand]]:
+    """Return the inputs of `weighted_lmp` for each bus, by the rule of the figure of that name, for any carrier.
+
+    Each unit and load is listed, even with a weight of 0, because a region without demand has their plain mean.
     """
-    priced: list[list[PricedDemand]] = [[] for _ in demand_w]
-    for bus in np.flatnonzero((coupled.book.withdrawal_w[: len(demand_w)] != 0) | (demand_w != 0)).tolist():
-        priced[bus].append(PricedDemand(float(price[bus]), int(demand_w[bus]) / W_PER_MW))
+    priced: list[list[PricedDemand]] = [[] for _ in withdrawn_w]
     position = {bus: place for place, bus in enumerate(coupled.cut.network.bus_ids)}
-    for offer in coupled.offers:
-        if offer.bus in position:
-            priced[position[offer.bus]].append(PricedDemand(float(price[position[offer.bus]]), 0.0))
+    of_loads_w = withdrawn_w.copy()
+    for unit, gives_back in zip(dispatch, coupled.resources.gives_back, strict=True):
+        if (bus := position.get(unit.bus)) is not None:
+            of_loads_w[bus] -= watts(max(0.0, -unit.mw))
+            priced[bus].append(PricedDemand(float(price[bus]), 0.0 if gives_back else max(0.0, -unit.mw)))
+    for bus in {position[name] for name in coupled.interval.demand_mw} | {*np.flatnonzero(of_loads_w > 0).tolist()}:
+        priced[bus].append(PricedDemand(float(price[bus]), max(0, int(of_loads_w[bus])) / W_PER_MW))
     return priced
 
 
@@ -187,7 +218,7 @@ def _outage_flows(network: DcNetwork, limits: OutageLimits, flow_w: IntArray) ->
     limits = limits[np.argsort(-np.abs(limits.shadow_price), kind="stable")]
     after, price = network.security[limits.line], from_fixed(limits.shadow_price, PRICE_BITS) / MICRO
     after_w, limit_w = limits.combined(flow_w), np.where(price > 0, after.flow_min_w, after.flow_max_w)
-    for place in np.flatnonzero(np.abs(price) >= SMALLEST_SHADOW_PRICE):
+    for place in np.flatnonzero(np.abs(price) >= LEAST_SHADOW_PRICE_PER_MWH):
         names = network.branch_ids[limits.line[place]], limits.outage_name(int(place), network)
         powers_mw = int(after_w[place]) / W_PER_MW, int(limit_w[place]) / W_PER_MW
         yield OutageFlow(*names, int(limits.factor[place]) / (1 << FACTOR_BITS), *powers_mw, abs(float(price[place])))
@@ -274,47 +305,25 @@ def _dispatch(
     position = coupled.cut.network.site_ids.index
     curtailed = {bus: power / int(coupled.book.injection_w[position(bus)]) for bus, power in curtailed_w.items()}
     shed = {bus: power / int(coupled.book.sheddable_w[position(bus)]) for bus, power in shed_w.items()}
-    taken_w, free_w = _accepted_by_offer(coupled)
-    width_w = np.zeros(len(coupled.offers), dtype=np.int64)
-    np.add.at(width_w, coupled.book.offer, coupled.book.width_w)
-    dispatch = []
-    for offer, taken, free, width in zip(
-        coupled.offers, taken_w.tolist(), free_w.tolist(), width_w.tolist(), strict=True
-    ):
+    book = Book.of_curves([*map(Curve.of, coupled.offers)])
+    power_w = book.fixed_w.astype(np.float64)
+    for table, clearing in zip(coupled.tables, coupled.outcome.clearings, strict=True):
+        np.add.at(power_w, table.book.offer, table.accepted_by_row(clearing.accepted_w))
+    for place, offer in enumerate(coupled.offers):
         if offer.fixed_w > 0:
-            missing = curtailed.get(offer.bus, 0.0) * offer.fixed_w
+            power_w[place] -= curtailed.get(offer.bus, 0.0) * offer.fixed_w
         else:
-            missing = -shed.get(offer.bus, 0.0) * sheddable_w(offer.fixed_w, offer.steps)
-        unused = free if offer.id in coupled.interval.available_mw else 0
-        dispatch.append(
-            UnitDispatch(
-                unit=offer.id,
-                bus=offer.bus,
-                mw=(offer.fixed_w - missing + taken) / W_PER_MW,
-                offered_mw=(offer.fixed_w + width) / W_PER_MW,
-                curtailed_mw=(max(0.0, missing) + unused) / W_PER_MW,
-            )
-        )
-    return tuple(dispatch)
+            power_w[place] += shed.get(offer.bus, 0.0) * sheddable_w(offer.fixed_w, offer.steps)
+    powers_mw = (
+        np.array([power_w, book.fixed_w + book.offered_w, book.curtailed_w(power_w, coupled.resources)]) / W_PER_MW
+    )
+    rows = zip(coupled.offers, powers_mw.T.tolist(), strict=True)
+    return tuple(UnitDispatch(offer.id, offer.bus, *powers) for offer, powers in rows)
 
 
 def _production_cost(offers: Sequence[Offer], dispatch: Sequence[UnitDispatch]) -> float:
     pairs = zip(offers, dispatch, strict=True)
     return sum(production_cost(Curve.of(offer), round(unit.mw * W_PER_MW)) for offer, unit in pairs)
-
-
-def _accepted_by_offer(coupled: CoupledInterval) -> tuple[IntArray, IntArray]:
-    """Return two arrays with a value in W for each offer: the accepted power, and the rejected free power.
-
-    Power is free if its price is zero or less.
-    """
-    taken_w, free_w = np.zeros((2, len(coupled.offers)), dtype=np.int64)
-    for table, clearing in zip(coupled.tables, coupled.outcome.clearings, strict=True):
-        accepted = table.accepted_by_row(clearing.accepted_w)
-        np.add.at(taken_w, table.book.offer, accepted)
-        free = table.book.price_micro_per_mwh <= 0
-        np.add.at(free_w, table.book.offer[free], (table.book.width_w - accepted)[free])
-    return taken_w, free_w
 
 
 def _curtailed(

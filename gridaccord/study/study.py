@@ -19,8 +19,9 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, D
 from gridaccord.scenario.units import rules_for
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.day.market_days import TOTALS
+from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import ClearedOutcome, Simulation
+from gridaccord.simulation.simulation import Simulation
 from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
 from gridaccord.study.day_ahead import COMMITTED, DayAhead, shown_names, sold_rows
 from gridaccord.study.reading import CoupledInterval, read_outcome
@@ -124,6 +125,8 @@ class Study:
         self.ac_rows: Rows = {}
         """With `ac`: the rows of the AC check in the same interval."""
         self._offers: list[Offer] = []
+        identities = setting.market.identities
+        self._identities = {shown: identities[name] for name, shown in self._names.items() if name in identities}
 
     @property
     def has_stores(self) -> bool:
@@ -186,10 +189,12 @@ class Study:
         """The warnings of the simulation so far."""
         return self._simulation.warnings
 
-    def couple(self, interval: MarketInterval) -> IntervalResult:
+    def couple(self, interval: MarketInterval, *, restarts_totals: bool = False) -> IntervalResult:
         """Couple one interval. Raises OfferError, RoundLimitError, CertificateError, SolverError."""
         number = self._number(interval)
         self._simulation.go_to(number)
+        if restarts_totals:
+            self._simulation.restart_totals()
         outcome, self._coupled = self._simulation.step(), interval
         assert outcome.cleared.coupling is not None
         market, tables = self._simulation.markets.latest, self._simulation.setting.tables
@@ -207,7 +212,9 @@ class Study:
             self.sold = sold_rows(self._simulation.setting, outcome.sold, outcome.power_mw)
         book, cut = _book(self.case, interval, offers, market.rules), market.cut
         own = [tabulate(regional_book(cut, book, region.index), market.rules) for region in cut.regions]
-        coupled = CoupledInterval(cut, market.rules, interval, offers, book, own, outcome.cleared.coupling)
+        coupled = CoupledInterval(
+            cut, market.rules, interval, offers, book, own, outcome.cleared.coupling, self._identities
+        )
         # The offers of stores are no costs, so only the simulation knows the cost of production.
         cost = outcome.honest.cost_per_h(outcome.cleared.power_w)[self._simulation.setting.is_unit].sum()
         co2 = self._simulation.setting.co2_t_per_mwh(self.intervals[number]) @ outcome.power_mw

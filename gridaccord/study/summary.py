@@ -84,6 +84,8 @@ class RunSummary:
     missing_mwh: float = 0.0
     """The energy that the owners of all stores lacked."""
     spilled_mwh: float = 0.0
+    totals: dict[str, float] = field(default_factory=dict)
+    """The figures of the simulation, as a study has them."""
 
     def with_day_ahead(self, report: DayAheadReport) -> RunSummary:
         """Return the totals with the costs of starts and stops. Units then have their own rules for ramps."""
@@ -202,7 +204,7 @@ def _figures(result: IntervalResult, commitment: CommitmentReport) -> _IntervalF
         lmp_min=result.lmp_min,
         lmp_max=result.lmp_max,
         region_prices=tuple(
-            PricedDemand(region.lmp_weighted, region.demand_mw * result.interval.hours) for region in result.regions
+            PricedDemand(region.lmp_weighted, region.priced_mw * result.interval.hours) for region in result.regions
         ),
         region_lmp_mean=tuple(region.lmp_mean for region in result.regions),
         tie_bound=bool(result.congested_ties),

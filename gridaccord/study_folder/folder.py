@@ -21,9 +21,10 @@ import pyarrow.parquet as pq
 
 from actors.cluster.sources import code_versions
 from coordinator.ledger.storage.files import checksum, replace_file
+from gridaccord.figures.totals import joined_totals
 from gridaccord.runner.locking import now_iso
 from gridaccord.simulation.result import StudyResult
-from gridaccord.study_folder.part import Part, Seam, joined, joined_table, summed
+from gridaccord.study_folder.part import Part, Seam, joined, joined_table
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.stamps import Format, FormatError
 
@@ -135,7 +136,14 @@ class StudyFolder:
 
     def totals(self, numbers: Iterable[int] | None = None) -> dict[str, float]:
         """Return the totals of some parts, by default of all that are stored."""
-        return summed(self._record(number)["totals"] for number in (self.kept() if numbers is None else numbers))
+        return joined_totals(self._record(at)["totals"] for at in (self.kept() if numbers is None else numbers))
+
+    def currency(self, number: int) -> str:
+        return str(self._record(number).get("currency", "EUR"))
+
+    def notes_on_defaults(self) -> list[str]:
+        """Return the defaults that have changed the results, although the user may not know them."""
+        return [text for number in self.kept()[:1] for text in self.notes(number).get("defaults", ())]
 
     def seams(self) -> list[Seam]:
         return [Seam(**seam) for seam in self.manifest()["seams"]]

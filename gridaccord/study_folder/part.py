@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import pandas as pd
 
+from gridaccord.figures.totals import joined_totals
 from gridaccord.simulation.result import AcResult, StudyResult
 from topology.ac.check import summary
 
@@ -36,6 +37,7 @@ class Part:
     notes: Mapping[str, Any]
     ac_assumptions: Mapping[str, bool] | None
     """Each assumption of the AC check, and whether it is a guess. It is None without that check."""
+    currency: str = "EUR"
 
     @staticmethod
     def of(result: StudyResult, warnings: Iterable[str] = (), notes: Mapping[str, Any] | None = None) -> Part:
@@ -46,7 +48,7 @@ class Part:
             assumptions = {text: text in ac.guesses for text in ac.assumptions}
         tables = {name: frame for name, frame in frames.items() if len(frame.columns)}
         totals = {str(name): float(total) for name, total in result.totals.items()}
-        return Part(tables, totals, tuple(warnings), notes or {}, assumptions)
+        return Part(tables, totals, tuple(warnings), notes or {}, assumptions, result.currency)
 
 
 def joined(parts: Sequence[Part], seams: Iterable[Seam] = ()) -> StudyResult:
@@ -56,11 +58,12 @@ def joined(parts: Sequence[Part], seams: Iterable[Seam] = ()) -> StudyResult:
     index = tables["intervals"].index
     frames: dict[str, Any] = {name: tables.get(name, pd.DataFrame(index=index)) for name in _FRAMES}
     return StudyResult(
-        totals=pd.Series(summed(part.totals for part in parts), dtype=float),
+        totals=pd.Series(joined_totals(part.totals for part in parts), dtype=float),
         strategies={},
         seams=seam_table(seams),
         ac=_ac_result(parts, tables),
         _parts=tables["price_parts"].copy,
+        currency=parts[0].currency,
         **frames,
     )
 
@@ -69,10 +72,6 @@ def joined_table(name: str, frames: Sequence[pd.DataFrame]) -> pd.DataFrame:
     """Return the rows of all frames. Their columns can differ, because a limit has a column only where it binds."""
     table = pd.concat(frames, sort=False)
     return table.fillna(0.0) if name in _ZERO_IF_ABSENT else table
-
-
-def summed(totals: Iterable[Mapping[str, float]]) -> dict[str, float]:
-    return {str(name): float(total) for name, total in pd.DataFrame(list(totals)).sum().items()}
 
 
 def seam_table(seams: Iterable[Seam]) -> pd.DataFrame:

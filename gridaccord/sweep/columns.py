@@ -10,7 +10,8 @@ from pydantic import JsonValue
 
 from actors.cluster.sources import code_versions
 from actors.fleet.area_price import PricedDemand, weighted_lmp
-from gridaccord.results.tables import Column
+from gridaccord.figures import definitions
+from gridaccord.figures.columns import Column
 from gridaccord.sweep.market_day import MarketDay
 
 Row = Mapping[str, JsonValue]
@@ -18,13 +19,14 @@ _TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _MONEY, _ENERGY, _PRICE = "money", "MWh", "money/MWh"
 LMP_PREFIX, PROFIT_PREFIX = "lmp_weighted_", "profit_"
 _MEAN_PREFIX = "lmp_mean_"
-_POWERS = ("demand_mw", "curtailed_mw", "flexed_mw", "shed_mw", "charged_mw", "discharged_mw")
+_RENAMED = {"unit_profits": "profit", "gross_demand_mwh": "demand_mwh", "demand_mwh": "served_mwh"}
+"""The figures whose columns have other names."""
 
 COMBINATION = Column(
     "combination", _WHOLE, "", "number of the combination, from 0. The next columns are the parameters"
 )
 SEED = Column("seed", _WHOLE, "", "seed of the scenario")
-FIGURES = (
+OWN_COLUMNS = (
     Column("intervals_run", _WHOLE, "", "number of intervals"),
     Column(
         "objective",
@@ -36,24 +38,8 @@ FIGURES = (
     Column(
         "worst_gap", _REAL, "", "largest relative difference between an interval's objective and its central_objective"
     ),
-    Column("production_cost", _REAL, _MONEY, "cost of the energy that units produced, without penalties"),
-    Column("profit", _REAL, _MONEY, "revenue of all units under the pricing rule, less their true cost"),
-    Column("flexed_cost", _REAL, _MONEY, "value of the demand that customers gave up because of high prices"),
-    Column("stored_value", _REAL, _MONEY, "value of the energy in stores at the end, less its value at the start"),
-    Column(
-        "net_cost",
-        _REAL,
-        _MONEY,
-        "production_cost + flexed_cost - stored_value - withdrawal_value. Use it to compare variants",
-    ),
     Column("foresight_cost", _REAL, _MONEY, "lowest possible net_cost, if all intervals were known in advance"),
     Column("foresight_shed_mwh", _REAL, _ENERGY, "demand that would be shed if all intervals were known in advance"),
-    Column("demand_mwh", _REAL, _ENERGY, "demand of loads before any is given up or shed, and what units withdrew"),
-    Column("curtailed_mwh", _REAL, _ENERGY, "energy that units offered at no cost and that was not used"),
-    Column("flexed_mwh", _REAL, _ENERGY, "demand that customers gave up because of high prices"),
-    Column("shed_mwh", _REAL, _ENERGY, "demand that was not served"),
-    Column("charged_mwh", _REAL, _ENERGY, "energy that stores withdrew"),
-    Column("discharged_mwh", _REAL, _ENERGY, "energy that stores injected"),
     Column("stored_mwh", _REAL, _ENERGY, "energy in all batteries at the end"),
     Column("rounds", _WHOLE, "", "number of rounds of messages between regions, in all intervals; 0 without coupling"),
     Column("rounds_most", _WHOLE, "", "largest number of rounds in one interval"),
@@ -64,22 +50,8 @@ FIGURES = (
         "",
         "share of the offers that regions published to each other, averaged over all intervals",
     ),
-    Column("lmp_weighted", _REAL, _PRICE, "demand-weighted average LMP of all regions and intervals"),
     Column("seconds", _REAL, "s", "computing time of the combination, including the central optimization"),
     Column("lmp_mean", _REAL, _PRICE, "plain mean of the columns `lmp_mean_<region>`"),
-    Column(
-        "switching_cost", _REAL, _MONEY, "cost of starts and stops. It is part of all costs, objectives and profits"
-    ),
-    Column("side_payments", _REAL, _MONEY, "payments that keep committed units from a loss. They are part of profits"),
-    Column("withdrawal_value", _REAL, _MONEY, "what units bid for the energy that they withdrew, such as exports"),
-    Column("overload_mwh", _REAL, _ENERGY, "energy by which flows exceeded their limits"),
-    Column("consumer_payments", _REAL, _MONEY, "what loads paid under the pricing rule"),
-    Column("store_profits", _REAL, _MONEY, "profit of all stores, including stored_value"),
-    Column("operator_surplus", _REAL, _MONEY, "what all resources paid, less what they received"),
-    Column("extra_payments", _REAL, _MONEY, "payments beyond price times energy: redispatch and side payments"),
-    Column("redispatch_mwh", _REAL, _ENERGY, "energy that the operator ordered after the market, up and down"),
-    Column("redispatch_cost", _REAL, _MONEY, "what the operator paid for redispatch under a zonal or flow-based rule"),
-    Column("co2_t", _REAL, "t", "CO2 that units emitted"),
     Column("planned_cost", _REAL, _MONEY, "with `day_ahead`: the production_cost of the positions. Otherwise null"),
     Column("forecast_error_cost", _REAL, _MONEY, "production_cost + flexed_cost, less what the positions would cost"),
     Column("day_ahead_payments", _REAL, _MONEY, "what all resources received for their positions"),
@@ -88,9 +60,16 @@ FIGURES = (
     Column("quick_starts", _REAL, "", "number of starts in real time that no plan had"),
     Column("beyond_limits_mwh", _REAL, _ENERGY, "with `connection_limits`: scheduled energy that they do not allow"),
     Column("warnings", _TEXT, "", "the warnings about the input and the results, a line for each; or null"),
-    Column("missing_mwh", _REAL, _ENERGY, "energy that the owners of stores lacked, such as a car that left short"),
-    Column("spilled_mwh", _REAL, _ENERGY, "energy that did not fit into stores"),
 )
+_FIRST = (
+    "intervals_run objective central_objective worst_gap production_cost profit flexed_cost stored_value net_cost"
+    " foresight_cost foresight_shed_mwh demand_mwh curtailed_mwh flexed_mwh shed_mwh charged_mwh discharged_mwh"
+    " stored_mwh rounds rounds_most bytes_sent disclosed_share lmp_weighted seconds lmp_mean switching_cost"
+    " side_payments withdrawal_value overload_mwh consumer_payments store_profits operator_surplus extra_payments"
+    " redispatch_mwh redispatch_cost co2_t planned_cost forecast_error_cost day_ahead_payments reserve_payments"
+    " reserve_cost quick_starts beyond_limits_mwh warnings missing_mwh spilled_mwh"
+)
+"""Programs may know these columns by their order, so further ones follow them."""
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
 FOLDER = Column("folder", _TEXT, "", "with `hourly` or `part_days`: the folder of its study, within that of the sweep")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
@@ -98,39 +77,48 @@ LMP_MEAN = Column(f"{_MEAN_PREFIX}<region>", _REAL, _PRICE, "plain mean LMP over
 PROFIT = Column(f"{PROFIT_PREFIX}<resource>", _REAL, _MONEY, "profit of one unit, such as `profit_unit-steam`")
 
 
+def _figure_columns() -> tuple[Column, ...]:
+    columns = {column.name: column for column in OWN_COLUMNS}
+    for figure in definitions.FIGURES.values():
+        name = _RENAMED.get(figure.name, figure.name)
+        columns[name] = Column(name, _REAL, figure.unit, figure.meaning)
+    return tuple(columns[name] for name in dict.fromkeys((*_FIRST.split(), *columns)))
+
+
+FIGURES = _figure_columns()
+
+
+def row_of_totals(totals: Mapping[str, float]) -> dict[str, JsonValue]:
+    """Return the totals of a simulation by column."""
+    return {_RENAMED.get(name, name): total for name, total in totals.items()}
+
+
 def row_of(day: MarketDay) -> dict[str, JsonValue]:
     """Return the results of a combination by column."""
     all_of = day.intervals
-    energy = {f"{name}h": sum(getattr(one.operation, name) * one.hours for one in all_of) for name in _POWERS}
     paid = {
         region: [PricedDemand(one.prices[region].lmp, one.prices[region].demand * one.hours) for one in all_of]
         for region in all_of[0].prices
     }
     means = {region: _mean([one.mean_prices[region] for one in all_of]) for region in all_of[0].mean_prices}
-    switching = sum(one.switching_cost for one in day.accounts)
+    switching = day.totals["switching_cost"]
     profits = {unit: sum(one.profits[unit] * one.hours for one in all_of) for unit in all_of[0].profits}
-    side_payments = sum(one.side_payment for one in day.accounts)
     return {
         "intervals_run": len(all_of),
         "objective": sum(one.objective * one.hours for one in all_of) + switching,
         "central_objective": sum(one.central * one.hours for one in all_of) + switching,
         "worst_gap": max(one.gap for one in all_of),
-        **{one.name: day.totals[one.name] for one in FIGURES if one.name in day.totals},
-        "profit": sum(profits.values()),
+        **row_of_totals(day.totals),
         "warnings": "\n".join(day.warnings) or None,
         "foresight_cost": None if day.foresight is None else day.foresight.cost + switching,
         "foresight_shed_mwh": None if day.foresight is None else day.foresight.shed_mwh,
-        **energy,
         "stored_mwh": day.stored_mwh,
         "rounds": sum(one.rounds for one in all_of),
         "rounds_most": max(one.rounds for one in all_of),
         "bytes_sent": sum(one.bytes_sent for one in all_of),
         "disclosed_share": _mean([one.disclosed_share for one in all_of]),
-        "lmp_weighted": weighted_lmp(part for parts in paid.values() for part in parts),
         "seconds": day.seconds,
         "lmp_mean": _mean([*means.values()]) if means else None,
-        "switching_cost": switching,
-        "side_payments": side_payments,
         **{_MEAN_PREFIX + region: mean for region, mean in means.items()},
         **{LMP_PREFIX + region: weighted_lmp(parts) for region, parts in paid.items()},
         **{PROFIT_PREFIX + unit: profit for unit, profit in profits.items()},

@@ -77,6 +77,7 @@ def sweep(
         "seconds": round(time.monotonic() - started, 1),
         "columns": table.column_names,
         "table": str(folder / "results.parquet"),
+        "notes": sorted({note for one in plan.combinations for note in one.scenario.devices.notes_on_defaults}),
     }
     if as_json:
         shown = sweeping.shown_warnings(table.column("warnings").to_pylist())
@@ -89,9 +90,11 @@ def sweep(
         raise typer.Exit(1)
 
 
-def _show(summary: dict[str, object]) -> None:
+def _show(summary: Mapping[str, Any]) -> None:
     for name in ("sweep", "combinations", "kept", "failed", "worst_coupled_gap", "commitment", "seconds", "table"):
         echo(f"{name.replace('_', ' '):<18} {summary[name]}")
+    for note in summary["notes"]:
+        echo(f"{'note':<18} {note}")
 
 
 def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:

@@ -13,7 +13,7 @@ from pydantic import JsonValue
 from gridaccord.parts.inputs import Inputs, SentScenario
 from gridaccord.parts.jobs import Job
 from gridaccord.study_folder.folder import StudyFolder
-from gridaccord.sweep.columns import LMP_PREFIX, row_of
+from gridaccord.sweep.columns import LMP_PREFIX, row_of, row_of_totals
 from gridaccord.sweep.combinations import Combination
 from gridaccord.sweep.market_day import DayFigures, reshape_of, with_window
 from topology.grid import Case
@@ -33,7 +33,7 @@ class _PartFigures(DayFigures):
             LMP_PREFIX + region: sum(interval.prices[region].demand * interval.hours for interval in day.intervals)
             for region in day.intervals[0].prices
         }
-        return _PartRow(row=row_of(day), demand_mwh=demand_mwh | {"lmp_weighted": sum(demand_mwh.values())})
+        return _PartRow(row=row_of(day), demand_mwh=demand_mwh)
 
 
 def job_of(combination: Combination, case: Case, folder: Path) -> Job:
@@ -48,8 +48,8 @@ def row_of_job(job: Job) -> dict[str, JsonValue]:
     if job.error:
         return {"error": " ".join(str(job.error).split())}
     parts = [notes["figures"] for notes in job.notes()]
-    row = {column: _joined(column, parts) for column in parts[0]["row"] if column != "warnings"}
-    return row | {"warnings": "\n".join(job.folder.warnings()) or None}
+    totals = row_of_totals(job.folder.totals()) | {"warnings": "\n".join(job.folder.warnings()) or None}
+    return {column: _joined(column, parts) for column in parts[0]["row"] if column not in totals} | totals
 
 
 def _joined(column: str, parts: Sequence[_PartRow]) -> Any:

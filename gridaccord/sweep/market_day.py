@@ -7,38 +7,36 @@ called the central optimum.
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import compress
+from math import isnan
 from statistics import fmean
 
 import numpy as np
 
-from actors.fleet.area_price import PricedDemand, scheduled_lmp
-from actors.fleet.plan import BATTERY
-from actors.fleet.production import Operation, operation
+from actors.fleet.area_price import PricedDemand
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
-from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.offers import MICRO, Step, tabulate
-from coordinator.market.sites import electric_shares, values_at_sites
+from coordinator.market.offers import MICRO, tabulate
+from coordinator.market.sites import electric_shares
 from gridaccord.scenario.cases import Row
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.scenario.grid_changes import networks_of
 from gridaccord.scenario.market_model import Reshape
 from gridaccord.scenario.scenario import Scenario
+from gridaccord.simulation.operation import Operation, operations
+from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import ClearedOutcome, Simulation
+from gridaccord.simulation.simulation import Simulation
 from gridaccord.sweep.combinations import Study
 from gridaccord.sweep.exchange import ExchangeKind, scaled_ties, without_ties
 from gridaccord.sweep.foresight import Foresight, foresight
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, Case
-from topology.units import watts
 
 _SMALLEST_OBJECTIVE = 1.0
 """The smallest denominator for a relative gap, in money per hour. It prevents a division by almost zero."""
@@ -97,6 +95,10 @@ class MarketDay:
     warnings: tuple[str, ...] = ()
 
 
+_Unfinished = partial[IntervalFigures]
+"""The figures of an interval without `operation` and `prices`, which the simulation adds up later."""
+
+
 def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | None = None) -> MarketDay:
     """Run all intervals of a scenario. `case` is the content of `scenario.case`, and `rule` replaces its `pricing`.
 
@@ -105,6 +107,7 @@ def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | No
     started_s = time.perf_counter()
     setting = Setting(with_window(scenario, study), case, rule=rule, reshapes=[reshape_of(study)])
     simulation = Simulation(setting, coupled=True)
+    simulation.restart_totals(keeps_intervals=True)
     figures = DayFigures(study, simulation)
     while not simulation.is_over:
         figures.add(simulation.step())
@@ -123,7 +126,7 @@ def reshape_of(study: Study) -> Reshape:
 
 
 class DayFigures:
-    """Collects the figures of a simulation from its next interval on."""
+    """Collects the figures of a simulation from its next interval on, where a tally that keeps intervals begins."""
 
     def __init__(self, study: Study, simulation: Simulation) -> None:
         setting = simulation.setting
@@ -135,7 +138,7 @@ class DayFigures:
         trading = replace(setting.market, reshapes=(partial(scaled_ties, scale=study.tie_line_scale),))
         self._networks = [*networks_of(trading.case.grid, trading.intervals, trading.network_of)]
         self._units = {name: place for place, name in enumerate(compress(setting.tables.names, setting.is_unit))}
-        self._intervals: list[IntervalFigures] = []
+        self._intervals: list[_Unfinished] = []
 
     def add(self, outcome: ClearedOutcome) -> None:
         network = self._networks[self._simulation.number - 1]
@@ -145,10 +148,12 @@ class DayFigures:
     def day(self, totals: Mapping[str, float]) -> MarketDay:
         """Return the results of the added intervals. There is a foresight only if these are all intervals."""
         simulation = self._simulation
-        stored = zip(simulation.setting.market.parameters.stores, simulation.stored_mwh.tolist(), strict=True)
+        setting = simulation.setting
+        is_electric = np.array([*electric_shares(self._networks[0]).values()])[setting.site] != 0
+        is_battery = (simulation.tally.resources.gives_back & is_electric)[setting.is_store]
         return MarketDay(
-            tuple(self._intervals),
-            sum(held_mwh for site, held_mwh in stored if site.store.name.startswith(BATTERY)),
+            tuple(self._finished_intervals()),
+            float(simulation.stored_mwh[is_battery].sum()),
             totals["stored_value"],
             self._foresight() if self._study.foresight and len(self._intervals) == len(self._networks) else None,
             time.perf_counter() - self._started_s,
@@ -156,6 +161,16 @@ class DayFigures:
             totals,
             simulation.warnings,
         )
+
+    def _finished_intervals(self) -> Iterator[IntervalFigures]:
+        tally = self._simulation.tally
+        values, _ = tally.by_interval({})
+        hours = [unfinished.keywords["hours"] for unfinished in self._intervals]
+        for row, operation in enumerate(operations(values, hours)):
+            demands_mw = (values["demand_mwh"][row] / (hours[row] or 1)).tolist()
+            lmps = (None if isnan(lmp) else lmp for lmp in values["lmp_weighted"][row].tolist())
+            prices = dict(zip(tally.resources.regions, map(PricedDemand, lmps, demands_mw), strict=True))
+            yield self._intervals[row](operation=operation, prices=prices)
 
     def _foresight(self) -> Foresight:
         simulation = self._simulation
@@ -174,7 +189,7 @@ class DayFigures:
 
 def _figures_of(
     simulation: Simulation, outcome: ClearedOutcome, network: DcNetwork, units: Mapping[str, int], is_alone: bool
-) -> IntervalFigures:
+) -> _Unfinished:
     """Return the figures of the interval that has just run. `network` is that of the central optimum."""
     setting, tables, market = simulation.setting, simulation.setting.tables, simulation.setting.market
     hours = market.intervals[simulation.number - 1].hours
@@ -184,27 +199,18 @@ def _figures_of(
     steps = tabulate(outcome.book.at_sites(tables.names, tables.site, len(network.site_ids)), rules).steps
     agreed = (None, ()) if is_alone else (simulation.markets.latest.losses, simulation.markets.latest.given)
     central = solve_central(Problem(network, steps, rules, *agreed))
-    power_w, costs = [*map(watts, outcome.power_mw.tolist())], outcome.honest.curves()
-    for place in np.flatnonzero(setting.fuel_per_mwh):
-        costs[place] = Curve(0, (Step(power_w[place], round(setting.fuel_per_mwh[place] * MICRO)),))
-    price = values_at_sites(network, outcome.lmp)[tables.site] * (MICRO << PRICE_BITS)
-    rows: dict[str, list[Scheduled]] = {region: [] for region in market.regions}
-    for name, site, power, lmp in zip(tables.names, tables.sites, power_w, map(round, price.tolist()), strict=True):
-        rows[market.region_of_site[site]].append(Scheduled(name, power, lmp))
-    shares = dict(zip(tables.names, map(electric_shares(network).__getitem__, tables.sites), strict=True))
     lmps: dict[str, list[float]] = {}
     for bus, carrier, lmp in zip(network.bus_ids, network.carriers, outcome.lmp.tolist(), strict=True):
         if carrier == ELECTRICITY:
             lmps.setdefault(market.region_of_site[bus], []).append(lmp)
-    return IntervalFigures(
+    return partial(
+        IntervalFigures,
         hours=hours,
-        operation=operation(zip(tables.names, costs, power_w, strict=True), setting.store_names),
         profits=Row(units, (outcome.profit[setting.is_unit] / (hours or 1)).tolist()),
         objective=coupling.agreement.objective_micro_per_h / MICRO,
         central=central.objective_micro_per_h / MICRO,
         rounds=0 if is_alone else coupling.rounds,
         bytes_sent=0 if is_alone else coupling.traffic.total,
         disclosed_share=0.0 if is_alone else coupling.disclosed_share,
-        prices={region: scheduled_lmp(own, shares) for region, own in rows.items()},
         mean_prices={region: fmean(own) for region, own in lmps.items()},
     )

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.production import per_mwh
+from actors.fleet.roles import Identity
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.offers import MICRO
@@ -21,6 +22,9 @@ from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, INSIDE
 from topology.units import W_PER_MW
 
+Identities = Mapping[str, Mapping[str, Identity]]
+"""What each resource is, by its region and name."""
+
 
 class TieFlow(NamedTuple):
     """A tie-line with its two ends, and the `flow_columns` of an interval."""
@@ -31,7 +35,9 @@ class TieFlow(NamedTuple):
     flow: Row
 
 
-def own_rows(folder: RunLedgers, hub: HubHistory, regions: Sequence[RegionHistory]) -> dict[str, list[Row]]:
+def own_rows(
+    folder: RunLedgers, hub: HubHistory, regions: Sequence[RegionHistory], identities: Identities
+) -> dict[str, list[Row]]:
     """Return the tables `regions`, `prices` and `flows`. Only buses with a resource have a price."""
     rows: dict[str, list[Row]] = {"regions": [], "prices": []}
     for first, region in zip(folder.grids, regions, strict=True):
@@ -49,17 +55,25 @@ def own_rows(folder: RunLedgers, hub: HubHistory, regions: Sequence[RegionHistor
                 if bus in prices and carrier != INSIDE
             )
             electric = [price for bus, price in prices.items() if carriers.get(bus) == ELECTRICITY]
-            rows["regions"].append(region_row(region, network, interval, electric or [*prices.values()]))
+            rows["regions"].append(
+                region_row(region, network, interval, electric or [*prices.values()], identities[region.name])
+            )
     rows["flows"] = [row for flows in region_flows(folder, hub, regions) for row in _flow_rows(flows)]
     return rows
 
 
-def region_row(region: RegionHistory, network: DcNetwork, interval: Interval, lmps: Sequence[float]) -> Row:
+def region_row(
+    region: RegionHistory,
+    network: DcNetwork,
+    interval: Interval,
+    lmps: Sequence[float],
+    identities: Mapping[str, Identity],
+) -> Row:
     """Return a region's row in the table `regions`, given the prices at its buses."""
     schedule = region.schedules[interval].schedule
     of_site = electric_shares(network)
     shares = {name: of_site.get(resource.bus, 1.0) for name, resource in region.resources.items()}
-    price = scheduled_lmp(schedule.rows, shares)
+    price = scheduled_lmp(schedule.rows, shares, identities)
     extremes = (min(lmps, default=None), max(lmps, default=None))
     loss_mw = sum(schedule.losses.loss_w if schedule.losses else ()) / W_PER_MW
     refund = region.loss_refunds_micro.get(interval, 0) / MICRO

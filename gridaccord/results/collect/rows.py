@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from actors.fleet.plan import LOAD, STORES
 from actors.fleet.production import per_mwh, profit
+from actors.fleet.roles import Identity
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.conduct.scores import resource_entry
@@ -19,7 +19,8 @@ from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import Voltages
 from gridaccord.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
-from gridaccord.results.collect.own_rows import TieFlow, agreed_ties, own_rows, region_row
+from gridaccord.results.collect.figure_rows import figure_rows, run_figures
+from gridaccord.results.collect.own_rows import Identities, TieFlow, agreed_ties, own_rows, region_row
 from gridaccord.results.collect.record import RunRecord, complete_manifest, read_run
 from gridaccord.results.economy_rows import (
     certificate_rows,
@@ -37,14 +38,15 @@ from gridaccord.results.ledger_blocks import read_blocks, validator_names
 from gridaccord.results.production import (
     Costs,
     RunCase,
+    identities_of,
     offers_at_cost,
-    production_rows,
     sites_of,
     store_rows,
     true_costs,
 )
 from gridaccord.results.region_history import Bill, RegionHistory
 from gridaccord.results.run_ledgers import ChainFile
+from gridaccord.results.scheduled_tables import production_columns
 from gridaccord.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.results.suspects import misfit_rows, read_registers, suspect_rows
 from gridaccord.results.tables import DAY_AHEAD_TABLES, FOLDER, OPTIONAL_TABLES, PRODUCTION, TABLES, Row, write_tables
@@ -81,7 +83,8 @@ def write_record(record: RunRecord) -> dict[str, int]:
 def table_rows(record: RunRecord) -> dict[str, list[Row]]:
     """Return the rows of every table by its name."""
     costs, case = true_costs(record.folder.path), RunCase(record.folder.path)
-    stores = {store.name for store in RunFolder(record.folder.path).stores()}
+    stores = RunFolder(record.folder.path).stores()
+    identities = {one.name: identities_of(one, record.study.grid.network, stores) for one in record.regions}
     rows: dict[str, list[Row]] = {
         "blocks": [row for chain in record.folder.chains for row in _block_rows(chain)],
         "rounds": list(_round_rows(record.hub)),
@@ -98,13 +101,14 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
         "commitment": [row for region in record.regions for row in commitment_rows(region)],
         "side_payments": [row for region in record.regions for row in side_payment_rows(region)],
-        "positions": [row for region in record.regions for row in position_rows(region, case.true_days, stores)],
+        "positions": [
+            row for one in record.regions for row in position_rows(one, case.true_days, identities[one.name])
+        ],
         "forecasts": list(case.forecast_rows(record.regions)),
         "emissions": list(case.emission_rows(record.regions)),
         "reserves": [row for region in record.regions for row in reserve_rows(region)],
         "stores": list(store_rows(record.folder.path, record.regions, [ended.interval for ended in record.hub.ended])),
         "faults": list(fault_rows(record.events)),
-        "intervals": list(_interval_rows(record, costs or {})),
     }
     rows |= {name: [] for name in ("regions", "prices", "dispatch", "flows", "tie_lines", "suspects", "misfits")}
     for chain, region, grid in zip(record.folder.regions, record.regions, record.folder.grids, strict=True):
@@ -116,25 +120,29 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
     cleared = {row[:3] for row in rows["misfits"] if row[-1] is Blame.OTHER_END}
     for ended in record.hub.ended:
         rows["dispatch"] += (
-            row for region in record.regions for row in _dispatch_rows(region, ended.interval, costs, stores)
+            row for one in record.regions for row in _dispatch_rows(one, ended.interval, costs, identities[one.name])
         )
         outcome = record.outcomes.get(ended.interval)
         if outcome is not None:
             then = record.at(ended)
-            rows["regions"] += _region_rows(then, outcome)
+            rows["regions"] += _region_rows(then, outcome, identities)
             rows["prices"] += _price_rows(then, outcome)
             rows["flows"] += _flow_rows(then, outcome)
             rows["tie_lines"] += _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
     if record.folder.is_apart:
-        rows |= own_rows(record.folder, record.hub, record.regions)
+        rows |= own_rows(record.folder, record.hub, record.regions, identities)
         for ended in record.hub.ended:
             ties = list(agreed_ties(record.folder.public, ended))
             rows["flows"] += ((_start_ms(ended.interval), tie.name, *tie.buses, None, *tie.flow) for tie in ties)
             rows["tie_lines"] += _tie_rows(record, ended, ties, cleared)
-    return rows | _rows_of_carriers(record, costs or {})
+    if record.hub.ended:
+        values = run_figures(record, costs, rows, has_case=case.is_known)
+        produced = production_columns(values, [ended.interval for ended in record.hub.ended])
+        rows |= {"figures": list(figure_rows(record, values)), "intervals": list(_interval_rows(record, produced))}
+    return {"intervals": []} | rows | _rows_of_carriers(record, costs or {}, identities)
 
 
-def _rows_of_carriers(record: RunRecord, costs: Costs) -> dict[str, list[Row]]:
+def _rows_of_carriers(record: RunRecord, costs: Costs, identities: Identities) -> dict[str, list[Row]]:
     rows: dict[str, list[Row]] = {"carriers": [], "balances": [], "coupling": []}
     grid = record.study.grid
     if grid.network.markets == (ELECTRICITY,) and not grid.network.conversions.ids:
@@ -143,8 +151,8 @@ def _rows_of_carriers(record: RunRecord, costs: Costs) -> dict[str, list[Row]]:
         interval, then = ended.interval, record.at(ended)
         grid, outcome = then.study.grid, record.outcomes[interval]
         for region, own in zip(then.regions, grid.regions, strict=True):
-            rows["carriers"] += carrier_rows(region, own, outcome)
-            rows["balances"] += balance_rows(region, own, outcome)
+            rows["carriers"] += carrier_rows(region, own, outcome, identities[region.name])
+            rows["balances"] += balance_rows(region, own, outcome, identities[region.name])
         variants = coupling_rows(grid, sites_of(then.regions), offers_at_cost(then.regions, interval, costs))
         rows["coupling"] += ((_start_ms(interval), *row) for row in variants)
     return rows
@@ -202,7 +210,7 @@ def _offer_rows(region: RegionHistory) -> Iterator[Row]:
 
 
 def _dispatch_rows(
-    region: RegionHistory, interval: Interval, costs: Costs | None, stores: Container[str]
+    region: RegionHistory, interval: Interval, costs: Costs | None, identities: Mapping[str, Identity]
 ) -> Iterator[Row]:
     found = region.schedules.get(interval)
     if found is None:
@@ -213,10 +221,8 @@ def _dispatch_rows(
         powers = (_mw(row.power_w), _mw(curve.lowest_w), _mw(curve.highest_w))
         who = (row.resource, resource.bus, resource.kind, resource.owner)
         price, earned = per_mwh(row.price), None
-        if costs is not None and not row.resource.startswith((LOAD, *STORES)):
-            cost = costs.get((interval, row.resource), curve)
-            # The bid of a store is no cost.
-            earned = price * _mw(row.power_w) if row.resource in stores else profit(cost, row.power_w, price)
+        if costs is not None and identities[row.resource].role.is_unit:
+            earned = profit(costs.get((interval, row.resource), curve), row.power_w, price)
         yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
 
 
@@ -252,13 +258,13 @@ def _stated_rows(stated: Voltages) -> Iterator[tuple[str, Row]]:
             yield "reactive_power", (inverter.resource, var / W_PER_MW, inverter.control is Control.RANGE)
 
 
-def _region_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+def _region_rows(record: RunRecord, outcome: IntervalOutcome, identities: Identities) -> Iterator[Row]:
     for region, grid in zip(record.regions, record.study.grid.regions, strict=True):
         electric = [
             place for place, carrier in zip(grid.buses, grid.network.carriers, strict=True) if carrier == ELECTRICITY
         ]
         lmps = outcome.price[electric or grid.buses.tolist()]
-        yield region_row(region, grid.network, outcome.interval, lmps.tolist())
+        yield region_row(region, grid.network, outcome.interval, lmps.tolist(), identities[region.name])
 
 
 def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
@@ -377,11 +383,8 @@ def _score_rows(region: RegionHistory) -> Iterator[Row]:
                 yield (region.name, owner, name, scores.score(resource_entry(name)))
 
 
-def _interval_rows(record: RunRecord, costs: Costs) -> Iterator[Row]:
+def _interval_rows(record: RunRecord, produced: Mapping[Interval, Row]) -> Iterator[Row]:
     phases, nothing, times = phase_seconds(record.events), (None,) * len(PHASES), case_times(record.events)
-    intervals = [ended.interval for ended in record.hub.ended]
-    network = record.study.grid.network
-    produced = production_rows(record.folder.path, network, costs, record.regions, intervals, record.trading)
     for ended in record.hub.ended:
         interval, start = ended.interval, _start_ms(ended.interval)
         messages = [message for message in record.hub.messages if message.topic.interval == interval]

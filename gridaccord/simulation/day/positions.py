@@ -7,7 +7,8 @@ from dataclasses import replace
 
 from actors.fleet.bidders import ANCHOR_W, as_curve, as_output
 from actors.fleet.plan import Position
-from actors.fleet.production import operation
+from actors.fleet.production import costs_per_h
+from actors.fleet.roles import Identity
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH
 from coordinator.commitment.bands import Band
 from coordinator.commitment.costs import day_cost_micro
@@ -44,19 +45,22 @@ def with_strategies(day: RegionDay, strategic: Collection[str], ask: Callable[[s
     return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
 
 
-def planned_costs(day: PlannedDay, true: Mapping[str, RegionDay], stores: Collection[str] = ()) -> tuple[float, float]:
+def planned_costs(
+    day: PlannedDay, true: Mapping[str, RegionDay], identities: Mapping[str, Identity]
+) -> tuple[float, float]:
     """Return what the positions would cost in production, and in flexed demand. `true` has no strategies."""
-    production_cost = 0.0
+    cost = 0.0
     flexed_cost = 0.0
     sold_w = {sold.name: sold.power_w for priced in day.priced.values() for sold in priced.positions}
     for region, inputs in true.items():
         for period, (timed, offers) in enumerate(zip(day.intervals, inputs.offers, strict=True)):
-            done = operation(((offer.id, Curve.of(offer), sold_w[offer.id][period]) for offer in offers), stores)
-            production_cost += done.production_cost * timed.hours
-            flexed_cost += done.flexed_cost * timed.hours
+            for offer in offers:
+                production, flexed = costs_per_h(identities[offer.id], Curve.of(offer), sold_w[offer.id][period])
+                cost += production * timed.hours
+                flexed_cost += flexed * timed.hours
         for unit, plan in zip(inputs.assets.units, day.stage.planned[region].plan.units, strict=True):
-            production_cost += day_cost_micro(unit, plan.on, sold_w[unit.name], inputs.assets.duration_s) * day.scale
-    return production_cost, flexed_cost
+            cost += day_cost_micro(unit, plan.on, sold_w[unit.name], inputs.assets.duration_s) * day.scale
+    return cost, flexed_cost
 
 
 def positions(

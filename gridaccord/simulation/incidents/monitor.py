@@ -27,7 +27,7 @@ ZONAL_MARKET = "the zonal market had no other offer left within its limits of tr
 
 
 class Monitor:
-    """The incidents of one market. `missing_mwh` is the weighted total, and `lacking_mwh` that of the last interval."""
+    """The incidents of one market. `lacking_mwh` has what the owner of each store lacked in the last interval."""
 
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
@@ -41,7 +41,6 @@ class Monitor:
         self._hindered: dict[int, Causes] = {}
         """Why the market last curtailed a unit, or kept a store from charging. The harm may show only later."""
         self.log = IncidentLog()
-        self.missing_mwh = 0.0
         self.lacking_mwh: dict[str, float] = {}
 
     @property
@@ -183,7 +182,6 @@ class Monitor:
             if missing_wh := shortfall.added_wh(store, cleared.number, level_mwh * W_PER_MW, interval.duration_s):
                 self.lacking_mwh[store.name] = missing_wh / W_PER_MW
                 weighted_mwh = missing_wh / W_PER_MW * interval.hours * SECONDS_PER_HOUR / interval.duration_s
-                self.missing_mwh += weighted_mwh
                 causes = self._hindered.get(place) or {"the offers of {} bought or kept too little": [store.name]}
                 self.log.add(Kind.MISSING, interval, {store.name: weighted_mwh}, causes)
 

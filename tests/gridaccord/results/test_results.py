@@ -16,7 +16,7 @@ from hypothesis import given
 from gridaccord.results.checks.verification import verify, write_verification
 from gridaccord.results.collect import collect
 from gridaccord.results.errors import RunError
-from gridaccord.results.production import production_totals
+from gridaccord.results.overview import production_totals
 from gridaccord.results.tables import FOLDER, PROOFS, TABLES, read_tables
 from gridaccord.results.whole_grid import join
 from gridaccord.scenario.cases import run_intervals

@@ -32,8 +32,9 @@ def test_a_dearer_unit_sells_ahead_if_it_saves_losses():
 
 
 def test_marginal_losses_collect_twice_the_cost_of_the_losses():
-    """The line loses 8.33 MW, which cost 750 in three hours."""
-    assert far_coal().simulate().totals["operator_surplus"] == pytest.approx(750, rel=0.05)
+    """The line loses 8.33 MW, which cost 750 in three hours. The south refunds its half; the north has no consumer."""
+    totals = far_coal().simulate().totals
+    assert [totals["operator_surplus"], totals["loss_refund"]] == pytest.approx([375, 375], rel=0.05)
 
 
 @pytest.mark.slow
@@ -41,7 +42,7 @@ def test_marginal_losses_collect_twice_the_cost_of_the_losses():
 def test_ramps_stores_and_quadratic_costs_leave_a_surplus(seed):
     frames = curved(5) if seed is None else random_days(seed, hours=8)
     frames["branches"]["rating_a_mw"] = 1000
-    assert lossy(frames).simulate().totals["operator_surplus"] > 0
+    assert lossy(frames).simulate().totals[["operator_surplus", "loss_refund"]].sum() > 0
 
 
 @pytest.mark.slow

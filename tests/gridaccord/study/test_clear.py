@@ -125,7 +125,8 @@ def test_demand_beyond_supply_is_shed_by_name(tmp_path: Path) -> None:
 
 def test_a_minimum_that_nobody_wants_is_curtailed_by_name(tmp_path: Path) -> None:
     units = [Resource("u", "a", 80.0, 100.0), Resource("v", "a", 20.0, 30.0)]
-    case = two_buses(tmp_path / "case", units=units, demand_mw=60.0)
+    costs = [CostRow("u", (0.0, 10.0)), CostRow("v", (0.0, 20.0))]
+    case = two_buses(tmp_path / "case", units=units, demand_mw=60.0, costs=costs)
     cleared = gridaccord("clear", case, "--json").json
     assert cleared["curtailed"] == [{"name": "unit u at bus a", "mw": 32.0}, {"name": "unit v at bus a", "mw": 8.0}]
     relaxed = gridaccord("clear", case, "--relax-minimum", "--json").json

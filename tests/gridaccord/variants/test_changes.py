@@ -7,7 +7,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.results.checks.verification import verify
-from gridaccord.results.production import production_totals
+from gridaccord.results.overview import production_totals
 from tests.gridaccord.simulation.support import TIMES, frames
 from topology.grid import Commitment, CostRow, Ratings, UnitRules
 

@@ -1,0 +1,11 @@
+"""The figures of a market, each defined once. The loop in memory fills the tables, and so do the ledgers of a run.
+
+`clear`, `couple`, studies, sweeps, runs and `compare` only choose and print. Only the last two modules load pyarrow or
+pandas.
+
+tables       the resources, and what they did in consecutive intervals
+definitions  one function for each figure, with its unit and meaning
+totals       the figures of many intervals together
+columns      a column of a stored table, with its unit and meaning
+overview     the figures of a stored study or run, as reports and comparisons read them
+"""

@@ -1,0 +1,67 @@
+"""The result of one interval of the loop."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from coordinator.interval.statements.connection_limits import ConnectionLimit
+from gridaccord.simulation.book import Book
+from gridaccord.simulation.clearing import Dispatch
+from gridaccord.simulation.commitment import Sold
+from gridaccord.simulation.zones import ZonalResult
+from topology.arrays import FloatArray
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The result of an interval. Money is that of the whole interval.
+
+    `lmp` and `prices` are by bus, and `flow_mw` by branch and link. The other arrays have an entry for each resource.
+    `value` is the true worth of its withdrawal, as far as it bids.
+    """
+
+    lmp: FloatArray
+    prices: FloatArray
+    flow_mw: FloatArray
+    power_mw: FloatArray
+    redispatch_mw: FloatArray
+    payment: FloatArray
+    cost: FloatArray
+    value: FloatArray
+    price_paid: FloatArray
+    extra: float
+    flexed_cost: float
+    shed_mwh: float
+    stored_mwh: FloatArray
+
+    @property
+    def profit(self) -> FloatArray:
+        return self.payment + self.value - self.cost
+
+
+@dataclass(frozen=True, slots=True)
+class ClearedOutcome(Outcome):
+    """An outcome with its origin: the offers that were cleared, the true costs, and the result of the clearing.
+
+    `co2_t` has the emission of each resource, and `zonal` the market before redispatch, under a zonal rule.
+    With two stages, `sold` is the day-ahead market. The two arrays after it are by store, like `stored_mwh`. The others
+    are rows of `gridaccord.figures.tables`.
+    """
+
+    book: Book
+    honest: Book
+    cleared: Dispatch
+    connection_limits: Sequence[ConnectionLimit]
+    co2_t: FloatArray
+    zonal: ZonalResult | None
+    sold: Sold | None
+    spilled_mwh: FloatArray
+    energy_value_per_mwh: FloatArray
+    curtailed_w: FloatArray
+    shed_w: FloatArray
+    forgone_value: FloatArray
+    switching_cost: FloatArray
+    extra_payment: FloatArray
+    side_payment: FloatArray
+    loss_refund: FloatArray
