@@ -7,12 +7,14 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
 from gridaccord.figures.tables import Resources, summed_by_group
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.pricing import nodal
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray, IntArray
+from topology.dc import DcNetwork
 from topology.units import W_PER_MW
 
 Stack = Callable[[str], FloatArray]
@@ -66,7 +68,22 @@ class Transfers:
                     beyond_limits[row] -= cleared.line_price / (MICRO << PRICE_BITS)
             moved = beyond_limits * (flow_w - network.shift_flow_w) / W_PER_MW
             per_h += self._in_halves(moved, (network.from_bus, network.to_bus))
+            if network.resistance is not None:
+                per_h += [self._own_loss_rents_per_h(network, cleared) for cleared in dispatches]
         return _balanced(per_h * hours)
+
+    def _own_loss_rents_per_h(self, network: DcNetwork, cleared: Dispatch) -> FloatArray:
+        """Return what changes because each region keeps the rent of its own losses, and not half of a tie-line's."""
+        changes = np.zeros(len(self._resources.regions))
+        flow_mw = (cleared.flow_w - network.shift_flow_w) / W_PER_MW
+        for losses in (rows for rows in cleared.rows if isinstance(rows, Losses)):
+            for region in range(len(changes)):
+                is_own = np.isin(np.arange(len(losses)), losses.zone[self._region_of_bus == region])
+                line_price = losses.solved(losses.shadow_price * is_own, losses.violation_w).line_price(len(flow_mw))
+                rents = -line_price / (MICRO << PRICE_BITS) * flow_mw
+                changes[region] += rents.sum()
+                changes -= self._in_halves(rents[None], (network.from_bus, network.to_bus))[0]
+        return changes
 
     def of_two_stages(self, dispatches: Sequence[Dispatch], stack: Stack, hours: FloatArray) -> FloatArray:
         """Pay each region for its sales, its deviation and its links, as in `statements.positions`.
