@@ -46,7 +46,7 @@ def undrawn(items: Iterable[pytest.Item], commit: str) -> set[pytest.Item]:
     left = set()
     for cases in families.values():
         mark = cases[0].get_closest_marker("sample")
-        seeds = {case: case.callspec.params["seed"] for case in cases}
+        seeds = {case: case.callspec.params[mark.kwargs.get("of", "seed")] for case in cases}
         kept = set(mark.kwargs.get("keep", ()))
         wanted = kept | drawn(set(seeds.values()) - kept, mark.args[0], commit)
         left |= {case for case, seed in seeds.items() if seed not in wanted}

@@ -84,6 +84,7 @@ def test_a_failed_leader_delays_a_woken_chain_less_than_a_heartbeat_and_its_time
     assert chain.final_at[1] < REST + 20 + HEARTBEAT + 2
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 12))])
 def test_validators_that_disagree_about_idleness_stay_safe_and_make_progress(seed: int) -> None:
     """The network checks safety after each effect, under the faults of this seed."""

@@ -180,6 +180,7 @@ def test_a_sample_of_random_markets(seed):
 
 
 @pytest.mark.slow
+@pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 2_000, 250))
 def test_two_thousand_random_markets(first):
     """Each market is cleared directly, and by one of the other ways in turn."""

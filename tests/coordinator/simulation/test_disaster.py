@@ -147,6 +147,7 @@ def test_a_chain_goes_on_after_disasters(seed: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, SEEDS, CHUNK))
 def test_more_seeds(first: int) -> None:
     outcomes = {seed: Disaster(seed).run() for seed in range(first, first + CHUNK)}

@@ -14,6 +14,7 @@ SINGLE, CHUNK = 300, 10
 MANY, MANY_CHUNK = 20, 2
 
 
+@pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, SINGLE, CHUNK))
 def test_one_chain(first: int) -> None:
     for seed in range(first, first + CHUNK):
@@ -22,6 +23,7 @@ def test_one_chain(first: int) -> None:
         assert outcome.finalized > 0
 
 
+@pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, MANY, MANY_CHUNK))
 def test_a_hub_and_its_regions(first: int) -> None:
     settlements = 0

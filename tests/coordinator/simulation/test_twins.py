@@ -22,6 +22,7 @@ SAMPLED, CHUNK = 500, 50
 
 
 @pytest.mark.slow
+@pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, SAMPLED, CHUNK))
 def test_sampled_scenarios_of_four_views(first: int) -> None:
     for scenario in sample_scenarios(0, SAMPLED, 4)[first : first + CHUNK]:

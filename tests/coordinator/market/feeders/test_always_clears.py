@@ -100,6 +100,7 @@ def test_a_sample_of_feeders_with_batteries():
 
 
 @pytest.mark.slow
+@pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 500, 100))
 def test_five_hundred_feeders_with_batteries(first):
     assert sum(map(check_feeder, range(first, first + 100))) >= 50
