@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from itertools import pairwise
 from typing import Protocol, runtime_checkable
 
@@ -29,6 +29,7 @@ from coordinator.ledger.formats.envelope import SignedType, signed_bytes
 from coordinator.ledger.formats.meter_batch import MeterBatch, same_readings
 from coordinator.ledger.machine.meter_log import UNEVENTFUL, MeterFacts
 from coordinator.ledger.machine.registry import parameter
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from topology.arrays import BoolArray, IntArray
@@ -47,9 +48,16 @@ class ReadingRules:
     late_limit_s: int = 45 * 86_400
     early_limit_s: int = 60
     clock_limit_ms: int = 120_000
+    allows_any_start: bool = True
+    """If False, an interval must begin at a multiple of its length in UTC. The protocol version decides this."""
+
+    def allows_start(self, start_s: int, duration_s: int) -> bool:
+        """Return whether an interval of this length may begin at this time."""
+        return self.allows_any_start or start_s % duration_s == 0
 
 
-READING_LIMITS = tuple(limit.name for limit in fields(ReadingRules))
+READING_LIMITS = ("late_limit_s", "early_limit_s", "clock_limit_ms")
+ANY_START_REMEDY = f"ask the validators to signal protocol version {Rule.READINGS_AT_ANY_TIME.since}"
 
 
 def reading_rules(view: View) -> ReadingRules:
@@ -62,7 +70,7 @@ def reading_rules(view: View) -> ReadingRules:
         rules = {names[0]: -1}
     if any(limit < 0 for limit in rules.values()):
         raise GenesisError(f"parameters: {', '.join(names)} must be whole numbers, and not negative")
-    return ReadingRules(**rules)
+    return ReadingRules(**rules, allows_any_start=Rule.READINGS_AT_ANY_TIME.applies(view))
 
 
 class ReadingIndex(Protocol):
@@ -120,9 +128,11 @@ def wrong_signatures(
 
 def check_times(column: Column, rules: ReadingRules, now_s: int) -> None:
     """Raise InvalidReadings if the times of a column are not acceptable in a block with the time `now_s`."""
-    if not 0 < column.duration_s <= DURATION_MAX_S or column.start_s % column.duration_s:
-        rule = "it must last at most a day and start at a multiple of its length"
-        raise flawed(Flaw.BAD_INTERVAL, column, f"the interval is {column.duration_s} s long; {rule}")
+    if not 0 < column.duration_s <= DURATION_MAX_S:
+        raise flawed(Flaw.BAD_INTERVAL, column, f"the interval is {column.duration_s} s long; it may last up to a day")
+    if not rules.allows_start(column.start_s, column.duration_s):
+        problem = f"this chain takes only intervals that start at a multiple of their {column.duration_s} s in UTC"
+        raise flawed(Flaw.BAD_INTERVAL, column, f"{problem}; {ANY_START_REMEDY}")
     if column.start_s < now_s - rules.late_limit_s:
         raise flawed(Flaw.TOO_LATE, column, f"the reading comes too late; it may be at most {rules.late_limit_s} s old")
     if column.end_s > now_s + rules.early_limit_s:
@@ -149,9 +159,11 @@ def check_column(
 def timely(columns: ColumnArrays, rules: ReadingRules, now_s: int | IntArray) -> BoolArray:
     """Return True for columns that `check_times` accepts. False means only that it must decide."""
     starts_s, durations_s = columns.starts_s, columns.durations_s
-    is_aligned = (durations_s > 0) & (durations_s <= DURATION_MAX_S) & (starts_s % np.maximum(durations_s, 1) == 0)
+    is_interval = (durations_s > 0) & (durations_s <= DURATION_MAX_S)
+    if not rules.allows_any_start:
+        is_interval &= starts_s % np.maximum(durations_s, 1) == 0
     is_recent = (starts_s >= 0) & (starts_s < _FAR_S) & (starts_s >= now_s - min(rules.late_limit_s, _FAR_S))
-    found: BoolArray = is_aligned & is_recent & (columns.ends_s <= now_s + min(rules.early_limit_s, _FAR_S))
+    found: BoolArray = is_interval & is_recent & (columns.ends_s <= now_s + min(rules.early_limit_s, _FAR_S))
     return found
 
 

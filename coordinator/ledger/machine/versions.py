@@ -22,7 +22,7 @@ from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.view import View
 
 VERSION_1, VERSION_2, VERSION_3 = 1, 2, 3
-SUPPORTED_VERSIONS = (1, 2, 3, 4)
+SUPPORTED_VERSIONS = (1, 2, 3, 4, 5)
 NEWEST_VERSION = SUPPORTED_VERSIONS[-1]
 """The version with which new chains start."""
 
@@ -83,6 +83,8 @@ class Rule(Enum):
     IDLE_CHAINS = 4, "An idle chain rests for 15 seconds between empty blocks."
     NEW_TERMS = 4, "A quorum can let regions join or leave, change the tie-lines, and thaw a frozen region."
     LARGE_REGIONS = LARGE_SINCE, "A transaction may have 64 MiB, and a plan 10,000 units and stores."
+
+    READINGS_AT_ANY_TIME = 5, "The interval of a reading may begin at any second, such as a full hour in India."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

@@ -18,7 +18,14 @@ from coordinator.ledger.formats.column import Column, Reading, SignedColumn, sig
 from coordinator.ledger.formats.merkle import MerkleTree, SaltTree, leaf_hash, revealed_salts, verify_opening
 from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, MeterBatch, decode_batch
 from coordinator.ledger.machine.block_readings import check_block_readings
-from coordinator.ledger.machine.readings import SENTINELS_WH, PendingReadings, ReadingRules, check_batch, reading_rules
+from coordinator.ledger.machine.readings import (
+    SENTINELS_WH,
+    PendingReadings,
+    ReadingRules,
+    check_batch,
+    check_places,
+    reading_rules,
+)
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.state import SIGNAL
 from coordinator.ledger.storage.store import Store
@@ -144,6 +151,22 @@ def test_overlapping_intervals_are_refused(chain: Chain) -> None:
     hour = replace(hour, clocks_ms=(hour.end_s * 1000,))
     with pytest.raises(InvalidReadings, match=r"overlaps|delivered before"):
         check(chain, batch_of(sign(chain, hour)))
+
+
+@pytest.mark.parametrize("shift_s", [1, 1800, 2700])
+def test_an_hour_may_begin_at_any_second_from_version_5_on(tmp_path: Path, shift_s: int) -> None:
+    start_s = LAST // 3600 * 3600 - 7200 + shift_s
+    hour = Column("meter-a", start_s, 3600, 0, ((start_s + 3600) * 1000,), (70,))
+    old, new = (Chain(path=tmp_path / f"{version}.sqlite", version=version) for version in (4, 5))
+    assert old.store is not None
+    assert new.store is not None
+    batch = batch_of(sign(old, hour))
+    with pytest.raises(InvalidReadings, match=r"multiple of their 3600 s in UTC; .* signal protocol version 5"):
+        check_places(batch, PendingReadings(old.store.readings), reading_rules(old.state.view), NOW_S)
+    batch = batch_of(sign(new, hour))
+    check_places(batch, PendingReadings(new.store.readings), reading_rules(new.state.view), NOW_S)
+    commit(new, *batch.columns)
+    assert new.store.readings.registers_wh(["meter-a"], start_s + 3600) == {"meter-a": 70}
 
 
 def test_corrections_are_new_versions(chain: Chain) -> None:

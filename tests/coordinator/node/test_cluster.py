@@ -251,7 +251,7 @@ def test_commands_against_a_running_node(running: Cluster) -> None:
     known = gridaccord("signal", home, "version", json.dumps({"version": NEWEST_VERSION}), check=False)
     assert f"a quorum agrees on version {NEWEST_VERSION}" in known.stdout
     unknown = gridaccord("signal", home, "version", '{"version": 99}', check=False)
-    assert "this node runs version 1, 2, 3, 4, not 99; install the new release first" in unknown.stderr
+    assert "this node runs version 1, 2, 3, 4, 5, not 99; install the new release first" in unknown.stderr
     failed = gridaccord("submit", home, "transfer", '{"to": "nobody", "asset": "EUR", "amount": 2}', check=False)
     assert failed.returncode == 1
     assert "unknown_participant" in failed.stderr
