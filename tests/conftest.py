@@ -2,6 +2,8 @@
 
 Tests with the mark `slow` run with `make test ALL=1` only, and first. A slow test with the mark `sample(3, keep=[17])`
 runs for three values of its parameter `seed`, which the commit's hash draws, and for the seeds that have ever failed.
+
+A run with `in_process` takes place on a simulated clock and network, unless its test has the mark `real_time`.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ import gc
 import json
 import os
 import signal
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -18,6 +21,7 @@ from xdist.scheduler import LoadScopeScheduling
 
 from tests.support.programs import LACKS
 from tests.support.selection import commit_of, function_of, group_of, undrawn
+from tests.support.simulated_runs import simulated_runs
 
 settings.register_profile(
     "gridaccord",
@@ -48,6 +52,13 @@ def deep_recursion():
     gc.disable()
     yield
     gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item):
+    """Simulate the runs of a test. Unlike a fixture, this also reaches the fixtures that a whole module shares."""
+    with nullcontext() if item.get_closest_marker("real_time") else simulated_runs():
+        return (yield)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -88,7 +88,7 @@ class LocalBackend:
         """Stop the gateways, then the nodes. If a node has failed during the run, raise its error."""
         for gateway in self._gateways:
             await gateway.close()
-        await asyncio.gather(*(asyncio.to_thread(node.stop) for node in self._nodes.values()))
+        await asyncio.gather(*(node.close() for node in self._nodes.values()))
         reunite(self._division.homes)
         if self._failures:
             raise self._failures[0]

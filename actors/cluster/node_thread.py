@@ -28,6 +28,10 @@ class NodeThread:
         self._loop: asyncio.AbstractEventLoop
         self._node: Node
         self._stopping: asyncio.Event
+        self.start()
+
+    def start(self) -> None:
+        """Run `serve` in a new thread, and wait until the node exists."""
         self._thread = threading.Thread(target=self._run, name=f"node-{self._home.settings.name}", daemon=True)
         self._thread.start()
         self._started.wait()
@@ -64,15 +68,20 @@ class NodeThread:
             self._loop.call_soon_threadsafe(self._stopping.set)
         self._thread.join(_STOP_S)
 
+    async def close(self) -> None:
+        """Stop the node as `stop` does, while the caller's event loop goes on."""
+        await asyncio.to_thread(self.stop)
+
     def _run(self) -> None:
         try:
-            asyncio.run(self._main())
+            asyncio.run(self.serve())
         except BaseException as error:
             self._failed(error)
         finally:
             self._started.set()
 
-    async def _main(self) -> None:
+    async def serve(self) -> None:
+        """Run the node in the current event loop, until it is stopped."""
         self._loop, self._stopping = asyncio.get_running_loop(), asyncio.Event()
         with self._log.open("a", encoding="utf-8") as stream:
             self._node = Node(self._home, Log(stream))

@@ -166,11 +166,18 @@ def _run_intervals(
 
         prepared = prepare(scenario, folder, resume=resume, begin_planning=begin_planning)
         listener.heading(prepared)
-        _drive(prepared, backend, listener, auditors)
+        drive(prepared, backend, listener, auditors, _run_in_thread if _has_event_loop() else asyncio.run)
     folder.complete(prepared.scenario)
 
 
-def _drive(prepared: Run, backend: Backend, listener: RunListener, auditors: Auditors) -> None:
+def drive(
+    prepared: Run,
+    backend: Backend,
+    listener: RunListener,
+    auditors: Auditors,
+    run_in_loop: Callable[[Coroutine[None, None, None]], None],
+) -> None:
+    """Run the remaining intervals in the event loop that `run_in_loop` provides, and write their events."""
     from gridaccord.results.run_ledgers import chain_files
     from gridaccord.runner.driver import Driver
     from gridaccord.runner.events import Events
@@ -191,7 +198,7 @@ def _drive(prepared: Run, backend: Backend, listener: RunListener, auditors: Aud
     # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
     with Events(prepared.folder.events, on_event) as events, redirect_stdout(sys.stderr):
         events.add("run_started", scenario=prepared.scenario.name, config_hash=prepared.scenario.config_hash)
-        (_run_in_thread if _has_event_loop() else asyncio.run)(go())
+        run_in_loop(go())
         events.add("run_ended", seconds=round(events.elapsed_s, 1))
 
 
