@@ -34,10 +34,17 @@ addEventListener("afterprint", () => drawn.forEach((box) => box.redraw()));
 
 const EDGE = { left: 52, right: 12, top: 24, bottom: 38 };
 
+// An axis spans at least this much of its unit, so that it does not magnify rounding errors.
+const LEAST_SPAN = 0.001;
+
 // Axes, and the scale of each. `across` is "time" for a time axis. For a duration curve, it is the length of an interval in hours.
 function frame(options, low, high) {
   const size = { ...EDGE, ...options.edge, width: options.width, height: options.height || 260 };
-  const marks = options.rows ? [] : ticks(low, high, size.height < 200 ? 3 : 5), count = options.count;
+  const factor = options.factor ?? 1;
+  const isEmpty = low === high;
+  const top = Math.max(high, low + (isEmpty ? 1 : LEAST_SPAN) / factor);
+  const marks = options.rows ? [] : ticks(low, top, size.height < 200 ? 3 : 5);
+  const count = options.count;
   const [from, to] = options.rows ? [0, 1] : [marks[0], marks[marks.length - 1]];
   const inner = size.width - size.left - size.right, bottom = size.height - size.bottom;
   const x = (at) => size.left + (inner * at) / count;
@@ -46,11 +53,11 @@ function frame(options, low, high) {
   if (options.unit) axis.append(svg("text", { x: 0, y: 12, class: "unit" }, options.unit));
   for (const mark of marks) {
     axis.append(svg("line", { x1: size.left, x2: size.width - size.right, y1: y(mark), y2: y(mark), class: mark === 0 ? "zero" : null }));
-    axis.append(svg("text", { x: size.left - 8, y: y(mark) + 4, "text-anchor": "end" }, short(Number((mark * (options.factor ?? 1)).toPrecision(12)))));
+    axis.append(svg("text", { x: size.left - 8, y: y(mark) + 4, "text-anchor": "end" }, short(Number((mark * factor).toPrecision(12)), (marks[1] - from) * factor)));
   }
   if (options.across === "time") timeAxis(axis, size, x, count);
   else durationAxis(axis, size, x, count, options.across);
-  const root = svg("svg", { viewBox: `0 0 ${size.width} ${size.height}`, role: "img", "aria-label": options.title });
+  const root = svg("svg", { viewBox: `0 0 ${size.width} ${size.height}`, role: "img", "aria-label": options.title, "data-empty": isEmpty ? "" : null });
   (options.shade || []).forEach((shaded, at) => {
     if (shaded) root.append(svg("rect", { x: x(at), y: size.top, width: inner / count, height: bottom - size.top, fill: "var(--shade)" }));
   });
@@ -91,10 +98,11 @@ function dateAxis(axis, size, x, count) {
 
 function durationAxis(axis, size, x, count, each) {
   const bottom = size.height - size.bottom;
-  for (const mark of ticks(0, count * each, Math.min(8, size.width / 80))) {
+  const marks = ticks(0, count * each, Math.min(8, size.width / 80));
+  for (const mark of marks) {
     if (mark > count * each + 1e-9) continue;
     axis.append(svg("line", { x1: x(mark / each), x2: x(mark / each), y1: bottom, y2: bottom + 4 }));
-    axis.append(svg("text", { x: x(mark / each), y: bottom + 17, "text-anchor": mark ? "middle" : "start" }, short(mark)));
+    axis.append(svg("text", { x: x(mark / each), y: bottom + 17, "text-anchor": mark ? "middle" : "start" }, short(mark, marks[1])));
   }
   axis.append(svg("text", { x: size.width - size.right, y: bottom + 32, "text-anchor": "end" }, "hours"));
 }
@@ -139,7 +147,7 @@ function hideTip() { document.getElementById("tip").hidden = true; }
 // A value is constant during its interval, so lines are drawn as stairs. Series: {name, color, dash, values, low, high}.
 function stepLines(options) {
   const all = options.series.flatMap((one) => [...one.values, ...(one.low || []), ...(one.high || [])]).filter(known);
-  const chart = frame({ ...options, count: options.series[0].values.length }, Math.min(0, ...all), Math.max(0, ...all) || (all.some(Boolean) ? 0 : 1));
+  const chart = frame({ ...options, count: options.series[0].values.length }, Math.min(0, ...all), Math.max(0, ...all));
   const path = (given, back) => {
     let text = "", open = false;
     const order = given.map((value, at) => [value, at]);
@@ -176,7 +184,7 @@ function stackedBars(options) {
     });
   }
   const line = options.line ? options.line.values : [];
-  const chart = frame({ ...options, across: "time", count }, Math.min(0, ...down), Math.max(0, ...up, ...line, 1e-9));
+  const chart = frame({ ...options, across: "time", count }, Math.min(0, ...down, ...line), Math.max(0, ...up, ...line));
   const step = (chart.size.width - chart.size.left - chart.size.right) / count, gap = step < 4 ? 0 : Math.min(2, step * 0.14);
   for (const box of boxes) {
     const [top, bottom] = [chart.y(Math.max(box.from, box.to)), chart.y(Math.min(box.from, box.to))];

@@ -66,6 +66,7 @@ function showTiles() {
 
 // The map: one arrow with the net flow for each pair of areas. The list beside it has their tie-lines.
 
+const MAPPED = allRegions();
 const PAIRS = pairs();
 const opened = new Set();
 const FLOWS_WRITTEN = 10;

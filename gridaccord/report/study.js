@@ -11,8 +11,8 @@ function choose(at) {
 function showTotals() {
   const total = (name, key, [shown, unit], text, warn) => tile(name, [key, TOTALS[key]], shown, unit, text, warn);
   const inWords = (mwh) => (mwh >= 1e5 ? [number(mwh / 1e3), "GWh"] : [scaled(mwh), ENERGY_UNIT]);
-  const estimate = (name, key, unit) => tile(name, [key, SUMMARY.adequacy[key]], number(SUMMARY.adequacy[key], 2), unit,
-    `with random outages; standard error ${number(SUMMARY.adequacy[`${key}_error`], 2)}`);
+  const estimate = (name, key, unit, format) => tile(name, [key, SUMMARY.adequacy[key]], format(SUMMARY.adequacy[key], 2), unit,
+    `with random outages; standard error ${format(SUMMARY.adequacy[`${key}_error`], 2)}`);
   put("tiles", [
     total("Total cost", "total_cost_eur", worded(TOTALS.total_cost_eur), "with flexed and shed demand, and stored energy"),
     total("Production cost", "production_cost_eur", worded(TOTALS.production_cost_eur), "the true costs of all units"),
@@ -22,7 +22,7 @@ function showTotals() {
     total("Shed demand", "shed_mwh", inWords(TOTALS.shed_mwh), "without random outages", TOTALS.shed_mwh > 0),
     total("Curtailed", "curtailed_mwh", inWords(TOTALS.curtailed_mwh), "offered at no cost, and not used"),
     total("Congestion", "congested_hours", [number(TOTALS.congested_hours), "h"], `of ${number(TOTALS.hours)} hours`),
-  ], SUMMARY.adequacy ? [estimate("Loss of load (LOLE)", "lole_h", "h"), estimate("Energy not served (EENS)", "eens_mwh", "MWh")] : []);
+  ], SUMMARY.adequacy ? [estimate("Loss of load (LOLE)", "lole_h", "h", number), estimate("Energy not served (EENS)", "eens_mwh", ENERGY_UNIT, scaled)] : []);
 }
 
 function showAreas() {

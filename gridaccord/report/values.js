@@ -29,13 +29,15 @@ function number(value, digits = 0) {
 }
 const percent = (share) => (known(share) ? `${number(share * 100)} %` : "–");
 
-// A number on an axis.
-function short(value) {
+// The decimals that show the first digit of a value: 2 for 0.05.
+const decimalsOf = (value) => (value ? Math.max(0, -Math.floor(Math.log10(Math.abs(value)) + 1e-9)) : 0);
+
+// A number on an axis whose marks are `step` apart.
+function short(value, step) {
   const size = Math.abs(value);
-  for (const [least, factor, unit] of [[1e9, 1e9, "G"], [1e6, 1e6, "M"], [1e4, 1e3, "k"]]) {
-    if (size >= least) return `${number(value / factor, (size / factor) % 1 ? 1 : 0)}${unit}`;
-  }
-  return number(value, size > 0 && size < 1 ? 2 : Number.isInteger(value) ? 0 : 1);
+  const [, factor, unit] = [[1e9, 1e9, "G"], [1e6, 1e6, "M"], [1e4, 1e3, "k"]].find(([least]) => size >= least) || [0, 1, ""];
+  const isWhole = !value || (factor > 1 && Number.isInteger(value / factor));
+  return `${number(value / factor, isWhole ? 0 : decimalsOf(step / factor))}${unit}`;
 }
 
 // A large sum in millions or more, so that it fits into a tile: ["12.30", "million EUR"].
@@ -74,9 +76,9 @@ const offsets = [...new Set(starts.map((iso) => `UTC${(/[+-]\d\d:\d\d$/.exec(iso
 // Areas and kinds of units. Neighbours in a list of colours also differ in lightness (after Okabe and Ito).
 
 const REGION_COLORS = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8a6bbf", "#7f7f7f"];
-// The map also shows the regions whose ledgers were not there.
-const MAPPED = [...DATA.regions, ...(DATA.unseen || [])];
-const place = (region) => MAPPED.indexOf(region);
+// The map also shows the regions whose ledgers were not there. A live page learns its regions after it has loaded.
+const allRegions = () => [...DATA.regions, ...(DATA.unseen || [])];
+const place = (region) => allRegions().indexOf(region);
 const regionColor = (region) => REGION_COLORS[place(region) % REGION_COLORS.length];
 const regionDash = (region) => [null, "7 3", "2 3"][Math.floor(place(region) / REGION_COLORS.length) % 3];
 const area = (region) => (/^\d+$/.test(region) ? `Area ${region}` : region);

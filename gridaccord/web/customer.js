@@ -36,7 +36,11 @@ function decoded(shown) {
 // Numbers. A household sees kWh and fractions of cents, a power plant MWh.
 
 const scale = { wh: 1e3, unit: "kWh", places: 4 };
-const energy = (wh, digits = 3) => number(Number(wh) / scale.wh, digits);
+// A small amount gets more decimals than `digits`, up to whole Wh, so that two of its digits show.
+function energy(wh, digits = 3) {
+  const amount = Number(wh) / scale.wh;
+  return number(amount, Math.max(digits, Math.min(Math.log10(scale.wh), decimalsOf(amount / 10))));
+}
 const withUnit = (wh) => `${energy(wh)} ${scale.unit}`;
 const cash = (micro, places = scale.places) => number(Number(micro) / MICRO, places);
 const inAsset = (micro) => `${cash(micro)} ${own.asset}`;
@@ -148,7 +152,7 @@ function showSummary() {
   };
   setAxis(starts);
   chosen = starts.length - 1;
-  // Axes have at most two decimals, so small sums are drawn in hundredths.
+  // A household's sums are small, so they are drawn in cents.
   const [factor, costUnit] = scale.places > 2 ? [100 / MICRO, `${own.asset} cents`] : [1 / MICRO, own.asset];
   for (const [name, unit, layers] of [
     ["energy", scale.unit, [layer("Taken", "#0072b2", taken, "energy", -1 / scale.wh), layer("Fed in", "#e69f00", given, "energy", -1 / scale.wh)]],
@@ -198,7 +202,7 @@ const load = attempt(async () => {
     put("check");
     return put("check", badMark("Your data is not proven, so it is not shown", error));
   }
-  const isLarge = own.bills.some((bill) => abs(bill.energy) >= 100000n || abs(bill.power) >= 100000n);
+  const isLarge = own.bills.some((bill) => abs(bill.energy) >= 1000000n || abs(bill.power * bill.duration) >= 1000000n * 3600n);
   Object.assign(scale, isLarge ? { wh: 1e6, unit: "MWh", places: 2 } : { wh: 1e3, unit: "kWh", places: 4 });
   put("check", goodMark(`Proven as of ${exactly(own.shown.header.timeMs)}`, own.shown));
   byId("inside").hidden = false;

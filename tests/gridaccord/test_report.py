@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shutil
-import subprocess
 from datetime import UTC, datetime, timedelta
 from html.parser import HTMLParser
 from pathlib import Path
@@ -22,12 +21,12 @@ from gridaccord.results.tables import FOLDER, read_tables
 from tests.gridaccord.results.own_regions import home_with
 from tests.gridaccord.study.coupled_tables import coupled_tables, many_areas
 from tests.gridaccord.support import folder_that_hides_modules, gridaccord
-from tests.support.programs import needs, program
+from tests.gridaccord.web.browser import opened_browser
+from tests.support.programs import needs
 
 pytestmark = pytest.mark.slow
 
 in_a_browser = needs("chromium")
-_WITHIN_S = 120
 
 
 @pytest.fixture(scope="module")
@@ -164,20 +163,12 @@ class Shown(HTMLParser):
 
 
 def opened(file: Path, folder: Path) -> tuple[str, list[str]]:
-    """Return the elements of a page after its scripts have run, and the messages on the browser's console."""
-    command = [
-        program("chromium"),
-        "--headless=new",
-        "--no-sandbox",
-        "--disable-gpu",
-        f"--user-data-dir={folder}",
-        "--enable-logging=stderr",
-        "--virtual-time-budget=2000",
-        "--dump-dom",
-        file.resolve().as_uri(),
-    ]
-    ran = subprocess.run(command, capture_output=True, text=True, timeout=_WITHIN_S, check=True)
-    return ran.stdout, [line for line in ran.stderr.splitlines() if "CONSOLE" in line]
+    """Return the elements of a page after its scripts have run, and its errors and the faults of its charts."""
+    with opened_browser(folder) as browser:
+        browser.open(file.resolve().as_uri(), width=780)
+        text = browser.run("document.documentElement.outerHTML")
+        faults = browser.charts(presses_choices=True).faults
+        return text, browser.errors + faults
 
 
 AFTER = """<script>

@@ -11,11 +11,12 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from tests.support.programs import program
 
 _WITHIN_S = 300
+_CHART_CHECK = Path(__file__).with_name("chart_check.js")
 # The browser may call nothing but the test's own server.
 _OPTIONS = (
     "--headless=new", "--no-sandbox", "--disable-gpu", "--remote-debugging-pipe", "--no-first-run", "--no-proxy-server",
@@ -24,8 +25,13 @@ _OPTIONS = (
 )  # fmt: skip
 
 
+class Charts(NamedTuple):
+    names: list[str]
+    faults: list[str]
+
+
 class Browser:
-    """One tab. `errors` collects uncaught exceptions and violations of the page's policy, `urls` all requests."""
+    """One tab. `errors` collects exceptions, wrong SVG and violations of the page's policy, `urls` all requests."""
 
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         assert process.stdin is not None
@@ -48,7 +54,8 @@ class Browser:
         self._to.flush()
         while (message := self._receive()).get("id") != self._number:
             event, about = message.get("method"), message.get("params", {})
-            if event == "Runtime.exceptionThrown" or about.get("entry", {}).get("source") == "security":
+            is_complaint = about.get("entry", {}).get("source") in ("security", "rendering")
+            if is_complaint or event in ("Runtime.exceptionThrown", "Runtime.consoleAPICalled"):
                 self.errors.append(json.dumps(about))
             elif event == "Network.requestWillBeSent":
                 self.urls.append(about["request"]["url"])
@@ -105,6 +112,10 @@ class Browser:
     def choose_file(self, selector: str, file: Path) -> None:
         found = self.call("Runtime.evaluate", expression=f"document.querySelector({json.dumps(selector)})")
         self.call("DOM.setFileInputFiles", files=[str(file)], objectId=found["result"]["objectId"])
+
+    def charts(self, *, presses_choices: bool = False) -> Charts:
+        """Look at each chart of the page: its marks, their colours, sizes and places, its legend, and its axis."""
+        return Charts(**self.run(f"({_CHART_CHECK.read_text(encoding='utf-8')})({json.dumps(presses_choices)})"))
 
     def screenshot(self, file: Path) -> None:
         width, height = self.run("[innerWidth, document.documentElement.scrollHeight]")

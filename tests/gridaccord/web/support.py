@@ -102,10 +102,12 @@ class Village:
             gateway.add_readings(batch.columns)
             gateway.refuse([("meter-b", 3600)], f"runs backwards {MARKUP}")
 
-    def run_hour(self, number: int, price: int) -> None:
+    def run_hour(
+        self, number: int, price: int, load_w: int = 8_000_000, load_wh: int = 7_500_000, unit_wh: int = 8_000_000
+    ) -> None:
         """Clear and bill an hour, and store the new blocks."""
-        self.region.clear(hour(number), price * 10**6)
-        self.region.bill(hour(number), 7_500_000, 8_000_000)
+        self.region.clear(hour(number), price * 10**6, load_w)
+        self.region.bill(hour(number), load_wh, unit_wh)
         self._store_blocks()
 
     def _store_blocks(self) -> None:

@@ -59,6 +59,8 @@ def test_an_invoice_checks_itself_and_prints_on_one_sheet(browser: Browser, invo
         assert [part for part in parts if part not in words(browser, "main")] == []
         assert browser.run("[document.images.length, 'hacked' in window]") == [0, False]
         assert browser.run("document.documentElement.scrollWidth") <= width
+        charts = browser.charts()
+        assert (len(charts.names), charts.faults) == (number != 5, [])
         assert len(re.findall(rb"/Type /Page\b", browser.printed())) == 1
     assert browser.errors == []
     assert all(url.startswith(("file:", "data:")) for url in browser.urls)

@@ -38,7 +38,8 @@ def served(village: Village) -> Iterator[Served]:
 
 
 def check_page(browser: Browser, width: int) -> None:
-    """Check that a page fits, has no errors, has made no element from a name, and has used no other server."""
+    """Check that a page fits, draws its charts, has no errors, has made no element from a name, and stays here."""
+    assert browser.charts().faults == []
     assert browser.run("document.documentElement.scrollWidth") <= width
     assert browser.run("[document.images.length, 'hacked' in window]") == [0, False]
     assert browser.run("document.getElementById('problem').hidden"), browser.text("#problem")
@@ -66,6 +67,7 @@ def test_the_market_of_a_run(browser: Browser, small_run: Path, width: int) -> N
         assert "scheduled trade" in browser.wait_for("#settlement-rows", "paid")
         assert "Area 1" in browser.wait_for("#borders")
         assert browser.run("document.querySelectorAll('#price-chart svg > path').length") == 3
+        assert browser.charts().names == ["Prices by region", "Flows between regions"]
         browser.run("choose(1)")
         assert "cleared alone" in browser.text("#tiles .warn")
         check_page(browser, width)
@@ -145,6 +147,18 @@ def test_a_customer_sees_how_its_bill_was_computed(
     assert saved(browser, "#reading-check button").startswith("meter meter-b showed 1.234567 MWh")
     assert not any(name in browser.text("body") for name in ("alice", "meter-a"))
     check_page(browser, width)
+
+
+def test_small_energies_keep_their_digits(browser: Browser, tmp_path: Path) -> None:
+    """The page shows the last day. Its schedules have 200 kW, but its meters only 35 kWh and 5 Wh."""
+    village = Village(tmp_path)
+    for number in range(3, 27):
+        village.run_hour(number, 40, load_w=200_000, load_wh=5 * (number == 26), unit_wh=35_000 * (number == 26))
+    with village.store, serving(village.home) as served:
+        for name, shown in (("alice", "Fed into the grid 35.0 kWh"), ("bob", "Taken from the grid 0.005 kWh")):
+            sign_in(browser, served, village.key_file(name))
+            assert shown in " ".join(browser.wait_for("#tiles", "Balance").split())
+            assert browser.charts() == (["Your energy in each interval", "Your cost in each interval"], [])
 
 
 def test_a_customer_gets_all_pages(
