@@ -62,6 +62,7 @@ def random_store(draw, name, kind, count, duration_s):
     return Store(name, 0, most_wh, initial_wh, 0, (power_w,) * count, (power_w,) * count, inflow_w, *efficiencies)
 
 
+@pytest.mark.sample(4, keep=[116, 129])
 @pytest.mark.parametrize(
     "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (*range(20, 60), 116, 129))]
 )

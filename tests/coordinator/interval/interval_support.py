@@ -24,7 +24,7 @@ from coordinator.interval.statements.changes import MarketTerms, TieLine
 from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Metered, Offers
-from coordinator.interval.statements.signed import digest_of, statements_in
+from coordinator.interval.statements.signed import statements_in
 from coordinator.interval.statements.topics import Interval, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
@@ -37,6 +37,7 @@ from coordinator.node.between.signature_exchange import Author
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.interval_files import files_digest
 from coordinator.treasury.module import TREASURY
+from tests.coordinator.escrow.test_escrow_ledger import proofs_in
 from tests.coordinator.interval.interval_chain import COLLATERAL, CREDIT, QUORUM, IntervalChain, Request
 from tests.coordinator.ledger.support import VALIDATORS, codes
 from topology.regions import RegionCut
@@ -116,7 +117,7 @@ class IntervalNet:
         self.restart_hub()
         self._seen = [0] * len(names)
         self.region_duties = [self._duties(number) for number in range(len(names))]
-        self._escrow_done: set[bytes] = set()
+        self._relayed_blocks: dict[tuple[bytes, bytes], int] = {}
         self.target: Interval | None = None
         self.intervals: list[Interval] = []
 
@@ -311,18 +312,18 @@ class IntervalNet:
         return signed_by_a_quorum(region, self.hub, drafts, topics)
 
     def _new_hub_events(self, number: int) -> list[bytes]:
-        proofs = self.hub.proofs(Opened, Decided, Closed)
-        return [proof for proof in proofs if self._once(bytes([number]) + digest_of(proof))]
+        return self._relay(self.hub, self.regions[number], Opened, Decided, Closed)
 
     def _new_receipts(self) -> list[bytes]:
         awake = (region for number, region in enumerate(self.regions) if number not in self.silent)
-        return [proof for region in awake for proof in region.proofs(Receipt) if self._once(digest_of(proof))]
+        return [proof for region in awake for proof in self._relay(region, self.hub, Receipt)]
 
-    def _once(self, key: bytes) -> bool:
-        if key in self._escrow_done:
-            return False
-        self._escrow_done.add(key)
-        return True
+    def _relay(self, source: IntervalChain, target: IntervalChain, *kinds: type) -> list[bytes]:
+        """Return proofs of the escrow events in those blocks of `source` that `target` has not been given yet."""
+        route = (source.chain_id, target.chain_id)
+        blocks = source.blocks[self._relayed_blocks.get(route, 0) :]
+        self._relayed_blocks[route] = len(source.blocks)
+        return [proof.encode() for block in blocks for proof in proofs_in(block, kinds)]
 
     # Running and inspecting intervals.
 

@@ -24,6 +24,7 @@ from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, IntervalNet
 from tests.coordinator.interval.test_intervals import DAY, Hour, offer_all, rts_day
 from tests.coordinator.ledger.support import codes
+from tests.support.shortcuts import shortcuts
 from topology.case_files import read_case
 from topology.region_files import write_interconnection, write_region
 
@@ -180,7 +181,7 @@ def _carried(net: IntervalNet, number: int) -> tuple[Metered, ...]:
 
 def _write_ledger(folder: Path, chain: IntervalChain, batches: dict[int, dict[int, MeterBatch]]) -> None:
     folder.mkdir(parents=True)
-    with Store.create(folder / "ledger.sqlite", chain.genesis, chain.machine) as store:
+    with shortcuts(), Store.create(folder / "ledger.sqlite", chain.genesis, chain.machine) as store:
         for finalized in chain.blocks:
             height = finalized.block.header.height
             store.commit(
