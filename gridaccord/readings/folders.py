@@ -32,6 +32,7 @@ from coordinator.economy.supply.courses import (
 )
 from coordinator.economy.supply.profiles import STEPS_PER_DAY
 from coordinator.economy.supply.records import FOREVER_S
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Flaw, Rejected
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.column import Column
@@ -58,7 +59,7 @@ from gridaccord.readings.importing import (
     Imported,
     LeftOut,
     exchange_warning,
-    market_interval_s,
+    first_interval,
     plan_portion,
     send_plans,
 )
@@ -103,7 +104,7 @@ async def import_folder(
     The values of a deleted file stay if they begin before `invoiced_until_s`. With `scratch`, only that state changes.
     """
     with tempfile.TemporaryFile() as spool:
-        inventory = Inventory(files, meters.state, spool, partial(_punctual, market_interval_s(meters)))
+        inventory = Inventory(files, meters.state, spool, partial(_punctual, first_interval(meters)))
         inventory.scan(progress)
         with meters.ledger.meters() as (_, facts):
             tasks = inventory.tasks(meters.ledger.height, partial(_log_size, facts.view), invoiced_until_s)
@@ -309,10 +310,10 @@ def _log_size(view: View, device: str) -> int:
     return len(log_of(view, device).entries)
 
 
-def _punctual(market_s: int, series: MeterSeries) -> MeterSeries:
+def _punctual(market: Interval, series: MeterSeries) -> MeterSeries:
     if series.kind == "interval":
         return series
-    times_s = on_the_dot(series.end_s, market_s)
+    times_s = on_the_dot(series.end_s, market)
     return replace(series, start_s=times_s, end_s=times_s)
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from coordinator.interval.metering.sieve import Sieve
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.column import Column
 from coordinator.ledger.storage.database import SHEET_METERS
@@ -130,16 +131,20 @@ async def import_series(
     return result
 
 
-def market_interval_s(own: OwnMeters) -> int:
-    return own.ledger.parameters.duration_s if own.ledger.has_market else _QUARTER_HOUR_S
+def first_interval(own: OwnMeters) -> Interval:
+    """Return the market's first interval, from which all others follow."""
+    if not own.ledger.has_market:
+        return Interval(0, _QUARTER_HOUR_S)
+    parameters = own.ledger.parameters
+    return Interval(parameters.opens_s, parameters.duration_s)
 
 
 def plan_portion(own: OwnMeters, portion: Sequence[Entry]) -> dict[str, Plan]:
     """Return what to send for the values of different devices."""
-    market_s = market_interval_s(own)
+    market = first_interval(own)
     with own.ledger.meters() as (stored, facts):
         return {
-            device: Planner(stored, facts, market_s, int(time.time()), choices).plan(device, series)
+            device: Planner(stored, facts, market, int(time.time()), choices).plan(device, series)
             for device, series, choices in portion
         }
 

@@ -45,10 +45,11 @@ class Utility:
 
     organization = "bob"
 
-    def __init__(self, folder, monkeypatch, loads=("load",), length_s=900, offer_w=600_000, **chain):
+    def __init__(self, folder, monkeypatch, loads=("load",), length_s=900, offer_w=600_000, shift_s=0, **chain):
         self.folder, self.loads, self.length_s, self.offer_w, self.step = folder, loads, length_s, offer_w, 0
+        self.opens_s = START_S + shift_s
         resources = [{"name": name, "bus": "1", "owner": "bob", "kind": "load"} for name in loads]
-        rules = {"opens_s": START_S, "duration_s": length_s, "gate_closure_s": 0, "billing_delay_s": 1}
+        rules = {"opens_s": self.opens_s, "duration_s": length_s, "gate_closure_s": 0, "billing_delay_s": 1}
         model = region(stepper="", resources=resources, **rules)
         self.path = folder / "ledger.sqlite"
         self.chain = IntervalChain(real=True, modules=model.modules, sections=model.sections, path=self.path, **chain)
@@ -69,7 +70,7 @@ class Utility:
             part.close()
 
     def seconds(self, step):
-        return START_S + round(step * self.length_s)
+        return self.opens_s + round(step * self.length_s)
 
     def time(self, step):
         return time_text(self.seconds(step))
