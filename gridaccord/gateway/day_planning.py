@@ -11,7 +11,7 @@ from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.alerts import Alerts
+from gridaccord.gateway.alerts import Alerts, when
 from gridaccord.gateway.bidding.bidding import Bidding
 from gridaccord.planning.daily import DailyPlanner
 from gridaccord.planning.day import Result
@@ -43,7 +43,7 @@ def plan_lines(timetable: Timetable, organization: str, folder: Path | None) -> 
     try:
         forecast = timetable.settings.read_forecast(folder)
         yield from (f"warning: {line}" for line in forecast.warnings)
-        forecast.numbers(day)
+        forecast.fitted(day, parameters.duration_s).numbers(day)
     except GridAccordError as error:
         yield f"warning: {error}"
 
@@ -71,6 +71,7 @@ class DayPlanning:
 
     async def plan(self, log: Log) -> None:
         """Make the plans that are due. No failure, not even a defect, may stop metering and control."""
+        self._report_skipped()
         if time.monotonic() < self._ready_s or not self._daily.is_due:
             return
         try:
@@ -83,6 +84,16 @@ class DayPlanning:
             self._alerts.report(Kind.PLANNING, _FAILURE, f"the day cannot be planned ({problem})", remedy)
         else:
             self._alerts.clear(Kind.PLANNING, _FAILURE)
+
+    def _report_skipped(self) -> None:
+        skipped = self._daily.skipped
+        if skipped is None or skipped.span.end_s <= time.time():
+            self._alerts.clear(Kind.MISSED_PLAN, "")
+            return
+        cause, _, remedy = skipped.cause.partition("; ")
+        problem = f"there is no plan from {when(skipped.span.start_s)} to {when(skipped.span.end_s)} ({cause})"
+        remedy = remedy or "keep the gateway running before each day"
+        self._alerts.report(Kind.MISSED_PLAN, "", problem, f"{remedy}. Real time settles this time")
 
     def _report(self, start: str, result: Result, log: Log) -> None:
         log.info("planned" if result.planned else "registered", start=start)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 from coordinator.day_ahead.board import Board
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -26,6 +28,14 @@ _NEEDED_S = 120
 _OWNERS_WAIT_S = 30
 _WAITING_SHARE = 0.75
 """A region waits for others for this share of the time until the gate. It needs the rest to plan by itself."""
+_TOO_LATE = "the gateway was too late for its first gate"
+
+
+class Skipped(NamedTuple):
+    """A time that stays without a plan."""
+
+    span: Interval
+    cause: str
 
 
 class DailyPlanner:
@@ -40,6 +50,8 @@ class DailyPlanner:
         self._next_s = 0.0
         self._finished: Interval | None = None
         self._first_try_s: dict[Interval, float] = {}
+        self.skipped: Skipped | None = None
+        """The next time that the operator could not plan. It may be over."""
 
     @property
     def is_due(self) -> bool:
@@ -70,27 +82,41 @@ class DailyPlanner:
         from_s = max(free_s, now_s + region.parameters.gate_closure_s + needed_s)
         first = timetable.day_at(from_s)
         days = [day for day in (first, timetable.day_at(first.end_s)) if timetable.due_s(day) <= now_s]
+        unplanned_s = _unplanned_s(books.days(), max(now_s, region.parameters.opens_s)) if is_operator else range(0)
         if not days:
+            self._skip(unplanned_s, from_s, _TOO_LATE)
             self._next_s = timetable.due_s(first)
             return
         forecast = await asyncio.to_thread(self._settings.read_forecast, self._folder)
         warnings: list[str] = []
         # The chain keeps an owner's models for one day only.
         for day in days if is_operator else days[-1:]:
-            span = self._span(forecast, day, range(free_s, from_s), views)
+            fitted = forecast.fitted(day, region.parameters.duration_s)
+            span = self._span(fitted, day, range(free_s, from_s), views)
+            if day == first:
+                self._skip(unplanned_s, span.start_s if span else day.end_s, _TOO_LATE)
             if span is None or span == self._finished:
                 continue
             try:
-                result = await self._planner.plan(self._request(forecast, span, timetable, views))
+                result = await self._planner.plan(self._request(fitted, span, timetable, views))
             except GridAccordError as error:
                 # The next day must not wait for the rest of this one, which a new forecast may lack.
                 if day == days[-1]:
                     raise
+                self._skip(unplanned_s, day.end_s, str(error))
                 warnings.append(f"the day before stays without a plan: {error}")
                 continue
             self._finished = span
             yield timetable.local(span.start_s).isoformat(), replace(result, warnings=(*result.warnings, *warnings))
         self._next_s = min(self._next_s, timetable.due_s(timetable.day_at(days[-1].end_s)))
+
+    def _skip(self, unplanned_s: range, until_s: int, cause: str) -> None:
+        """Note that no plan will begin before `until_s`. A time that is noted already keeps its cause."""
+        end_s = min(unplanned_s.stop, until_s)
+        if end_s <= unplanned_s.start:
+            self.skipped = None
+        elif self.skipped is None or self.skipped.span.end_s != end_s:
+            self.skipped = Skipped(Interval(unplanned_s.start, end_s - unplanned_s.start), cause)
 
     @staticmethod
     def _span(forecast: Forecast, day: Interval, close_s: range, views: Views) -> Interval | None:
@@ -120,3 +146,12 @@ class DailyPlanner:
             owners_wait_s=min(_OWNERS_WAIT_S, left_s / 8),
             give_up_s=now_s if have_others_gone_on else give_up_s,
         )
+
+
+def _unplanned_s(planned_days: Sequence[Interval], from_s: int) -> range:
+    """Return the first time without a plan, from `from_s` on. It ends with the next plan, or never."""
+    for day in planned_days:
+        if from_s < day.start_s:
+            return range(from_s, day.start_s)
+        from_s = max(from_s, day.end_s)
+    return range(from_s, sys.maxsize)

@@ -92,6 +92,7 @@ class DayInPlanning:
         self._resources = RegionIntervals.of(views.region).resources()
         if any(name.startswith(PART_OF_LOAD) for name in self._resources):
             request = replace(request, forecast=replace(request.forecast, case=with_parts_apart(request.forecast.case)))
+        request = replace(request, forecast=request.forecast.fitted(request.day, course.parameters.duration_s))
         self._known = known
         self._request = request
         self._views = views
@@ -121,16 +122,12 @@ class DayInPlanning:
 
     def _check_rules(self) -> None:
         is_priced = self._request.forecast.is_priced
-        length_s = self._course.parameters.duration_s
         if self._request.day.duration_s > EARLIER_INTERVALS_MAX * self._period_s and not self._applies(Rule.LONG_DAYS):
             problem = f"over {EARLIER_INTERVALS_MAX} intervals need protocol version {Rule.LONG_DAYS.since}"
             raise ConfigurationError(f"{problem}; raise it on the region and the hub, or plan a shorter day")
         if is_priced and not self._applies(Rule.DAY_AHEAD_MARKET):
             problem = f"day-ahead prices need protocol version {Rule.DAY_AHEAD_MARKET.since}"
             raise ConfigurationError(f"{problem}; raise it on the region and the hub")
-        if self._period_s != length_s and not is_priced:
-            remedy = f"give series in steps of {length_s} s, or add --day-ahead (in a gateway, `day_ahead: true`)"
-            raise ConfigurationError(f"the forecast has intervals of {self._period_s} s; {remedy}")
 
     def _read_grids(self) -> None:
         region = RegionIntervals.of(self._views.region)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, time, timedelta
+from datetime import datetime, time, timedelta
 from functools import cached_property, partial
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import Offer, OfferBook, build_book
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.planning.resampling import resampled
 from gridaccord.scenario.case_plan import FleetParameters
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, interval_at, run_intervals
 from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, sites_of_case, store_name
@@ -38,6 +40,8 @@ _PAST_S = 14 * SECONDS_PER_DAY
 """Stores are valued from the start of the forecast, as in a study, but from no longer ago than this."""
 _REFILL_H = 24
 """A store that the grid cannot fill in this time is a reservoir."""
+_RESAMPLED_DAYS = 30
+"""A forecast gets other steps for this many times the length of its day. Very short steps would else be too many."""
 
 
 @dataclass(frozen=True)
@@ -50,22 +54,53 @@ class Forecast:
     look_ahead_h: int = LOOK_AHEAD_H
     look_ahead_most_s: int = SECONDS_PER_DAY
     effort: Effort = USUAL_EFFORT
+    starts_s: range | None = None
+    """The starts of the intervals, if these are not the `rows`."""
+
+    @cached_property
+    def rows(self) -> Sequence[MarketInterval]:
+        """The intervals of the case's series. Raises GridError."""
+        return run_intervals(self.case, self.source, None)
 
     @cached_property
     def intervals(self) -> Sequence[MarketInterval]:
-        """All intervals. Raises GridError."""
-        return run_intervals(self.case, self.source, None)
+        """The intervals that a plan uses. Raises GridError."""
+        return self.rows if self.starts_s is None else tuple(resampled(self.rows, self.starts_s))
+
+    def fitted(self, day: Interval, length_s: int) -> Forecast:
+        """Return the forecast in the market's intervals of `length_s`, unless a plan can have its own steps."""
+        within = [timed for timed in self.intervals if day.start_s < timed.end_s and timed.start_s < day.end_s]
+        step_s = within[0].duration_s if within and self.is_priced else length_s
+        has_own_steps = all(
+            timed.duration_s == step_s and (timed.start_s - day.start_s) % step_s == 0 for timed in within
+        )
+        if has_own_steps and step_s % length_s == 0 and day.duration_s % step_s == 0:
+            return self
+        return replace(self, starts_s=range(day.start_s, day.start_s + _RESAMPLED_DAYS * day.duration_s, length_s))
+
+    def time_at(self, time_s: int) -> datetime:
+        """Return a time with the offset that the forecast has then."""
+        row = next((timed for timed in self.rows if time_s < timed.end_s), self.rows[-1])
+        return datetime.fromtimestamp(time_s, datetime.fromisoformat(row.time).tzinfo)
+
+    def _start_s(self, start: str) -> int:
+        """Return an ISO 8601 time, which may lie within a row. Raises GridError unless the series have it."""
+        with suppress(ValueError):
+            moment = datetime.fromisoformat(start)
+            if moment.tzinfo and any(timed.start_s <= moment.timestamp() < timed.end_s for timed in self.rows):
+                return int(moment.timestamp())
+        return interval_at(self.rows, start, self.source).start_s
 
     def day_from(self, start: str, hours: int | None) -> Interval:
         """Return the day from an ISO 8601 time. By default it has 24 hours, or lasts from midnight to midnight."""
-        first = interval_at(self.intervals, start, self.source)
-        begin = datetime.fromisoformat(first.time)
+        start_s = self._start_s(start)
+        begin = self.time_at(start_s)
         if hours or begin.time() != time():
-            return Interval(first.start_s, (hours or 24) * SECONDS_PER_HOUR)
-        times = (datetime.fromisoformat(timed.time) for timed in self.intervals)
+            return Interval(start_s, (hours or 24) * SECONDS_PER_HOUR)
+        times = (datetime.fromisoformat(timed.time) for timed in self.rows)
         last = [moment for moment in times if moment.date() == begin.date()][-1]
         end = begin.replace(tzinfo=last.tzinfo) + timedelta(days=1)
-        return Interval(first.start_s, round(end.timestamp()) - first.start_s)
+        return Interval(start_s, round(end.timestamp()) - start_s)
 
     def numbers(self, day: Interval) -> range:
         """Return the places of a day's intervals. Raises ConfigurationError unless they cover it in equal steps."""
@@ -74,10 +109,12 @@ class Forecast:
             count, rest_s = divmod(day.duration_s, self.intervals[first].duration_s)
             if count > INTERVALS_MAX:
                 problem = f"the day has {count} intervals, and a plan at most {INTERVALS_MAX}"
-                raise ConfigurationError(f"{self.source}: {problem}; give longer steps, or a shorter day")
+                steps = "longer steps" if self.starts_s is None else "longer steps that begin with the day"
+                prices = "" if self.is_priced else " and add --day-ahead (in a gateway, `day_ahead: true`)"
+                raise ConfigurationError(f"{self.source}: {problem}; give {steps}{prices}, or a shorter day")
             if not rest_s and first + count <= self.stretch(first).stop:
                 return range(first, first + count)
-        start = datetime.fromtimestamp(day.start_s, UTC).isoformat() if first is None else self.intervals[first].time
+        start = self.time_at(day.start_s).isoformat()
         problem = f"the series do not cover {day.duration_s / SECONDS_PER_HOUR:.4g} hours from {start}"
         raise ConfigurationError(f"{self.source}: {problem}; give series in equal steps for the whole day")
 
@@ -108,7 +145,7 @@ class Forecast:
             yield from unbought_warnings(self.case, is_planned=True)
         if self.case.actual is not None:
             yield f"the actual values ({self.case.actual.name}) are not used; a plan knows only the forecast"
-        if series := [":".join(key) for key in of_network(self.intervals[0].changes)]:
+        if series := [":".join(key) for key in of_network(self.rows[0].changes)]:
             yield counted("series that do not change the plan's grid (announce changes with `gridaccord grid`)", series)
 
 

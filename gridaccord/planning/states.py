@@ -39,7 +39,7 @@ class FirstStates:
         self._day = day
         self._course = course
         self._reports = reports
-        self._forecast_s = forecast.intervals[0].start_s
+        self._forecast_s = forecast.rows[0].start_s
         self.warnings: list[str] = []
 
     def outages(self) -> dict[Key, float]:
@@ -85,7 +85,7 @@ class FirstStates:
 
     def _carried(self, row: StoreRow, from_s: int, energy_wh: float) -> int:
         name = store_name(row)
-        intervals = self._forecast.intervals
+        intervals = self._forecast.rows
         level = round(min(energy_wh, row.max_mwh * MILLION) * UNITS_PER_WH)
         for step in self._course.steps(from_s, self._day.start_s):
             power_w = self._course.real_w(name, step)

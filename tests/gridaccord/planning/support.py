@@ -6,6 +6,7 @@ Gates close only on request. Until then, each day begins as the plan before leav
 from __future__ import annotations
 
 import asyncio
+import itertools
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -30,6 +31,7 @@ from gridaccord.planning.day import Request
 from gridaccord.planning.forecast import Forecast
 from gridaccord.planning.planner import Planner
 from gridaccord.results.run_ledgers import LEDGER, open_view
+from tests.support.shortcuts import shortcuts
 from topology.case_files import read_case
 
 HOUR_S = 3600
@@ -59,7 +61,7 @@ RESERVE = {
 
 def series(demand_mw, first=0, sun_mw=None):
     """Return hourly series that begin `first` hours after the market opens."""
-    rows = enumerate(zip(demand_mw, sun_mw or [0] * len(demand_mw), strict=True), first)
+    rows = zip(itertools.count(first), zip(demand_mw, sun_mw or [0] * len(demand_mw), strict=True))
     lines = (f"{datetime.fromtimestamp(at(hour), ZONE).isoformat()},{mw:.3f},{sun:.3f}\n" for hour, (mw, sun) in rows)
     return {"series.csv": "time,demand:square,available:sun\n" + "".join(lines)}
 
@@ -202,7 +204,7 @@ def pilot(folder: Path, files, battery_owner="town", first_hour=-1, is_shared=Fa
     if is_shared:
         settings["chains"][2]["validators"] = list(REGIONS)
     clock = Clock(at(first_hour))
-    with simulated_time(clock) as loop, (folder / "log.jsonl").open("w", encoding="utf-8") as log:
+    with simulated_time(clock) as loop, shortcuts(), (folder / "log.jsonl").open("w", encoding="utf-8") as log:
         founded = datetime.fromtimestamp(at(-48), UTC)
         create_consortium(Consortium.model_validate(settings), folder / "nodes", founded, folder)
         programs = SimulatedConsortium(folder, Grid(clock.now_s(), HOUR_S), log)

@@ -1,16 +1,30 @@
 """Gateways plan by the clock, whatever stops and starts."""
 
+import asyncio
+
 import pytest
 
 import gridaccord as ga
 from benchmarks.week.consortium import Program
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.node.api.alerts import Kind
 from coordinator.node.setup.home import read_settings
 from gridaccord.gateway.plan import plan as described
 from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.scenario.day_ahead.planning import plans_for_chains
 from gridaccord.scenario.market import ScenarioMarket
-from tests.gridaccord.planning.support import REGIONS, RESERVE, hours, pilot, prices, series, sold_mw, weather, write
+from tests.gridaccord.planning.support import (
+    REGIONS,
+    RESERVE,
+    STORES,
+    hours,
+    pilot,
+    prices,
+    series,
+    sold_mw,
+    weather,
+    write,
+)
 
 pytestmark = pytest.mark.slow
 CALM = series([1, 1.1, 1.2, 1.3] * 4)
@@ -98,6 +112,34 @@ def test_a_late_first_start_plans_the_rest_of_the_day_and_then_the_next(tmp_path
             live.start_gateway(region, lead_s=3 * 3600)
         plans = [live.planned("town", hour) for hour in (2, 4)]
         assert [(plan.day, len(plan.priced.terms.regions)) for plan in plans] == [(hours(2, 2), 2), (hours(4, 4), 2)]
+        alert = live.until(lambda: live.alerts(Kind.MISSED_PLAN))
+        assert "to 2030-03-30T01:00:00+00:00 (the gateway was too late for its first gate): keep the gateway" in alert
+        live.skip_to(2)
+        live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
+
+
+def test_a_day_that_the_forecast_lacks_has_an_alert_although_the_next_is_planned(tmp_path):
+    with pilot(tmp_path, series([1] * 4, first=4), first_hour=1.5) as live:
+        for region in REGIONS:
+            live.start_gateway(region, lead_s=3 * 3600)
+        live.planned("town", 4)
+        alert = live.until(lambda: live.alerts(Kind.MISSED_PLAN))
+        assert "to 2030-03-30T03:00:00+00:00 (" in alert
+        assert "the series do not cover" in alert
+        live.skip_to(3.9)
+        live.run(asyncio.sleep(3))
+        assert "the series do not cover" in live.alerts(Kind.MISSED_PLAN)
+        live.skip_to(4)
+        live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
+
+
+def test_a_forecast_whose_hours_begin_half_an_hour_earlier_is_planned(tmp_path):
+    with pilot(tmp_path, series([1, 1.2, 1.4, 1, 1], first=-0.5) | {"stores.csv": STORES.format(0)}) as live:
+        for region in REGIONS:
+            live.start_gateway(region)
+        assert sold_mw(live.planned("town", 0), "load-square") == [-1.1, -1.3, -1.2, -1]
+        assert prices(live.planned("upland", 0), "dam") == [50] * 4
+        assert not live.alerts() + live.alerts(Kind.MISSED_PLAN)
 
 
 def test_an_ended_forecast_raises_an_alert_until_a_new_one_is_planned(tmp_path):
