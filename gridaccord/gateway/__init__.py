@@ -7,6 +7,7 @@ bidding/   makes offers with the bidders of studies, from forecasts, devices and
 settings   the configuration file
 store      saves readings, offers and instructions, so that nothing is lost if the gateway is killed
 meter_keys  the keys of meters that cannot sign
+meter_alerts  the alerts about meters that are unread or refused
 metering   reads the meters at the end of each interval, and delivers the readings
 offering   submits offers for coming intervals
 controlled  a device whose power the gateway sets

@@ -88,7 +88,7 @@ class Gateway:
         ]
         self._unregistered = [meter for meter in self._meters if isinstance(meter, Meter)]
         maker = BatchMaker(home, settings.chain)
-        self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls, maker)
+        self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls, maker, self._alerts)
         self._offering = Offering(devices, folder, self._ledger, self._store, self._calls, self._alerts)
         self._bidding = self._offering.bidding
         controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
@@ -185,12 +185,20 @@ class Gateway:
 
     async def _deliver(self, log: Log) -> None:
         """Register new meters, then deliver readings."""
+        try:
+            await self._register_meters(log)
+            await self._metering.deliver(log)
+        except (ServiceError, StoreError, OSError) as error:
+            self._metering.alerts.show_delivery(error)
+            raise
+        self._metering.alerts.show_delivery(None)
+
+    async def _register_meters(self, log: Log) -> None:
         known = self._ledger.devices([meter.device for meter in self._unregistered]) if self._unregistered else {}
         while self._unregistered:
             meter = self._unregistered[-1]
             await self._register(meter, known.get(meter.device), log)
             self._unregistered.pop()
-        await self._metering.deliver(log)
 
     async def _register(self, meter: Meter, known: Device | None, log: Log) -> None:
         """Register a meter's key, unless the chain has it already.

@@ -27,14 +27,16 @@ from coordinator.ledger.formats.envelope import SignedType, decode_envelope
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import METER_EVENTS, MeterEvent, MeterEvents
-from coordinator.ledger.machine.readings import check_signature
+from coordinator.ledger.machine.readings import ReadingRules, check_signature, reading_rules
 from coordinator.ledger.machine.versions import Rule
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.adapter import Adapter, DeviceError, MessageSource, problem_of
+from gridaccord.gateway.alerts import Alerts
 from gridaccord.gateway.ledger import RegionLedger, interval_at
+from gridaccord.gateway.meter_alerts import MeterAlerts
 from gridaccord.gateway.store import Place, Store, place
 
 READERS = 32
@@ -44,6 +46,12 @@ _LATEST_S = 60
 """How long after the end of an interval the meters may still be read.
 
 The chain accepts timestamps up to 120 s from the end of the interval, so 60 s leaves a safety margin.
+"""
+_LATEST_SHARE = 10
+_ALWAYS_IN_TIME_S = 5
+"""A register counts for the end of an interval only within a tenth of an interval, or these seconds.
+
+A later one would move energy between two bills that both count as measured.
 """
 _LATER = (Flaw.DELIVERED_BEFORE, Flaw.TOO_EARLY, Flaw.TRY_AGAIN)
 """After these refusals, the gateway sends the batch again. The retry skips readings that are already final."""
@@ -107,7 +115,9 @@ class Metering:
         store: Store,
         calls: NodeCalls,
         maker: BatchMaker | None = None,
+        alerts: Alerts | None = None,
     ) -> None:
+        self.alerts = MeterAlerts(alerts or Alerts())
         self._maker = maker
         self._meters = meters
         self._parameters = parameters
@@ -117,26 +127,54 @@ class Metering:
         self._chain_id = calls.genesis.chain_id
         self._by_name = {meter.device: meter for meter in meters}
         self._held: set[Place] = set()
+        self._misaligned: set[Place] = set()
+        """The readings whose start times need a later protocol version."""
         self._jumped: dict[str, Reading] = {}
         self._reported_s: dict[str, int] = {}
         """The start of each meter's last reading whose refusal has been logged."""
         self._last = store.last_readings()
         self._unsaved: list[SignedColumn] = []
         self._failing: dict[str, str] = {}
+        self._started_s: float | None = None
+        length_s = parameters.duration_s
+        self._window_s: dict[type, int] = {
+            Meter: min(_LATEST_S, length_s, max(length_s // _LATEST_SHARE, _ALWAYS_IN_TIME_S)),
+            SigningMeter: min(_LATEST_S, length_s),
+        }
+        """How long after the end of an interval each kind of meter is read. One that signs has read itself in time."""
+        self._closed: dict[type, Interval] = {}
+        """For each kind of meter, the last interval whose window is over."""
 
     async def read(self, log: Log) -> None:
         """Read the meters that have no reading for the last interval yet, and store the readings."""
-        interval = interval_at(self._parameters, time.time() - self._parameters.duration_s)
-        if time.time() < interval.end_s + _LATEST_S:
-            due = [meter for meter in self._meters if self._last.get(meter.device, -1) < interval.start_s]
+        now_s = time.time()
+        self._note_unread(now_s)
+        interval = interval_at(self._parameters, now_s - self._parameters.duration_s)
+        if kinds := tuple(kind for kind, window_s in self._window_s.items() if now_s < interval.end_s + window_s):
+            lacking = (meter for meter in self._meters if self._last.get(meter.device, -1) < interval.start_s)
+            due = [meter for meter in lacking if isinstance(meter, kinds)]
             waiting = iter(due)
             threads = (asyncio.to_thread(_read, waiting, interval, self._chain_id) for _ in due[:READERS])
             for device, result in chain.from_iterable(await asyncio.gather(*threads)):
                 self._take(device, result, log)
+        self.alerts.show()
         while self._unsaved:
             # If the disk is full, the readings stay here, and the next call tries to store them again.
             self._store.add_readings(self._unsaved[:_STORED_AT_ONCE])
             del self._unsaved[:_STORED_AT_ONCE]
+
+    def _note_unread(self, now_s: float) -> None:
+        """Note the meters that have missed their window. One that was over when the gateway started does not count."""
+        self._started_s = self._started_s or now_s
+        for kind, window_s in self._window_s.items():
+            closed = interval_at(self._parameters, now_s - self._parameters.duration_s - window_s)
+            if closed == self._closed.get(kind) or closed.end_s + window_s <= self._started_s:
+                continue
+            self._closed[kind] = closed
+            for meter in self._meters:
+                if isinstance(meter, kind) and self._last.get(meter.device, -1) < closed.start_s:
+                    reason = self._failing.get(meter.device, f"none within {window_s} s")
+                    self.alerts.note_unread(meter.device, closed.end_s, reason)
 
     def _take(self, device: str, result: SignedColumn | str | None, log: Log) -> None:
         if result is None:
@@ -147,6 +185,7 @@ class Metering:
             self._failing[device] = result
             return
         self._failing.pop(device, None)
+        self.alerts.note_read(device)
         self._unsaved.append(result)
         self._last[device] = result.column.start_s
 
@@ -167,12 +206,14 @@ class Metering:
             for signed in alarming:
                 with suppress(CallFailed):  # The node refuses the reading, and raises an alert.
                     await self._calls.deliver(MeterBatch(os.urandom(SALT_SIZE), (signed,)))
+        self.alerts.show()
 
     def _sift(
         self, waiting: Sequence[SignedColumn], log: Log
     ) -> tuple[list[SignedColumn], list[SignedColumn], dict[str, MeterEvent]]:
         """Set flawed readings aside. Return the others, a held one of each meter in new trouble, and any rollovers."""
         with self._ledger.meters() as (stored, facts):
+            waiting = self._without_misaligned(waiting, reading_rules(facts.view), log)
             sieve = Sieve(stored, facts, int(time.time()), self._jumped)
             flaws = {signed: flaw for signed in waiting if (flaw := sieve.check(signed.column))}
             rollovers: dict[str, MeterEvent] = {}
@@ -183,6 +224,20 @@ class Metering:
         troubled = self._set_aside(flaws, log) - rollovers.keys()
         alarming = {sieve.refused_by_chain.get(device) for device in troubled}
         return [one for one in waiting if one not in flaws], [one for one in flaws if one.column in alarming], rollovers
+
+    def _without_misaligned(
+        self, waiting: Sequence[SignedColumn], rules: ReadingRules, log: Log
+    ) -> Sequence[SignedColumn]:
+        """Set all readings aside if the chain refuses the market's start times. Queue them again once it takes them."""
+        self.alerts.show_start_times(self._parameters, rules)
+        if rules.allows_start(self._parameters.opens_s, self._parameters.duration_s):
+            if self._misaligned:
+                self._store.queue_again(self._misaligned)
+                self._misaligned.clear()
+            return waiting
+        self._store.refuse(map(place, waiting), Flaw.BAD_INTERVAL.value)
+        self._misaligned.update(map(place, waiting))
+        return []
 
     def _range_wh(self, device: str) -> int | None:
         """Return the value at which a register rolls over, from the configuration or else from the adapter."""
@@ -209,6 +264,8 @@ class Metering:
         if reply.code:
             raise CallFailed(f"readings: {reply.code}: {reply.detail}")
         self._store.set_final(map(place, columns))
+        for signed in columns:
+            self._note_verdict(signed, None)
         log.info("readings final", count=len(columns), height=reply.height)
 
     def _without_final(self, waiting: Sequence[SignedColumn], log: Log) -> list[SignedColumn]:
@@ -223,6 +280,9 @@ class Metering:
                 log.warning("the chain already has a different reading", device=found.device, start_s=found.start_s)
         if final:
             self._store.set_final(final)
+        for signed in waiting:
+            if place(signed) in final:
+                self._note_verdict(signed, None)
         return [signed for signed in waiting if place(signed) not in final]
 
     def _blamed(self, sent: Sequence[SignedColumn], error: CallFailed) -> dict[SignedColumn, InvalidReadings]:
@@ -247,6 +307,7 @@ class Metering:
         for signed, flaw in flaws.items():
             (device, start_s), code = place(signed), flaw.refusal.code
             by_code.setdefault(code, []).append(place(signed))
+            self._note_verdict(signed, flaw)
             if start_s > self._reported_s.get(device, -1):
                 log.warning("readings refused", device=device, reason=str(flaw), code=code)
                 self._reported_s[device] = start_s
@@ -256,6 +317,12 @@ class Metering:
             if code in (*HELD, Flaw.TOO_EARLY):
                 self._held.update(places)
         return troubled
+
+    def _note_verdict(self, signed: SignedColumn, flaw: InvalidReadings | None) -> None:
+        """Let only the newest reading of a meter in the configuration begin or end its alert."""
+        device, start_s = place(signed)
+        if device in self._by_name and start_s >= self._last.get(device, -1):
+            self.alerts.note_verdict(device, flaw)
 
 
 def _read(

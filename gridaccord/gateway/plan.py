@@ -12,6 +12,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.connection_limits import LimitRules
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.readings import reading_rules
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
 from gridaccord.gateway.adapters.connections import Control, MeterConnection
@@ -20,6 +21,7 @@ from gridaccord.gateway.bidding.bidding import Bidding
 from gridaccord.gateway.bidding.resource import offer_settings
 from gridaccord.gateway.day_planning import plan_lines
 from gridaccord.gateway.ledger import RegionLedger
+from gridaccord.gateway.meter_alerts import MeterAlerts
 from gridaccord.gateway.offering import checked_curve, next_open, offered_interval, own_resource
 from gridaccord.gateway.settings import DeviceSettings, GatewaySettings
 from gridaccord.planning.planner import planned_region
@@ -68,6 +70,9 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
         lines += plan_lines(timetable, home.settings.organization, None if is_start else folder)
     meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
     ledger.check_meter_names(meters, home.settings.organization)
+    if meters:
+        with ledger.view() as view:
+            MeterAlerts(alerts).show_start_times(ledger.parameters, reading_rules(view))
     return lines + [f"{ALERT}{alert.text}" for alert in alerts.current]
 
 

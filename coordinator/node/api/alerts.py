@@ -66,6 +66,7 @@ class Kind(enum.StrEnum):
     FUNDS_LOW = "funds_low"
     UNPAID_BILLS = "unpaid_bills"
     GATEWAY = "gateway"
+    METER = "meter"
     FORECAST = "forecast"
     LEVEL = "level"
     UNIT = "unit"

@@ -21,9 +21,11 @@ from coordinator.ledger.formats.column import Column, Reading, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import MeterFacts
 from coordinator.ledger.machine.readings import PendingReadings, ReadingRules, check_places, check_signature
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.adapter import DeviceError
+from gridaccord.gateway.alerts import Alerts
 from gridaccord.gateway.ledger import interval_at
 from gridaccord.gateway.metering import Meter, Metering, SigningMeter
 from gridaccord.gateway.store import Store
@@ -54,6 +56,7 @@ class Node:
     pending: PendingReadings = field(default_factory=lambda: PendingReadings(_Empty()))
     final: dict[tuple[str, int], Reading] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
+    version: int = NEWEST_VERSION
 
     async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
         failure = self.failures.pop(0) if self.failures else ""
@@ -71,7 +74,7 @@ class Node:
         return pb.SubmitReply()
 
     def meters(self):
-        return nullcontext((self.pending, MeterFacts(Chain().state.view)))
+        return nullcontext((self.pending, MeterFacts(Chain(version=self.version).state.view)))
 
     def final_readings(self, places: list[tuple[str, int]]) -> dict[tuple[str, int], Reading]:
         return {place: self.final[place] for place in places if place in self.final}
@@ -96,7 +99,9 @@ class Register:
 class Site:
     """A gateway's meters. `restart` starts it again as after a kill: only its file is left."""
 
-    now_s = 1_000_000.5
+    now_s = 999_960.5
+    """Half a second after 1970-01-12T13:46:00."""
+    parameters = PARAMETERS
 
     def __init__(self, folder: Path) -> None:
         self.node, self.registers = Node(), {name: Register() for name in SIGNERS}
@@ -107,7 +112,15 @@ class Site:
         self.store = Store(self._folder / "gateway.sqlite")
         meters = [Meter(name, self.registers[name], signer) for name, signer in SIGNERS.items()]
         node: Any = self.node
-        self.metering = Metering(meters, PARAMETERS, node, self.store, node)
+        self.alerts = Alerts()
+        self.metering = Metering(meters, self.parameters, node, self.store, node, alerts=self.alerts)
+
+    def look(self, later_s: float) -> str:
+        """Let the gateway work once after some time, and return its alerts."""
+        self.now_s += later_s
+        asyncio.run(self.metering.read(Log(self.log)))
+        self.deliver()
+        return " ".join(alert.text for alert in self.alerts.current)
 
     def read(self) -> None:
         """Read the meters at the end of the next interval."""
@@ -196,3 +209,72 @@ def test_a_broken_meter_holds_up_no_other(site: Site) -> None:
     assert '"meter not read", "device": "b.withdrawn", "reason": "no answer"' in site.log.getvalue()
     site.restart()
     assert len(site.store.waiting_readings(10)) == 2, "refused readings are sent again after a restart"
+
+
+@pytest.mark.parametrize(("length_s", "latest_s"), [(20, 5), (120, 12), (3600, 60)])
+def test_a_gateway_that_starts_late_does_not_backdate_its_reading(site: Site, length_s: int, latest_s: int) -> None:
+    site.parameters = replace(PARAMETERS, opens_s=999_960, duration_s=length_s)
+    site.restart()
+    assert not site.look(latest_s)
+    site.check(0)
+    site.restart()
+    assert not site.look(length_s - 1)
+    site.check(1)
+
+
+def test_an_unread_meter_has_an_alert_until_its_next_reading(site: Site) -> None:
+    site.registers["b.withdrawn"].problem = "no answer"
+    assert not site.look(0), "it may still answer in time"
+    assert not site.look(5)
+    alert = site.look(1)
+    assert "no reading came from b.withdrawn (at 1970-01-12T13:46:00+00:00, no answer): check the meter" in alert
+    site.registers["b.withdrawn"].problem = ""
+    assert site.look(53) == alert
+    assert not site.look(1)
+    assert not site.look(10)
+
+
+def test_a_signing_meter_without_new_readings_has_an_alert(site: Site) -> None:
+    signer = SIGNERS["b.withdrawn"]
+    old = sign_column(signer, CHAIN, Column("b.withdrawn", 0, 60, 0, (60_000,), (7,)))
+    meter = SigningMeter("b.withdrawn", SimpleNamespace(message=old.envelope.encode().hex), signer.public_key)
+    site.metering = Metering([meter], PARAMETERS, site.node, site.store, site.node, alerts=site.alerts)
+    assert not site.look(0)
+    assert not site.look(59)
+    assert "b.withdrawn (at 1970-01-12T13:46:00+00:00, none within 60 s)" in site.look(1)
+
+
+def test_a_refused_meter_has_an_alert_until_a_reading_passes(site: Site) -> None:
+    site.registers["a.injected"].register_wh = 2**32 - 2
+    alert = site.look(0)
+    assert "the chain refuses the readings of a.injected" in alert
+    assert "4294967295 Wh, which no working meter sends): repair the meter" in alert
+    site.restart()
+    assert site.look(10) == alert
+    site.registers["a.injected"].register_wh = 5
+    assert not site.look(50)
+    site.restart()
+    assert not site.look(10), "the old reading is refused again, but the meter works"
+
+
+def test_deliveries_that_fail_for_a_minute_have_an_alert(site: Site) -> None:
+    for later_s, count in ((0, 0), (59, 0), (1, 1)):
+        site.now_s += later_s
+        site.metering.alerts.show_delivery(CallFailed("unavailable"))
+        assert len(site.alerts.current) == count
+    assert "no readings since 1970-01-12T13:46:00+00:00 (unavailable): check the node" in site.alerts.current[0].text
+    site.metering.alerts.show_delivery(None)
+    assert not site.alerts.current
+
+
+def test_version_4_names_the_remedy_for_odd_start_times_and_loses_no_reading(site: Site) -> None:
+    site.parameters = replace(PARAMETERS, opens_s=7)
+    site.node.version = 4
+    site.restart()
+    alert = site.look(7)
+    assert "do not begin at multiples of 60 s in UTC: ask the validators to signal protocol version 5" in alert
+    assert site.look(60) == alert
+    assert not site.node.final
+    site.node.version = 5
+    assert not site.look(60)
+    site.check(3)
