@@ -41,8 +41,10 @@ def weather_w(time_s: int) -> dict[str, int]:
 class Grid:
     """The devices and their meters. The meter `REGION/tie-LINE` counts what a tie-line injects into a region."""
 
-    def __init__(self, now_s: float, weather_step_s: int = HOUR_S) -> None:
+    def __init__(self, now_s: float, weather_step_s: int = HOUR_S, weather_ahead_s: int = 0) -> None:
+        """The weather is that of a time `weather_ahead_s` after the clock's."""
         self.weather_step_s = weather_step_s
+        self.weather_ahead_s = weather_ahead_s
         self.now_s = now_s
         self.set_points_w = dict.fromkeys(RATED_W, 0.0)
         self.level_wh = BATTERY_WH / 2
@@ -52,12 +54,12 @@ class Grid:
 
     @property
     def _step_start_s(self) -> int:
-        return int(self.now_s // self.weather_step_s) * self.weather_step_s
+        return int(self.now_s) - (int(self.now_s) + self.weather_ahead_s) % self.weather_step_s
 
     def powers_w(self) -> dict[str, float]:
         """Return the present power at each meter."""
         wanted_w = self.set_points_w
-        powers_w: dict[str, float] = dict(weather_w(self._step_start_s))
+        powers_w: dict[str, float] = dict(weather_w(self._step_start_s + self.weather_ahead_s))
         powers_w[SOLAR] = min(powers_w[SOLAR], wanted_w[SOLAR])
         powers_w[ENGINE] = 0 if self.has_engine_failed or wanted_w[ENGINE] < ENGINE_MINIMUM_W else wanted_w[ENGINE]
         powers_w[BATTERY] = wanted_w[BATTERY] if self._battery_lasts_s(wanted_w[BATTERY]) > 0.001 else 0

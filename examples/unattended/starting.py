@@ -20,17 +20,14 @@ import yaml
 from pymodbus.server import ModbusTcpServer
 from pymodbus.simulator import DataType, SimData, SimDevice
 
-from .files import ORGANIZATIONS, REGIONS, copy_settings, iso_time, write_forecasts
-from .physics import DAY_S, HOUR_S, HYDRO, Grid
+from .files import ORGANIZATIONS, REGIONS, START_S, copy_settings, iso_time, renew_forecasts, weather_ahead_s
+from .physics import HYDRO, Grid
 from .sunspec import DEVICES, FIRST_REGISTER, Device
 
 _GRIDACCORD = (sys.executable, "-m", "gridaccord.cli")
 _READY = {"serve": b'"serving"', "gateway": b'"started"'}
 """The event that each command logs when it works."""
-_START_S = 75
-"""The time that the programs get to start and to plan, before the market opens."""
 _STOP_S = 30
-_FORECAST_DAYS = 30
 
 
 class StartFailed(Exception):
@@ -47,7 +44,7 @@ async def _on_access(device: Device, _: int, first: int, address: int, count: in
 @asynccontextmanager
 async def _devices(folder: Path) -> AsyncIterator[None]:
     """Serve all devices at the address of the hydro plant. Their state lasts from one start to the next."""
-    grid = Grid(time.time())
+    grid = Grid(time.time(), weather_ahead_s=weather_ahead_s(folder))
     file = folder / "devices.json"
     if file.exists():
         vars(grid).update(json.loads(file.read_text(encoding="utf-8")))
@@ -129,12 +126,11 @@ async def _prepare(folder: Path) -> None:
     if not (folder / "devices.json").exists() and folder.exists() and any(folder.iterdir()):
         raise StartFailed(f"{folder} is in use, or was not stopped in order; remove it, or name another folder")
     if not (folder / "nodes").exists():
-        opens_s = now_s + _START_S + -now_s % 30
+        opens_s = now_s + START_S
         copy_settings(folder, opens_s)
         await _command("init", folder / "consortium.yaml", "-o", folder / "nodes")
         print(f"founded the consortium in {folder}; its market opens at {iso_time(opens_s)}", flush=True)
-    hour_s = now_s - now_s % HOUR_S
-    write_forecasts(folder, range(hour_s, hour_s + _FORECAST_DAYS * DAY_S, HOUR_S))
+    renew_forecasts(folder, now_s)
 
 
 async def _run(folder: Path) -> None:
