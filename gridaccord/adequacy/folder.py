@@ -3,6 +3,7 @@
 manifest.json     the names of regions and weather years, and all that the samples depend on
 done/<first>.npy  the records of a finished task, from which an interrupted study resumes
 samples.parquet   the figures of each sample, once all are finished
+earlier/1/        the same files, as other versions had stored them before the samples were resumed
 """
 
 from __future__ import annotations
@@ -17,11 +18,13 @@ import numpy as np
 import pandas as pd
 from pydantic import JsonValue
 
+from actors.cluster.sources import code_versions
+from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.adequacy.inputs import USED_KEYS
 from gridaccord.adequacy.result import FIGURES, Adequacy, Records, empty_records
-from gridaccord.study_folder.folder import StudyFolder
+from gridaccord.study_folder.folder import EARLIER, StudyFolder, set_aside
 from gridaccord_base.stamps import Format
 
 SUBFOLDER = "adequacy"
@@ -38,16 +41,19 @@ class AdequacyFolder:
         self._table = self.path / "samples.parquet"
         self._done = self.path / "done"
 
-    def begin(self, result: Adequacy, made_from: Mapping[str, JsonValue], *, resume: bool) -> None:
+    def begin(self, result: Adequacy, made_from: Mapping[str, JsonValue], *, resume: bool, say: Say = quiet) -> None:
         """Describe the coming result, or check that the folder has samples of it. Raises GridAccordError."""
         if resume and self._manifest.exists():
             before = self.made_from()
-            if changed := [key for key in {**before, **made_from} if before.get(key) != made_from.get(key)]:
-                problem = f"these have changed since its samples were drawn: {', '.join(changed)}"
+            changed = [key for key in {**before, **made_from} if before.get(key) != made_from.get(key)]
+            if inputs := [key for key in changed if key not in code_versions()]:
+                problem = f"these have changed since its samples were drawn: {', '.join(inputs)}"
                 raise ConfigurationError(f"{self.path}: {problem}; give a new folder, or remove this one")
             if (finished := self._finished_count()) > result.sample_count:
                 raise ConfigurationError(f"{self.path}: it has {finished:,} samples; ask for at least as many")
-        elif any(self.path.iterdir()):
+            if changed:
+                set_aside(self.path, say)
+        elif any(entry.name != EARLIER for entry in self.path.iterdir()):
             remedy = "" if resume else ", or resume to continue its samples (--resume)"
             raise ConfigurationError(f"{self.path}: not empty; give a new folder{remedy}")
         content = {key: getattr(result, key) for key in _DESCRIPTION} | {"made_from": made_from}

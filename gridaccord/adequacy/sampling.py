@@ -67,7 +67,7 @@ def assess(
         return result
     folder = AdequacyFolder(output)
     with locked_folder(folder.path, create=True):
-        folder.begin(result, {**inputs.identity(), "screen": screen, **code_versions()}, resume=resume)
+        folder.begin(result, {**inputs.identity(), "screen": screen, **code_versions()}, resume=resume, say=say)
         _fill(result, years, screen, pool, folder, say)
         folder.finish(result)
     return result

@@ -138,7 +138,7 @@ class JobRunner:
         for job, spans in divided:
             if isinstance(spans, list):
                 job.spans = spans
-                job.folder.begin(job.name, job.made_from, len(spans), resume=job.resume)
+                job.folder.begin(job.name, job.made_from, len(spans), resume=job.resume, say=self._say)
             else:
                 job.errors[0] = _as_error(spans, "coarse pass")
 

@@ -3,6 +3,7 @@
 manifest.json               the format, what the study is made from, its state, and at the end its seams and warnings
 tables/<name>/0000.parquet  the rows of one part. pandas reads `tables/<name>` as one frame
 parts/0000.json             the totals of that part, and the checksums of its tables
+earlier/1/                  the same study, as other versions had stored it before it was resumed
 
 A part exists once its JSON file does, which is written last. So a kill at any moment loses only unfinished parts.
 """
@@ -11,6 +12,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
+from itertools import count
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -20,6 +22,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from actors.cluster.sources import code_versions
+from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import checksum, replace_file
 from gridaccord.runner.locking import now_iso
 from gridaccord.simulation.result import StudyResult
@@ -33,7 +36,8 @@ _RECORD = Format("study-part")
 _MANIFEST_KEYS = {"kind", "name", "made_from", "versions", "parts", "state", "seams", "warnings"}
 _RUNNING = "running"
 _COMPLETE = "complete"
-_ALLOWED_IN_NEW_FOLDER = ("adequacy", "manifest.json.new")
+EARLIER = "earlier"
+_ALLOWED_IN_NEW_FOLDER = ("adequacy", EARLIER, "manifest.json.new")
 RESUME = "repeat the command that made it, with --resume"
 
 
@@ -54,13 +58,15 @@ class StudyFolder:
         """Return whether a study has begun here, even if its files are damaged."""
         return self._records.is_dir()
 
-    def begin(self, name: str, made_from: Mapping[str, Any], parts: int, *, resume: bool) -> None:
+    def begin(self, name: str, made_from: Mapping[str, Any], parts: int, *, resume: bool, say: Say = quiet) -> None:
         """Create the folder, or continue in it. `made_from` has all settings that the results depend on.
 
         Raises FileExistsError, StudyFolderError, FormatError.
         """
         self.path.mkdir(parents=True, exist_ok=True)
         study = {"name": name, "made_from": json.loads(_text(made_from)), "versions": code_versions(), "parts": parts}
+        if resume and self._is_of_other_versions(study):
+            set_aside(self.path, say)
         if all(entry.name.startswith(_ALLOWED_IN_NEW_FOLDER) for entry in self.path.iterdir()):
             self._write_manifest(study, kind=_KIND, state=_RUNNING, started=now_iso(), seams=[], warnings=[])
         elif not resume:
@@ -69,6 +75,13 @@ class StudyFolder:
             problem = f"this study began with other values of {', '.join(changed)}"
             raise StudyFolderError(f"{self.path}: {problem}; restore them, or give a new folder")
         self._records.mkdir(exist_ok=True)
+
+    def _is_of_other_versions(self, study: Mapping[str, Any]) -> bool:
+        """Return whether the folder has this study, but other code has computed it."""
+        if not self._manifest.is_file():
+            return False
+        stored = self.manifest()
+        return stored["versions"] != study["versions"] and not _differences(stored, study)
 
     def keep(self, number: int, part: Part) -> None:
         """Store a part, or replace it."""
@@ -227,6 +240,20 @@ def read_study(folder: str | PathLike[str]) -> StudyResult:
     return StudyFolder(Path(folder)).result()
 
 
+def set_aside(folder: Path, say: Say) -> None:
+    """Move the results of other versions into a subfolder, so that they are neither lost nor mixed with new ones.
+
+    The manifest moves last, so a repetition completes a move that was interrupted.
+    """
+    numbered = (folder / EARLIER / str(number) for number in count(1))
+    target = next(path for path in numbered if not (path / "manifest.json").exists())
+    target.mkdir(parents=True, exist_ok=True)
+    for entry in sorted(folder.iterdir(), key=lambda entry: entry.name == "manifest.json"):
+        if not entry.name.startswith(_ALLOWED_IN_NEW_FOLDER):
+            entry.rename(target / entry.name)
+    say(f"other versions of GridAccord or its libraries began {folder}, so it begins again; {target} has their results")
+
+
 def _damaged(path: Path) -> StudyFolderError:
     return StudyFolderError(f"{path}: missing or damaged; {RESUME}")
 
@@ -236,6 +263,6 @@ def _text(content: Mapping[str, Any]) -> bytes:
 
 
 def _differences(*manifests: Mapping[str, Any]) -> list[str]:
-    """Return the settings and versions in which two studies differ."""
-    before, now = ({**study["made_from"], **study["versions"], "parts": study["parts"]} for study in manifests)
+    """Return the settings in which two studies differ."""
+    before, now = ({**study["made_from"], "parts": study["parts"]} for study in manifests)
     return [key for key in before | now if before.get(key) != now.get(key)]
