@@ -26,6 +26,11 @@ def since_0_4(request, work_in):
     return work_in(request.param)
 
 
+@pytest.fixture(params=RELEASES[4:])
+def since_0_5(request, work_in):
+    return work_in(request.param)
+
+
 @pytest.fixture
 def format_2(work_in):
     return work_in(FORMAT_2)

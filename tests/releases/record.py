@@ -1,6 +1,7 @@
 """Records a release: its surface, and the data that `stored.py` describes.
 
-Take INPUTS from the latest archive, and add what the release has gained. Run this file with the code of the release:
+Take INPUTS from the latest archive, and add what the release has gained. Put the folders of nodes that are worth
+keeping into `INPUTS/ledgers/`. Run this file with the code of the release:
 
     PYTHONPATH=RELEASE python record.py COMMIT INPUTS
 """
@@ -20,12 +21,22 @@ from unittest.mock import patch
 from typer.testing import CliRunner
 
 from coordinator.ledger.storage.keys import load_key
+from gridaccord.backup.recovering import WAITING_CODE
 from gridaccord.cli import app
+from gridaccord.parts import jobs
 from gridaccord.runner.run_folder import RunFolder
 
 HERE = Path(__file__).resolve().parent
 LEFT_OUT = ("keys", "tls", "authority", "logs", "report.html")
+MEMBERS = ("alpha", "bravo", "charlie", "delta")
+FINISHED_RUNS = ("run", "voltage")
 ONLY_FOR_NODES = ("consensus.journal", "sign.guard", "batches.sqlite", "index.sqlite", "escrow.sqlite", "region.secret")
+READING_COMMANDS = (
+    "bills run/consortium/bravo",
+    "bills ledgers/new_terms",
+    "bank statement ledgers/new_terms",
+    "readings show street",
+)
 JUNE_HOURS = 30 * 24
 
 
@@ -39,22 +50,22 @@ def known_key(path):
     return load_key(path)
 
 
-def gridaccord(command):
+def gridaccord(command, codes=(0,)):
     ran = CliRunner().invoke(app, command.split(), catch_exceptions=False)
-    assert ran.exit_code == 0, ran.output
+    assert ran.exit_code in codes, ran.output
     return ran.stdout
 
 
-def interrupt(scenario, output):
+def interrupt(scenario, output, intervals=2, options=""):
     save = RunFolder.save_interval
 
-    def stop_after_two(folder, number, *rest):
+    def save_and_stop(folder, number, *rest):
         save(folder, number, *rest)
-        if number == 1:
+        if number == intervals - 1:
             raise Stop
 
-    with patch.object(RunFolder, "save_interval", stop_after_two), suppress(Stop):
-        gridaccord(f"run inputs/{scenario}.yaml -o {output} --in-process")
+    with patch.object(RunFolder, "save_interval", save_and_stop), suppress(Stop):
+        gridaccord(f"run inputs/{scenario}.yaml -o {output} --in-process {options}")
 
 
 def make_runs_with_stores():
@@ -63,6 +74,51 @@ def make_runs_with_stores():
         with TemporaryDirectory() as folder:
             gridaccord(f"run inputs/{scenario}.yaml -o {folder}/run --in-process")
             shutil.copytree(f"{folder}/run/tables", f"finished/{scenario}/tables")
+
+
+def make_recovered_run():
+    """Lose two of four disks of the interrupted run, recover its chains, and run one more interval."""
+    shutil.copytree("interrupted", "recovered")
+    with TemporaryDirectory() as folder:
+        for name in MEMBERS[2:]:
+            gridaccord(f"backup recovered/consortium/{name} -o {folder}/{name}")
+            shutil.rmtree(f"recovered/consortium/{name}")
+            gridaccord(f"restore {folder}/{name} recovered/consortium/{name}")
+        for codes in ((0, WAITING_CODE),) * 3 + ((0,),):
+            for name in MEMBERS:
+                gridaccord(f"recover recovered/consortium/{name} {folder}/reports", codes)
+        shutil.copytree(f"{folder}/delta", "backup")
+    interrupt("run", "recovered", 3, "--resume")
+
+
+def make_studies():
+    """Finish a study and its samples of adequacy. Stop the same study after two of its three parts."""
+    command = "study inputs/study.yaml --workers 1 --json -o"
+    printed = {
+        "study": json.loads(gridaccord(f"{command} finished/study")),
+        "adequacy": json.loads(
+            gridaccord("adequacy inputs/study.yaml --samples 30 --workers 1 --json -o finished/study")
+        ),
+    }
+    run_part = jobs.run_part
+    begun = []
+
+    def stop_at_the_third(*arguments):
+        begun.append(arguments)
+        if len(begun) == 3:
+            raise KeyboardInterrupt
+        return run_part(*arguments)
+
+    with patch.object(jobs, "run_part", stop_at_the_third):
+        gridaccord(f"{command} study", (130,))
+    return printed
+
+
+def make_bank_orders():
+    """Invoice January, and write its orders for the bank. None of them is booked."""
+    shutil.copytree("inputs/orders", "orders")
+    gridaccord("invoice orders --month 2025-01")
+    return json.loads(gridaccord("send orders --json"))
 
 
 def make_invoices():
@@ -84,12 +140,24 @@ def make_data():
     with patch("coordinator.node.setup.members.create_key", known_key):
         printed = {"run": json.loads(gridaccord("run inputs/run.yaml -o run --in-process --json"))}
         interrupt("run", "interrupted")
+        make_recovered_run()
         make_runs_with_stores()
+        gridaccord("run inputs/voltage.yaml -o voltage --in-process --ac")
         printed["invoice"] = make_invoices()
+        printed["send"] = make_bank_orders()
+    printed |= make_studies()
+    finish(printed)
+
+
+def finish(printed):
+    shutil.move("inputs/ledgers", "ledgers")
+    printed["read"] = {command: json.loads(gridaccord(f"{command} --json")) for command in READING_COMMANDS}
+    gridaccord("prove orders/ledger/supplier invoice supplier A 1 -o invoice.json")
     Path("printed.json").write_text(json.dumps(printed, indent=1).replace(f"{Path.cwd()}/", ""))
     gridaccord("prove run/consortium/alpha bill unit-coal 2024-03-01T07:00Z -o proof.json")
-    for name in ("charlie", "delta"):
-        shutil.rmtree(f"run/consortium/{name}")
+    for name in MEMBERS[2:]:
+        for run in FINISHED_RUNS:
+            shutil.rmtree(f"{run}/consortium/{name}")
     for file in Path().glob("*/scenario.yaml"):
         file.write_text(file.read_text().replace(str(Path.cwd()), ".."))
     gridaccord("report run")
@@ -98,7 +166,11 @@ def make_data():
 
 def kept(member):
     path = Path(member.name)
-    if path.name in LEFT_OUT or (path.parts[0] == "run" and path.name in ONLY_FOR_NODES):
+    if (
+        path.name in LEFT_OUT
+        or path.suffix in (".pdf", ".eml")
+        or (path.parts[0] in FINISHED_RUNS and path.name in ONLY_FOR_NODES)
+    ):
         return None
     return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
 

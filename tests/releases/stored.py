@@ -10,8 +10,18 @@ plain/, commitment/, day_ahead/
                noon, and those with plans have a second day
 finished/      (from 0.4.0) the tables of these three runs without an interruption
 street/        (from 0.4.0) an invoice folder after June. July's readings are in `inputs/street/`
+recovered/     (from 0.5.0, as all below) `interrupted/` after two of its four disks were lost, `recover`, and one
+               more interval
+backup/        the backup from which `delta` was restored there
+voltage/       a finished run with taps, reactive power, limits of connections and an AC check
+study/         a study, stopped after two of its three parts. `finished/study/` has all, and samples of adequacy
+orders/        an invoice folder after January, whose orders the bank has not booked yet; `invoice.json` proves one
+ledgers/       nodes from other uses of the release: a consortium with new terms and a bank payment, a run with a paid
+               reserve, and an invoice folder with components, a credit note and a quarter
+
 keys.json      see `json_keys.py`
-printed.json   what `--json` printed for commands that need running nodes, and for the invoices of July
+printed.json   what `--json` printed for commands that need running nodes, for studies, for the invoices of July,
+               for the orders of January, and under `read` for commands that read ledgers
 
 `record.py` makes an archive. The archives have no signing keys.
 Each key was the SHA-256 of `ORGANIZATION/FILE`, so `equip` can write it again.
@@ -30,7 +40,8 @@ from coordinator.node.setup.certificates import renew, write_private
 from coordinator.node.setup.identity import certificate_pem, key_pem, make_authority
 
 HERE = Path(__file__).parent
-RELEASES = FORMAT_2, FORMAT_3, FORMAT_4, RELEASE_0_4 = ("d7f4712", "70d8284", "2d7e417", "85eaed7")
+RELEASES = ("d7f4712", "70d8284", "2d7e417", "85eaed7", "68eeecc")
+FORMAT_2, FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5 = RELEASES
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 
 

@@ -21,6 +21,11 @@ from pydantic import BaseModel
 from typer.main import get_command
 
 PACKAGES = ("gridaccord_base", "topology", "protos", "coordinator", "actors", "gridaccord")
+_FILES = (
+    *("Card", "ChangeFile", "Clients", "Consortium", "ContractFile", "GatewaySettings", "Member", "NodeSettings"),
+    *("RegionFile", "Scenario", "Study", "SweepFile", "TariffFile", "Weather"),
+)
+"""The classes of the files that users write."""
 _POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _VARIABLE = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
@@ -64,6 +69,12 @@ def python_lines():
         for name in _members(value):
             if name[0] != "_":
                 yield f"python {place}.{name}{_signature(getattr(value, name))}"
+        yield from (f"field {place}.{name}" for name in _fields(value) if name[0] != "_")
+
+
+def _fields(value):
+    """Return the fields of a data class or a pydantic model, which need not be attributes of the class."""
+    return {*getattr(value, "__dataclass_fields__", ()), *getattr(value, "model_fields", ())}
 
 
 def _signature(value):
@@ -134,9 +145,8 @@ def command_lines(command=None, path="command gridaccord"):
 
 
 def key_lines():
-    files = "Clients Consortium ContractFile GatewaySettings Member NodeSettings Scenario Study SweepFile"
     for place, value in definitions():
-        if place.partition(":")[2] in files.split():
+        if place.partition(":")[2] in _FILES:
             yield from _keys(value, f"key {value.__name__}")
 
 
@@ -152,7 +162,8 @@ def _keys(kind, path):
 
 def column_lines():
     tables, sweep = import_module("actors.results.tables"), import_module("actors.sweep.columns")
-    for table in (*tables.TABLES, *tables.PROOFS):
+    kinds = ("TABLES", "PROOFS", "AC_TABLES", "DAY_AHEAD_TABLES", "OPTIONAL_TABLES")
+    for table in (table for kind in kinds for table in getattr(tables, kind)):
         yield from (f"column {table.name}.{one.name} {one.type}" for one in table.columns)
     columns = [one for one in (*sweep.FIGURES, *vars(sweep).values()) if isinstance(one, tables.Column)]
     yield from (f"column sweep.{one.name} {one.type}" for one in columns)
@@ -166,11 +177,24 @@ def service_lines():
     for file in (module.DESCRIPTOR for module in modules() if module.__name__.endswith("_pb2")):
         for method in (method for service in file.services_by_name.values() for method in service.methods):
             yield f"grpc {method.full_name} {method.input_type.name} {method.output_type.name}"
-        for field in (field for message in file.message_types_by_name.values() for field in message.fields):
-            yield f"grpc {field.full_name} = {field.number} of type {field.type}"
+            yield f"grpc {method.full_name} streams in: {method.client_streaming}, out: {method.server_streaming}"
+        yield from _message_lines(file.message_types_by_name.values(), file.enum_types_by_name.values())
     for place, value in definitions():
         if place.endswith(":NodeMetrics"):
             yield from (f"metric {one.name} {one.type}" for one in value().registry.collect())
+
+
+def _message_lines(messages, enums):
+    for enum in enums:
+        yield from (f"grpc {enum.full_name}.{value.name} = {value.number}" for value in enum.values)
+    for message in messages:
+        for field in message.fields:
+            yield f"grpc {field.full_name} = {field.number} of type {field.type}"
+            if field.is_repeated:
+                yield f"grpc {field.full_name} is repeated"
+            if kind := field.message_type or field.enum_type:
+                yield f"grpc {field.full_name} holds {kind.full_name}"
+        yield from _message_lines(message.nested_types, message.enum_types)
 
 
 @cache
@@ -183,6 +207,10 @@ def problem(line):
     """Say why a line of an earlier release does not hold today. Return "" if it holds."""
     if line.startswith("python "):
         return python_problem(line)
+    if line.startswith("field "):
+        place, _, name = line.removeprefix("field ").rpartition(".")
+        is_field = not python_problem(f"python {place}") and name in _fields(pkgutil.resolve_name(place))
+        return "" if is_field else python_problem(f"python {place}.{name}")
     return "" if line in listed() else "is gone"
 
 

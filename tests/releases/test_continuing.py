@@ -12,7 +12,9 @@ import pyarrow.parquet as pq
 import pytest
 
 from benchmarks.processes import environment
+from coordinator.consensus.journal import ERA_VIEWS
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.ledger.storage.store import Store
 from gridaccord import read_case
 from gridaccord.results.run_ledgers import read_ledger
 from gridaccord.sweep.columns import row_of
@@ -53,6 +55,17 @@ def test_commands_print_the_same_keys_and_the_report_has_the_same_tables(each_re
     assert_same(stored, tables("run"))
 
 
+def test_a_run_with_voltages_has_the_same_tables_and_keeps_its_ac_check(since_0_5):
+    stored = tables("voltage")
+    for file in Path("voltage/tables").iterdir():
+        if not file.name.startswith("ac_"):
+            file.unlink()
+    assert gridaccord("report", "voltage", "--json").json["verified"]
+    assert all(any(stored[name].values()) for name in ("voltages", "connection_limits"))
+    assert any(name.startswith("ac_") for name in stored)
+    assert_same(stored, tables("voltage"))
+
+
 def test_a_sweep_computes_the_same_prices(each_release):
     stored = pq.read_table("sweep/results.parquet").to_pylist()[1]
     combination = read_sweep(Path("inputs/sweep.yaml")).combinations[1]
@@ -67,8 +80,7 @@ def test_a_released_proof_verifies(continuable):
 
 
 def resume(folder, scenario="run"):
-    command = ["run", f"inputs/{scenario}.yaml", "--resume", "-o", folder, "--in-process", "--json"]
-    return json.loads(subprocess.check_output([sys.executable, "-m", "gridaccord.cli", *command], env=environment()))
+    return gridaccord("run", f"inputs/{scenario}.yaml", "--resume", "-o", folder, "--in-process", "--json").json
 
 
 def test_an_interrupted_run_ends_as_its_release_would_have(continuable):
@@ -83,6 +95,20 @@ def test_an_interrupted_run_ends_as_its_release_would_have(continuable):
     assert f"interrupted was made by GridAccord {earlier} and then {release()}, but run by {earlier}" in compared
     stored = tables("run")
     assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("interrupted"))
+
+
+def test_recovered_chains_go_on_to_the_same_amounts(since_0_5):
+    equip(since_0_5 / "recovered/consortium")
+    Path("recovered/logs").mkdir()
+    ledgers = list(Path("recovered/consortium/delta/chains").glob("*/ledger.sqlite"))
+    assert len(ledgers) == 3
+    for ledger in ledgers:
+        with Store.open(ledger, read_only=True) as store:
+            assert store.certificate(store.state.header.height).view > ERA_VIEWS
+    assert read_json("recovered/progress.json")["next_interval"] == 3
+    assert resume("recovered")["verified"]
+    stored = tables("run")
+    assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("recovered"))
 
 
 @pytest.mark.parametrize("scenario", ["plain", "commitment", "day_ahead"])

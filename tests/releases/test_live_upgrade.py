@@ -15,7 +15,7 @@ from gridaccord.results.checks.economy import check_contracts
 from gridaccord.results.checks.verdict import Check
 from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, selling, succeed
 from tests.gridaccord.support import gridaccord
-from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4
+from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5
 from tests.support.programs import program
 
 pytestmark = pytest.mark.slow
@@ -76,7 +76,7 @@ def payments(pilot, name):
     return [paid for key, one in books.all().items() if one.terms.name == name for _, paid in books.payments(key)]
 
 
-@pytest.mark.parametrize(("commit", "version"), [(FORMAT_3, 2), (FORMAT_4, 3), (RELEASE_0_4, 4)])
+@pytest.mark.parametrize(("commit", "version"), [(FORMAT_3, 2), (FORMAT_4, 3), (RELEASE_0_4, 4), (RELEASE_0_5, 5)])
 def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
     signal = ("version", f'{{"version": {version}}}')
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
