@@ -63,7 +63,8 @@ async (pressesChoices) => {
     const helpers = ".axis *, .rule, .zero, .estimated, .cursor, .chosen, [fill=transparent], [stroke=transparent], [fill='var(--shade)']";
     for (const mark of all(chart, "path, rect, circle, image").filter((one) => !one.matches(helpers))) {
       const { width, height } = mark.getBBox();
-      if (mark.tagName === "path" ? !width && !height : !width || !height) continue;
+      const isArea = mark.tagName !== "path" || isColor(getComputedStyle(mark).fill);
+      if (isArea ? !width || !height : !width && !height) continue;
       const colors = mark.tagName === "image" ? ((await hasPixels(mark.getAttribute("href"))) ? ["pixels"] : []) : colorsOf(mark);
       if (!colors.length) fault(`a ${mark.tagName} has no colour`);
       if (!isInside(mark, plotOf(chart))) fault(`a ${mark.tagName} lies outside the plot`);
