@@ -3,7 +3,8 @@
 Tests with the mark `slow` run with `make test ALL=1` only, and first. A slow test with the mark `sample(3, keep=[17])`
 runs for three values of its parameter `seed`, which the commit's hash draws, and for the seeds that have ever failed.
 
-A run with `in_process` takes place on a simulated clock and network, unless its test has the mark `real_time`.
+A run with `in_process` takes place on a simulated clock and network, and a verification audits its ledgers in the
+test's own process. With the mark `real_time`, both work as they do for users.
 """
 
 from __future__ import annotations
@@ -12,13 +13,13 @@ import gc
 import json
 import os
 import signal
-from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 from xdist.scheduler import LoadScopeScheduling
 
+from tests.support.inline_audits import inline_audits
 from tests.support.programs import LACKS
 from tests.support.selection import commit_of, function_of, group_of, undrawn
 from tests.support.simulated_runs import simulated_runs
@@ -57,7 +58,9 @@ def deep_recursion():
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item):
     """Simulate the runs of a test. Unlike a fixture, this also reaches the fixtures that a whole module shares."""
-    with nullcontext() if item.get_closest_marker("real_time") else simulated_runs():
+    if item.get_closest_marker("real_time"):
+        return (yield)
+    with simulated_runs(), inline_audits():
         return (yield)
 
 

@@ -9,8 +9,10 @@ from __future__ import annotations
 import json
 import sys
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Scheme
@@ -23,21 +25,21 @@ FOLLOW, ONCE = "follow", "once"
 _PAUSE_S = 2.0
 
 
+def report(path: str, chain_id: str, grows: Callable[[], bool] | None = None) -> dict[str, object]:
+    """Audit a ledger, and return the document that this process prints for it."""
+    try:
+        return asdict(audit(Path(path), MODULES, Ed25519Scheme(), chain_id=bytes.fromhex(chain_id), grows=grows))
+    except StoreError as error:
+        return {"error": str(error)}
+
+
 def main(mode: str, *arguments: str) -> None:
     """Audit the ledgers, and print the reports in their order."""
     ended = threading.Event()
     grows = (lambda: not ended.wait(_PAUSE_S)) if mode == FOLLOW else None
-
-    def report(path: str, chain_id: str) -> dict[str, object]:
-        expected, scheme = bytes.fromhex(chain_id), Ed25519Scheme()
-        try:
-            return asdict(audit(Path(path), MODULES, scheme, chain_id=expected, grows=grows))
-        except StoreError as error:
-            return {"error": str(error)}
-
     shorten_pauses()
     with ThreadPoolExecutor(len(arguments) // 2 if grows else 1) as pool:
-        reports = pool.map(report, arguments[::2], arguments[1::2])
+        reports = pool.map(partial(report, grows=grows), arguments[::2], arguments[1::2])
         try:
             sys.stdin.buffer.read()
         finally:

@@ -11,7 +11,7 @@ from unittest.mock import patch
 from nacl.bindings import crypto_sign_open
 
 _opened = lru_cache(2**14)(crypto_sign_open)
-"""Remembers valid signatures for all nodes and audits. An invalid one raises an error, so it is checked each time."""
+"""Remembers valid signatures for all nodes. An invalid one raises an error, so it is checked each time."""
 _WITHOUT_SYNC = {"PRAGMA synchronous = FULL": "PRAGMA synchronous = OFF", "PRAGMA synchronous": "SELECT 2"}
 
 

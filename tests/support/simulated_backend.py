@@ -1,4 +1,4 @@
-"""The nodes of a run as tasks on the clock and the network of `benchmarks.week`, and its audits in the same process.
+"""The nodes of a run as tasks on the clock and the network of `benchmarks.week`.
 
 Nodes, gateways and ledgers are the real ones. Work takes no time, so the load of the machine changes no result.
 """
@@ -8,8 +8,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import Callable, Coroutine, Iterator, Sequence
-from concurrent.futures import Future
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
@@ -20,11 +19,6 @@ from unittest.mock import patch
 from actors.cluster.node_thread import NodeThread
 from benchmarks.week.network import Network
 from benchmarks.week.processes import Clock, Process, simulated_time
-from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.ledger.verification.audit import audit
-from coordinator.node.setup.modules import MODULES
-from gridaccord.results.checks.audits import Auditors, Audits
-from gridaccord.results.run_ledgers import ChainFile
 from gridaccord.runner.run_folder import RunFolder
 from tests.support.shortcuts import shortcuts
 
@@ -32,6 +26,13 @@ _LONGEST_S = 1200
 """A run that is stuck fails after this simulated time. Its nodes would make empty blocks for ever."""
 _PAUSE_S = 5
 """The simulated time before a run continues."""
+
+
+class _TickingClock(Clock):
+    """Moves by a nanosecond at least. A delayed message may otherwise wait for ever for the rest of one."""
+
+    def select(self, timeout: float | None = None) -> list:
+        return super().select(None if timeout is None else max(timeout, 1e-9))
 
 
 class _NodeTask(NodeThread):
@@ -53,7 +54,7 @@ class _NodeTask(NodeThread):
 @contextmanager
 def simulated_nodes(folder: RunFolder) -> Iterator[Callable[[Coroutine], None]]:
     """Let `LocalBackend` start simulated nodes. Return what runs the driver beside them, in place of `asyncio.run`."""
-    clock = Clock(_start_s(folder))
+    clock = _TickingClock(_start_s(folder))
     dates = SimpleNamespace(now=lambda zone: datetime.fromtimestamp(clock.now_s(), zone))
     with (
         shortcuts(),
@@ -85,17 +86,3 @@ def _run_driver(loop: asyncio.AbstractEventLoop, work: Coroutine) -> None:
                 task.cancel()
             loop.run_until_complete(asyncio.wait(left, timeout=1))
         loop.run_until_complete(loop.shutdown_asyncgens())
-
-
-def audit_in_this_process(auditors: Auditors) -> None:
-    """Let these auditors read each ledger once, at the end. New processes would spend most of their time on imports."""
-    auditors.follow = lambda chains: None
-    auditors.finish = _audited
-
-
-def _audited(chains: Sequence[ChainFile]) -> Audits:
-    found: Audits = {chain.name: Future() for chain in chains}
-    with shortcuts():
-        for chain in chains:
-            found[chain.name].set_result(audit(chain.path, MODULES, Ed25519Scheme(), chain_id=chain.genesis.chain_id))
-    return found

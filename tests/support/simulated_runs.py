@@ -18,11 +18,10 @@ def simulated_runs() -> AbstractContextManager[object]:
 def _drive_simulated(prepared, backend, listener, auditors, run_in_loop) -> None:
     # These imports take seconds, and most tests make no run.
     from actors.cluster.local_backend import LocalBackend
-    from tests.support.simulated_backend import audit_in_this_process, simulated_nodes
+    from tests.support.simulated_backend import simulated_nodes
 
     if not isinstance(backend, LocalBackend):
         _drive(prepared, backend, listener, auditors, run_in_loop)
         return
-    audit_in_this_process(auditors)
     with simulated_nodes(prepared.folder) as run_in_simulated_loop:
         _drive(prepared, backend, listener, auditors, run_in_simulated_loop)
