@@ -5,19 +5,21 @@ import asyncio
 import pytest
 
 import gridaccord as ga
-from tests.gridaccord.runner.support import scenario_file
+from tests.gridaccord.runner.support import PATIENT, scenario_file
 from tests.gridaccord.support import gridaccord
 
 pytestmark = pytest.mark.slow
 
 
 def with_areas(folder, north, south="south"):
-    scenario = scenario_file(folder, intervals=1, batteries=[], devices={"meters": 4, "flexible_share": 0})
+    devices = {"meters": 4, "flexible_share": 0}
+    scenario = scenario_file(folder, intervals=1, batteries=[], devices=devices, market=PATIENT)
     buses = folder / "case" / "buses.csv"
     buses.write_text(buses.read_text("utf-8").replace("north", north).replace("south", south), "utf-8")
     return scenario
 
 
+@pytest.mark.real_time
 def test_a_run_in_a_notebook_keeps_the_names_of_its_regions(tmp_path):
     names = ("North East [#1?] <b>", "Köln Süd")
 

@@ -15,9 +15,8 @@ from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.results.collect import RunRecord, read_run
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import FOLDER, read_tables
-from tests.actors.cluster.ray_nodes import wait
 from tests.coordinator.day_ahead.support import DEMAND_MW, scenario_file
-from tests.gridaccord.runner.support import WITHIN_S, events, of_kind, run, start_run
+from tests.gridaccord.runner.support import interrupt, of_kind, run
 
 pytestmark = pytest.mark.slow
 
@@ -47,16 +46,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return a verified run that was interrupted during the first interval of its second day."""
     base = tmp_path_factory.mktemp("planned")
     scenario, output = write_two_days(base), base / "run"
-    process = start_run(scenario, output, "--in-process")
-    try:
-        wait(
-            lambda: process.poll() is not None or of_kind(events(output), "interval_opened", number=2),
-            "day 2",
-            WITHIN_S,
-        )
-    finally:
-        process.terminate()
-        process.wait(WITHIN_S)
+    interrupt(scenario, output, in_interval=2)
     assert len(of_kind(run(scenario, output, "--in-process", "--resume"), "run_started")) == 2
     return output
 

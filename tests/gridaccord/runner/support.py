@@ -1,26 +1,36 @@
-"""A small scenario with two regions, and functions that run it with `gridaccord run` in a process of its own."""
+"""A small scenario with two regions, and functions that run it with `gridaccord run`."""
 
 from __future__ import annotations
 
+import asyncio
 import json
+import signal
 import subprocess
 import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
+import gridaccord as ga
+from benchmarks.week.processes import PROCESS
+from coordinator.ledger.machine.misconduct import offences
+from gridaccord.results.run_grid import open_run
 from tests.actors.cluster.ray_nodes import descendants, end, environment
-from tests.gridaccord.support import ROOT
+from tests.gridaccord.support import ROOT, gridaccord
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow
 
 GRIDACCORD = Path(sys.executable).with_name("gridaccord")
 METERS = 12
+ORGANIZATIONS = ("alpha", "bravo", "charlie", "delta")
 DEMAND_MW = (60.0, 80.0, 70.0, 90.0, 65.0, 85.0, 75.0, 80.0, 60.0)
 WITHIN_S = 1200.0
 """Longest time of a run. The machine may be several times slower than usual."""
+PATIENT = {"step_s": 300, "absent_s": 300}
+"""The key `market` of a run on the real clock. Otherwise, a busy machine could make a region look silent."""
 
 
 def scenario_file(
@@ -69,16 +79,47 @@ def start_run(scenario: Path, folder: Path, *options: str) -> subprocess.Popen[b
         return subprocess.Popen(command, cwd=ROOT, env=environment(), stdout=out, stderr=errors, start_new_session=True)
 
 
-def run(scenario: Path, folder: Path, *options: str) -> list[dict[str, Any]]:
-    """Run a scenario to its end and return the events."""
+def run(scenario: Path, folder: Path, *options: str, code: int = 0) -> list[dict[str, Any]]:
+    """Run a scenario to its end and return the events. With `--in-process`, it runs on the simulated clock."""
+    ended_with = (_run_here if "--in-process" in options else _run_in_new_process)(scenario, folder, *options)
+    assert ended_with == code, folder.with_suffix(".err").read_text(errors="replace")
+    return events(folder)
+
+
+def _run_here(scenario: Path, folder: Path, *options: str) -> int:
+    ran = gridaccord("run", scenario, "-o", folder, "--quiet", *options)
+    for suffix, text in ((".out", ran.out), (".err", ran.err)):
+        with folder.with_suffix(suffix).open("a", encoding="utf-8") as stream:
+            stream.write(text)
+    return ran.code
+
+
+def _run_in_new_process(scenario: Path, folder: Path, *options: str) -> int:
     process = start_run(scenario, folder, *options)
     try:
-        code = process.wait(timeout=WITHIN_S)
+        return process.wait(timeout=WITHIN_S)
     finally:
         for one in (*descendants(process.pid), process.pid) if process.poll() is None else ():
             end(one)
-    assert code == 0, folder.with_suffix(".err").read_text(errors="replace")
-    return events(folder)
+
+
+def interrupt(scenario: Path, folder: Path, *, in_interval: int) -> None:
+    """Begin a simulated run, and send it SIGTERM when the interval with this number opens."""
+
+    class Interrupting(ga.RunListener):
+        def event(self, kind, fields):
+            if kind == "interval_opened" and fields["number"] == in_interval:
+                PROCESS.get().signal_handlers[signal.SIGTERM]()
+
+    with pytest.raises(asyncio.CancelledError):
+        ga.run(scenario, folder, in_process=True, listener=Interrupting())
+
+
+def convicted(folder: Path) -> set[str]:
+    """Return the organizations whose validators a chain of a run has convicted."""
+    record = open_run(folder)
+    views = [chain.view() for chain in (record.hub, *record.regions)]
+    return {name for name in ORGANIZATIONS if any(offences(view, f"{name}-validator") for view in views)}
 
 
 def events(folder: Path) -> list[dict[str, Any]]:

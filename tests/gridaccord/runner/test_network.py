@@ -10,8 +10,6 @@ from gridaccord.runner.network import check_network_faults, link_delay_s
 from gridaccord.scenario.scenario import Scenario
 from tests.gridaccord.runner.support import of_kind, run, scenario_file
 
-pytestmark = pytest.mark.slow
-
 
 def fault(kind, names, interval=0, **more):
     return {"kind": kind, "interval": interval, "organizations": names.split(), **more}
@@ -39,6 +37,7 @@ def test_an_impossible_partition_is_refused(faults, message):
         check_network_faults(Scenario(name="x", case="x", faults=faults))
 
 
+@pytest.mark.slow
 def test_a_market_continues_without_a_minority_and_halts_without_a_quorum(tmp_path):
     faults = [
         fault("partition", "alpha"),

@@ -13,7 +13,8 @@ from coordinator.node.network.node_calls import NodeCalls
 from gridaccord.results.checks import audits
 from gridaccord.runner import audit_worker
 from gridaccord.runner.run_folder import RunFolder
-from tests.gridaccord.runner.support import events, of_kind, scenario_file
+from tests.gridaccord.runner.support import PATIENT, events, of_kind, scenario_file
+from tests.support.simulated_runs import simulated_runs
 
 pytestmark = pytest.mark.slow
 
@@ -24,11 +25,12 @@ def bills(result: gridaccord.RunResult) -> list[tuple[object, ...]]:
     return sorted(tuple(row.values()) for row in result.tables["bills"].select(BILL).to_pylist())
 
 
+@pytest.mark.real_time
 def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    scenario = scenario_file(tmp_path, intervals=3, devices={"meters": 40})
-    with monkeypatch.context() as patch:
+    scenario = scenario_file(tmp_path, intervals=3, devices={"meters": 40}, market=PATIENT)
+    with simulated_runs(), monkeypatch.context() as patch:
         patch.setattr(RegionGateway, "can_overlap", lambda self: asyncio.sleep(0, False))
         expected = gridaccord.run(scenario, tmp_path / "in-turn", in_process=True)
     trade, deliver, save = RegionGateway.trade, RegionGateway.deliver, RunFolder.save_interval
@@ -50,7 +52,7 @@ def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
             raise OSError("the disk has failed")
         save(self, number, *more)
 
-    with monkeypatch.context() as patch:
+    with simulated_runs(), monkeypatch.context() as patch:
         patch.setattr(RegionGateway, "trade", noting)
         patch.setattr(RegionGateway, "deliver", after_the_next_schedule)
         patch.setattr(RunFolder, "save_interval", lose_the_second)

@@ -143,6 +143,7 @@ def separate_program(zone, lines, units, demand_mw, keys, rule):
     return np.concatenate(margins), found.eqlin.marginals[:zones], found.x[-zones:], found.fun
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, 25))])
 def test_random_grids_agree_with_a_separate_program(seed):
     random, count = np.random.default_rng(seed), 12

@@ -129,6 +129,7 @@ def test_consumers_pay_a_unit_for_following_the_market(name):
 
 
 @pytest.mark.slow
+@pytest.mark.sample(3, of="name")
 @pytest.mark.parametrize("name", CASES)
 def test_chains_pay_the_same(name, tmp_path):
     study, _, uplift, _ = study_of(name)
@@ -183,6 +184,7 @@ def after_an_outage(seed, minutes, hours=12):
 
 
 @pytest.mark.slow
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("minutes", [60, 15])
 @pytest.mark.parametrize("seed", range(8))
 def test_no_healthy_unit_loses_through_the_outage_of_another(seed, minutes):

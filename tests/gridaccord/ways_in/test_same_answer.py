@@ -51,6 +51,7 @@ def without(text, warnings):
     return {one for one in warnings if text not in one}
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize(
     "seed", [*QUICK, *(pytest.param(one, marks=pytest.mark.slow) for one in range(40) if one not in QUICK)]
 )
@@ -75,6 +76,7 @@ def test_all_ways_in_memory_agree(seed, tmp_path):
             assert found.mean_price == pytest.approx(mean, abs=price, rel=1e-5)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in (1, 2))])
 def test_a_run_agrees(seed, tmp_path):
     market, folder = random_market(seed), tmp_path / "case"
