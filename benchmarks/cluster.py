@@ -7,12 +7,12 @@ in both directions.
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -21,17 +21,19 @@ import yaml
 
 from actors.cluster.machines.ports import free_ports
 from benchmarks.delay import Route, delayed
-from benchmarks.processes import SERVE, Forked, gridaccord
+from benchmarks.processes import SERVE, Forked
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, sign_transaction
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
+from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.errors import CallFailed
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import Home, read_settings
 from protos.gridaccord.v1 import ledger_pb2, service_pb2
 
 ORGANIZATIONS = ("alpha", "beta", "gamma", "delta")
 CHAIN = "hub"
 _VALID = 10**9
+_PATIENCE_S = 300.0
 
 
 class Cluster:
@@ -74,7 +76,7 @@ class Cluster:
         }
         self.file = folder / "consortium.yaml"
         self.file.write_text(yaml.safe_dump(content), encoding="utf-8")
-        gridaccord("init", self.file, "-o", self.folder)
+        create_consortium(read_settings(self.file, Consortium), self.folder, datetime.fromtimestamp(time.time(), UTC))
         self.chain_id = Home(self.home(organizations[0])).genesis(CHAIN).chain_id
 
     def home(self, name: str) -> Path:
@@ -115,8 +117,8 @@ class Cluster:
 
     def kill(self, name: str, number: int = signal.SIGKILL) -> None:
         """End a node with a signal and wait until its process is gone."""
-        os.kill(self.processes[name].pid, number)
-        self.processes[name].wait(20)
+        self.processes[name].send_signal(number)
+        self.processes[name].wait(_PATIENCE_S)
 
     def _start_proxy(self) -> None:
         routes: list[Route] = []
@@ -145,7 +147,7 @@ class Cluster:
         return service_pb2.SubmitRequest(chain_id=self.chain_id, transaction=signed.encoded, wait=wait)
 
     async def wait_until(
-        self, condition: Callable[[service_pb2.ChainStatus], bool], names: Sequence[str], within_s: float = 20.0
+        self, condition: Callable[[service_pb2.ChainStatus], bool], names: Sequence[str], within_s: float = _PATIENCE_S
     ) -> None:
         """Wait until the chain's status satisfies a condition on each of these nodes.
 
@@ -162,7 +164,7 @@ class Cluster:
             async with self.client(name, "auditor") as client:
                 try:
                     while time.monotonic() < deadline:
-                        reply = await client.call("GetStatus", service_pb2.StatusRequest(), 2.0)
+                        reply = await client.call("GetStatus", service_pb2.StatusRequest(), 10.0)
                         last = str(reply.chains[0])
                         if condition(reply.chains[0]):
                             return
@@ -176,7 +178,7 @@ class Cluster:
 
     async def ready(self, names: Sequence[str] = ()) -> None:
         """Wait until these nodes finalize blocks; all nodes if none is named."""
-        await self.wait_until(lambda status: status.height >= 2, names or tuple(self.ports), 60.0)
+        await self.wait_until(lambda status: status.height >= 2, names or tuple(self.ports))
 
 
 @contextmanager

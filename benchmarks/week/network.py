@@ -6,34 +6,58 @@ Messages are serialized, and a server sees its caller's certificate, so nodes ch
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+import time
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from functools import partial
+from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import Any, NoReturn, Self
 from unittest.mock import patch
 
 import grpc
+from cryptography import x509
 from grpc.aio import AbortError, AioRpcError, Metadata
 
 from benchmarks.week.processes import PROCESS, Process
 
 _Codec = Callable[[Any], Any]
+_LOOK_S = 0.1
+_KEEPALIVE_S = 7
+"""After so many seconds of silence, gRPC's pings have ended a connection."""
 
 
 class Network:
-    """The servers by address, and the calls in progress. The organizations in `cut_off` reach only each other."""
+    """The servers by address, and the calls in progress. Each message takes `latency_s`.
 
-    def __init__(self) -> None:
+    The organizations in `cut_off` reach only each other. The messages from and to those in `silent` wait. Neither
+    affects a caller that belongs to no process.
+    """
+
+    def __init__(self, latency_s: float = 0.0) -> None:
+        self.latency_s = latency_s
         self.servers: dict[str, _Server] = {}
         self.calls: dict[_Call, None] = {}
         self.cut_off: set[str] = set()
+        self.silent: set[str] = set()
 
-    def connects(self, caller: Process, address: str) -> bool:
+    def connects(self, caller: Process | None, address: str) -> bool:
         server = self.servers.get(address)
-        if server is None or server.process.is_killed or caller.is_killed:
+        if server is None or server.process.is_killed:
             return False
-        return (caller.organization in self.cut_off) == (server.process.organization in self.cut_off)
+        if caller is None:
+            return True
+        is_on_one_side = (caller.organization in self.cut_off) == (server.process.organization in self.cut_off)
+        return is_on_one_side and not caller.is_killed
+
+    async def end_silent_calls(self) -> None:
+        """End the calls on which no ping would be answered, until cancelled."""
+        silent_s: dict[_Call, int] = {}
+        while True:
+            await asyncio.sleep(1)
+            silent_s = {call: silent_s.get(call, 0) + 1 for call in self.calls if call.is_silent or call.is_paused}
+            for call, seconds in silent_s.items():
+                if seconds >= _KEEPALIVE_S:
+                    call.end(grpc.StatusCode.UNAVAILABLE, "ping timeout")
 
     def end_broken_calls(self) -> None:
         for call in list(self.calls):
@@ -45,17 +69,31 @@ class Network:
         """Let gRPC's servers and channels use this network."""
         with (
             patch.multiple("grpc.aio", server=partial(_Server, self), secure_channel=partial(_Channel, self)),
-            patch("grpc.ssl_channel_credentials", lambda authority, key, certificate: certificate),
+            patch.multiple(
+                "grpc",
+                ssl_channel_credentials=lambda authority, key, certificate: certificate,
+                ssl_server_certificate_configuration=lambda pairs, authority: pairs[0][1],
+                dynamic_ssl_server_credentials=lambda certificate, *_, **__: certificate,
+            ),
         ):
             yield
 
 
+@lru_cache(64)
+def _names_in(certificate: bytes) -> list[str]:
+    names = x509.load_pem_x509_certificate(certificate).extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    return names.value.get_values_for_type(x509.DNSName)
+
+
 class _Server:
-    def __init__(self, network: Network, interceptors: Sequence[Any], options: object) -> None:
+    def __init__(
+        self, network: Network, options: object, interceptors: Sequence[Any] = (), handlers: Sequence[Any] = ()
+    ) -> None:
         self.process = PROCESS.get()
+        self.names: list[str] = []
         self._network = network
-        (self._gate,) = interceptors
-        self._services: list[Any] = []
+        (self._gate,) = interceptors or (None,)
+        self._services = list(handlers)
         self._address = ""
 
     def add_generic_rpc_handlers(self, services: Sequence[Any]) -> None:
@@ -64,7 +102,8 @@ class _Server:
     def add_registered_method_handlers(self, service: str, handlers: object) -> None:
         """Do nothing, because generated code also adds these as generic handlers."""
 
-    def add_secure_port(self, address: str, credentials: object) -> int:
+    def add_secure_port(self, address: str, certificate: bytes) -> int:
+        self.names = _names_in(certificate)
         self._address = address
         return int(address.rpartition(":")[2])
 
@@ -76,16 +115,23 @@ class _Server:
         self._network.end_broken_calls()
 
     async def _handler(self, details: object) -> Any:
-        return next(filter(None, (service.service(details) for service in self._services)))
+        return next(filter(None, (service.service(details) for service in self._services)), None)
 
     async def answer(self, method: str, call: _Call) -> None:
-        handler = await self._gate.intercept_service(self._handler, SimpleNamespace(method=method))
+        details = SimpleNamespace(method=method)
+        handler = await (self._gate.intercept_service(self._handler, details) if self._gate else self._handler(details))
+        if handler is None:
+            call.end(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
+            return
         context = _Context(call, handler)
         behavior = handler.unary_unary or handler.unary_stream or handler.stream_unary or handler.stream_stream
         try:
             reply = await behavior(context.requests() if handler.request_streaming else await context.read(), context)
         except AbortError:
             return
+        except Exception as error:
+            call.end(grpc.StatusCode.UNKNOWN, f"Unexpected {type(error)}: {error}")
+            raise
         if not handler.response_streaming:
             await context.write(reply)
         call.end(grpc.StatusCode.OK, "")
@@ -99,13 +145,18 @@ class _Context:
         self._handler = handler
 
     def peer(self) -> str:
-        return self._call.channel.process.organization
+        caller = self._call.channel.process
+        return caller.organization if caller else "outside"
+
+    def add_done_callback(self, callback: Callable[[object], object]) -> None:
+        assert self._call.answering is not None
+        self._call.answering.add_done_callback(callback)
 
     def auth_context(self) -> dict[str, list[bytes]]:
         return {"x509_pem_cert": [self._call.channel.certificate], "ssl_tls_version": [b"TLSv1.3"]}
 
     async def read(self) -> Any:
-        data = await self._call.requests.get()
+        data = await self._call.requests.take()
         return None if data is None else self._handler.request_deserializer(data)
 
     async def requests(self) -> AsyncIterator[Any]:
@@ -113,11 +164,30 @@ class _Context:
             yield request
 
     async def write(self, reply: Any) -> None:
-        self._call.replies.put_nowait(self._handler.response_serializer(reply))
+        self._call.replies.put(self._handler.response_serializer(reply))
 
     async def abort(self, code: grpc.StatusCode, details: str, metadata: Any = ()) -> NoReturn:
         self._call.end(code, details, metadata)
         raise AbortError(details)
+
+
+class _Line:
+    """The messages of a call in one direction."""
+
+    def __init__(self, call: _Call) -> None:
+        self._call = call
+        self._on_the_way = asyncio.Queue[tuple[float, Any]]()
+
+    def put(self, message: object) -> None:
+        self._on_the_way.put_nowait((time.monotonic() + self._call.channel.network.latency_s, message))
+
+    async def take(self) -> Any:
+        arrival_s, message = await self._on_the_way.get()
+        if (early_s := arrival_s - time.monotonic()) > 0:
+            await asyncio.sleep(early_s)
+        while self._call.is_silent:
+            await asyncio.sleep(_LOOK_S)
+        return message
 
 
 class _Call:
@@ -125,38 +195,50 @@ class _Call:
 
     def __init__(self, channel: _Channel, method: str, request_serializer: _Codec, response_deserializer: _Codec):
         self.channel = channel
-        self.requests = asyncio.Queue[bytes | None]()
-        self.replies = asyncio.Queue[bytes | AioRpcError]()
+        self.requests = _Line(self)
+        self.replies = _Line(self)
         self._serialize = request_serializer
         self._deserialize = response_deserializer
-        self._answering: asyncio.Task[None] | None = None
+        self.answering: asyncio.Task[None] | None = None
         network = channel.network
-        if network.connects(channel.process, channel.address):
-            server = network.servers[channel.address]
+        server = network.servers.get(channel.address)
+        if server and network.connects(channel.process, channel.address) and channel.server_name in server.names:
+            self._ends = (channel.process, server.process)
             network.calls[self] = None
-            self._answering = server.process.context.run(asyncio.create_task, server.answer(method, self))
+            self.answering = server.process.start_task(server.answer(method, self))
         else:
             self.end(grpc.StatusCode.UNAVAILABLE, "failed to connect")
 
+    @property
+    def is_silent(self) -> bool:
+        network = self.channel.network
+        if not network.silent or self not in network.calls or self.channel.process is None:
+            return False
+        return any(end and end.organization in network.silent for end in self._ends)
+
+    @property
+    def is_paused(self) -> bool:
+        return any(end and end.held is not None for end in self._ends)
+
     def end(self, code: grpc.StatusCode, details: str, metadata: Any = ()) -> None:
         self.channel.network.calls.pop(self, None)
-        self.replies.put_nowait(AioRpcError(code, Metadata(), Metadata(*metadata or ()), details))
-        if self._answering is not None and not self._answering.done():
-            self._answering.cancel()
+        self.replies.put(AioRpcError(code, Metadata(), Metadata(*metadata or ()), details))
+        if self.answering is not None and not self.answering.done():
+            self.answering.cancel()
 
     def cancel(self) -> None:
         self.end(grpc.StatusCode.CANCELLED, "the caller has ended the call")
 
     def send(self, *requests: Any) -> Self:
         for request in requests:
-            self.requests.put_nowait(self._serialize(request))
+            self.requests.put(self._serialize(request))
         return self
 
     async def write(self, request: Any) -> None:
         self.send(request)
 
     async def read(self) -> Any:
-        reply = await self.replies.get()
+        reply = await self.replies.take()
         if isinstance(reply, bytes):
             return self._deserialize(reply)
         if reply.code() is not grpc.StatusCode.OK:
@@ -168,7 +250,7 @@ class _Call:
             yield reply
 
     async def only_reply(self, timeout_s: float) -> Any:
-        self.requests.put_nowait(None)
+        self.requests.put(None)
         deadline = asyncio.get_running_loop().call_later(timeout_s, self.end, grpc.StatusCode.DEADLINE_EXCEEDED, "late")
         try:
             return await self.read()
@@ -178,8 +260,9 @@ class _Call:
 
 
 class _Channel:
-    def __init__(self, network: Network, address: str, certificate: bytes, options: object) -> None:
-        self.process = PROCESS.get()
+    def __init__(self, network: Network, address: str, certificate: bytes, options: Iterable[tuple[str, Any]]) -> None:
+        self.process = PROCESS.get(None)
+        self.server_name = dict(options)["grpc.ssl_target_name_override"]
         self.network = network
         self.address = address
         self.certificate = certificate
@@ -201,8 +284,9 @@ class _Channel:
         return lambda request: _Call(self, method, *codecs).send(request)
 
     def stream_unary(self, method: str, *codecs: _Codec) -> Callable[..., Any]:
-        async def upload(requests: AsyncIterator[Any], timeout: float) -> Any:
-            return await _Call(self, method, *codecs).send(*[part async for part in requests]).only_reply(timeout)
+        async def upload(requests: AsyncIterator[Any] | Iterable[Any], timeout: float) -> Any:
+            parts = [part async for part in requests] if isinstance(requests, AsyncIterator) else requests
+            return await _Call(self, method, *codecs).send(*parts).only_reply(timeout)
 
         return upload
 

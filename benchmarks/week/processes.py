@@ -12,15 +12,25 @@ import signal
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from contextvars import ContextVar, copy_context
+from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from math import ceil
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
+from coordinator.node.chain.slow_blocks import SlowBlocks
+
 _NS = 10**9
-_READERS_OF_DATES = ("coordinator.node.node", "coordinator.node.network.access")
+_READERS_OF_DATES = (
+    "coordinator.node.node",
+    "coordinator.node.network.access",
+    "coordinator.node.setup.founding.first_files",
+    "coordinator.node.setup.members",
+    "gridaccord.cli.consortium.amending",
+    "gridaccord.cli.consortium.certificates",
+    "gridaccord.cli.consortium.creation",
+)
 PROCESS = ContextVar["Process"]("process")
 """The process to which the running task belongs."""
 
@@ -37,6 +47,9 @@ class Clock(selectors.SelectSelector):
         assert timeout is not None, "all tasks wait for each other"
         self._monotonic_ns += ceil(timeout * _NS)
         return []
+
+    def monotonic_ns(self) -> int:
+        return self._monotonic_ns
 
     def monotonic_s(self) -> float:
         return self._monotonic_ns / _NS
@@ -57,15 +70,35 @@ class Clock(selectors.SelectSelector):
 class Process:
     """A program that runs at an organization."""
 
-    def __init__(self, organization: str, main: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    def __init__(
+        self,
+        organization: str,
+        main: Callable[[], Coroutine[Any, Any, None]],
+        loop: asyncio.AbstractEventLoop | None = None,
+    ) -> None:
         self.organization = organization
+        self._loop = loop or asyncio.get_running_loop()
+        self.held: list[Callable[[], object]] | None = None
+        """The steps that wait while the process is paused, or None if it is not paused."""
         self.is_killed = False
         """True if the process can no longer reach a node or a device."""
         self.signal_handlers: dict[int, Callable[[], object]] = {}
         self.tasks: set[asyncio.Task[Any]] = set()
         self.context = copy_context()
         self.context.run(PROCESS.set, self)
-        self.main = self.context.run(asyncio.create_task, main())
+        self.main = self.start_task(main())
+
+    def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        return self.context.run(self._loop.create_task, work)
+
+    def pause(self) -> None:
+        self.held = self.held or []
+
+    def resume(self) -> None:
+        held = self.held or []
+        self.held = None
+        for step in held:
+            step()
 
     async def end(self) -> None:
         """Send SIGTERM, or cancel a killed program. Raises the error with which the program has ended."""
@@ -79,7 +112,14 @@ class Process:
 
 
 class _Loop(asyncio.SelectorEventLoop):
-    """Gives tasks and signal handlers to the process that makes them."""
+    """Gives tasks and signal handlers to the process that makes them, and holds the tasks of paused processes."""
+
+    def call_soon(self, callback: Any, *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]
+        process = None if context is None else context.get(PROCESS)
+        if process is None or process.held is None:
+            return super().call_soon(callback, *args, context=context)
+        process.held.append(partial(self.call_soon, callback, *args, context=context))
+        return asyncio.Handle(callback, args, self, context)
 
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
         task = super().create_task(coro, **options)
@@ -106,12 +146,19 @@ def _run_at_once(_: ThreadPoolExecutor, work: Callable[..., Any], /, *arguments:
 @contextmanager
 def simulated_time(clock: Clock) -> Iterator[asyncio.AbstractEventLoop]:
     """Return an event loop with this clock. Meanwhile, `time` shows the clock, and thread pools work at once."""
-    dates = SimpleNamespace(now=lambda zone: datetime.datetime.fromtimestamp(clock.now_s(), zone))
+
+    class Dates(datetime.datetime):
+        @classmethod
+        def now(cls, tz: datetime.tzinfo | None = None) -> Any:
+            return datetime.datetime.fromtimestamp(clock.now_s(), tz)
+
+    module_of_dates = SimpleNamespace(**vars(datetime) | {"datetime": Dates})
     with ExitStack() as stack:
         stack.enter_context(patch.multiple("time", time=clock.now_s, time_ns=clock.now_ns, monotonic=clock.monotonic_s))
         stack.enter_context(patch.object(ThreadPoolExecutor, "submit", _run_at_once))
+        stack.enter_context(patch.object(SlowBlocks.__init__, "__defaults__", (clock.monotonic_ns,)))
         for module in _READERS_OF_DATES:
-            stack.enter_context(patch(f"{module}.datetime", SimpleNamespace(datetime=dates, UTC=datetime.UTC)))
+            stack.enter_context(patch(f"{module}.datetime", module_of_dates))
         loop = _Loop(clock)
         stack.callback(loop.close)
         yield loop

@@ -1,5 +1,6 @@
-"""A utility's pilot: two regions whose gates close by the clock, with real nodes, gateways and a meter."""
+"""A utility's pilot: two regions whose gates close by the clock, with nodes, gateways and a meter."""
 
+import asyncio
 import json
 import subprocess
 import sys
@@ -13,6 +14,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from gridaccord.results.region_history import read_region_history
 from gridaccord.results.run_ledgers import chain_file, read_ledger
 from tests.gridaccord.support import gridaccord
+from tests.support.simulation import Program, is_simulated, launch
 
 MEMBERS = ("grid", "works", "office", "rival")
 OWNERS = {"east": "grid", "west": "rival"}
@@ -64,25 +66,30 @@ class Pilot:
         (folder / "case").mkdir()
         for name, text in _GRID.items():
             (folder / "case" / f"{name}.csv").write_text(text + "\n")
-        self._meter = threading.Thread(target=self._count)
 
     def __enter__(self):
-        self._meter.start()
+        if is_simulated():
+            self._join_meter = Program("meter", self._count, self.folder / "meter.log").wait
+        else:
+            meter = threading.Thread(target=asyncio.run, args=(self._count(),))
+            meter.start()
+            self._join_meter = meter.join
         return self
 
     def __exit__(self, *_):
         self._ended.set()
-        self._meter.join()
+        self._join_meter()
         for process in self.processes.values():
             process.kill()
             process.wait()
 
-    def _count(self):
+    async def _count(self):
         """Write the register of a load that uses 1 kWh a second."""
         first_s = int(time.time())
         with (self.folder / "meter.csv").open("w", buffering=1) as file:
             file.write("time,total\n")
-            while not self._ended.wait(1.01 - time.time() % 1):
+            while not self._ended.is_set():
+                await asyncio.sleep(1.01 - time.time() % 1)
                 now_s = int(time.time())
                 file.write(f"{datetime.fromtimestamp(now_s, UTC).isoformat()},{1000 + now_s - first_s}\n")
 
@@ -96,8 +103,11 @@ class Pilot:
     def start(self, name, *arguments, source=ROOT):
         """Run a command with the code in `source`, in place of the process with this name."""
         self.stop(name)
+        if source == ROOT:
+            self.processes[name] = launch(("-m", "gridaccord.cli", *map(str, arguments)), self.folder / f"{name}.log")
+            return
         with (self.folder / f"{name}.log").open("a") as log:
-            command = [sys.executable, "-m", "gridaccord.cli" if source == ROOT else "actors.cli", *map(str, arguments)]
+            command = [sys.executable, "-m", "actors.cli", *map(str, arguments)]
             self.processes[name] = subprocess.Popen(command, cwd=source, env=environment(), stdout=log, stderr=log)
 
     def stop(self, name):
@@ -110,8 +120,15 @@ class Pilot:
         return (self.folder / f"{name}.log").read_text()
 
     def init(self, source=ROOT):
-        self.start("init", "init", self.write("pilot.yaml", self.settings), "-o", self.folder / "homes", source=source)
-        assert self.processes.pop("init").wait(120) == 0, self.log("init")
+        command = ("init", self.write("pilot.yaml", self.settings), "-o", self.folder / "homes")
+        if source == ROOT:
+            ran = gridaccord(*command)
+            (self.folder / "init.log").write_text(ran.out + ran.err)
+            code = ran.code
+        else:
+            self.start("init", *command, source=source)
+            code = self.processes.pop("init").wait(120)
+        assert code == 0, self.log("init")
 
     def serve(self, *names, source=ROOT):
         def votes(name):

@@ -1,4 +1,4 @@
-"""In a live pilot: parties without a seat, a park that offers too much, and a region that falls silent."""
+"""In a simulated pilot: parties without a seat, a park that offers too much, and a region that falls silent."""
 
 import asyncio
 import json
@@ -17,6 +17,7 @@ from coordinator.node.setup.errors import CallFailed
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.gridaccord.pilot import MEMBERS, YEARS, Pilot, selling, succeed
 from tests.gridaccord.support import gridaccord
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -38,7 +39,7 @@ def pilot(tmp_path_factory):
             {"name": "park", "payer": "works", "payee": "grid", "resources": ["unit-wind"], **YEARS, **difference}
         ],
     }
-    with Pilot(folder, MEMBERS[:3], duration_s=DURATION_S, gate_closure_s=14, **intervals) as pilot:
+    with simulated(), Pilot(folder, MEMBERS[:3], duration_s=DURATION_S, gate_closure_s=14, **intervals) as pilot:
         key = create_key(folder / "cottage.key").public_key.hex()
         pilot.settings["chains"][1]["participants"] = [{"name": "cottage", "public_key": key}]
         pilot.settings["organizations"][0]["parties"] = pilot.spare_address

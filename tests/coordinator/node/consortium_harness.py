@@ -1,4 +1,4 @@
-"""Runs a consortium of regions on this machine, with one process per organization.
+"""Runs a consortium of regions, with one process per organization. Inside `simulated()`, these are simulated.
 
 By default there are four organizations, and each validates the hub and all regions. The harness starts, kills, pauses
 and wipes nodes, waits for conditions, and checks every ledger. Deadlines suit a busy machine, several times slower than
@@ -8,7 +8,6 @@ an idle one.
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 import subprocess
 import time
@@ -22,7 +21,7 @@ from typing import Any, Self
 import yaml
 
 from actors.cluster.machines.ports import free_ports
-from benchmarks.processes import SERVE, Forked, gridaccord
+from benchmarks.processes import SERVE, Forked
 from coordinator.consensus.header import decode_header
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.escrow.ledger.finalized import hub_books, region_books
@@ -43,6 +42,8 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET, Home
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.gridaccord.support import gridaccord
+from tests.support.simulation import Program, is_simulated, launch
 
 ROOT = Path(__file__).resolve().parents[3]
 ORGANIZATIONS = ("alpha", "beta", "gamma", "delta")
@@ -53,6 +54,8 @@ PACE = {"delay_ms": 100, "heartbeat_ms": 1000}
 HUB_PACE = {"delay_ms": 100, "heartbeat_ms": 500}
 WINDOWS = {"window_min": 4, "window_max": 150, "netting_window": 150}
 _VALID_BLOCKS = 10**6
+_SIMULATED_WITHIN_S = 90.0
+"""No load delays a simulation, but each second that it waits in vain costs CPU time."""
 _FOUNDED = ("genesis.json", GRID, SECRET, INTERCONNECTION, EQUIVALENTS)
 
 
@@ -85,7 +88,7 @@ class Consortium:
         ports = free_ports(2 * len(organizations))
         self.ports = dict(zip(organizations, ports, strict=False))
         self._metrics_ports = dict(zip(organizations, ports[len(organizations) :], strict=True))
-        self.processes: dict[str, Forked] = {}
+        self.processes: dict[str, Forked | Program] = {}
         self.file = folder / "consortium.yaml"
         held = {"asset": ASSET, "balance": OWNED, "credit_limit": credit}
         accounts = [{"owner": name, **held} for name in organizations]
@@ -112,7 +115,8 @@ class Consortium:
         content: dict[str, Any] = {"name": "test", "organizations": members, "chains": [hub, *regions]}
         content |= {} if intervals is None else {"intervals": dict(intervals)}
         self.file.write_text(yaml.safe_dump(content), encoding="utf-8")
-        gridaccord("init", self.file, "-o", self.folder)
+        founding = gridaccord("init", self.file, "-o", self.folder)
+        assert founding.code == 0, founding.err
         self.genesis = {chain: Home(self.home(seats[0])).genesis(chain) for chain, seats in self.seats.items()}
         self.total = len(REGIONS) * len(organizations) * OWNED
 
@@ -134,7 +138,7 @@ class Consortium:
 
     def start(self, name: str, *options: str, program: Sequence[str] = SERVE) -> None:
         """Start a node, or another program on its folder."""
-        self.processes[name] = Forked((*program, str(self.home(name)), *options), self._logs / f"{name}.log")
+        self.processes[name] = launch((*program, str(self.home(name)), *options), self._logs / f"{name}.log")
 
     def has_ended(self, name: str) -> bool:
         """Return whether a node's process has ended."""
@@ -143,7 +147,7 @@ class Consortium:
 
     def send(self, name: str, number: int) -> None:
         """Send a signal, such as SIGSTOP, to a node."""
-        os.kill(self.processes[name].pid, number)
+        self.processes[name].send_signal(number)
 
     def kill(self, *names: str, number: int = signal.SIGKILL) -> None:
         """Kill nodes and wait until their processes have ended."""
@@ -215,6 +219,7 @@ class Consortium:
 
     async def until(self, what: str, condition: Callable[[], Awaitable[Any]], within_s: float = WITHIN_S) -> Any:
         """Poll a condition and return its first true result. Fail after a deadline."""
+        within_s = min(within_s, _SIMULATED_WITHIN_S) if is_simulated() else within_s
         deadline_s = time.monotonic() + within_s
         while time.monotonic() < deadline_s:
             answer = await condition()

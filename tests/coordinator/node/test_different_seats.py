@@ -23,6 +23,7 @@ from tests.coordinator.node.consortium_harness import HUB, Consortium
 from tests.coordinator.node.small_market import write_grid
 from tests.coordinator.node.test_versions import SCRIPT
 from tests.gridaccord.support import Ran, gridaccord
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -35,9 +36,12 @@ PACE = {"delay_ms": 100, "heartbeat_ms": 200}
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consortium]:
     folder = tmp_path_factory.mktemp("seats")
     intervals = {**write_grid(folder), "stepper": "alpha", "collateral": 10**8}
-    with Consortium(
-        folder, organizations=MEMBERS, seats=SEATS, pace=PACE, epoch_length=20, intervals=intervals
-    ) as found:
+    with (
+        simulated(),
+        Consortium(
+            folder, organizations=MEMBERS, seats=SEATS, pace=PACE, epoch_length=20, intervals=intervals
+        ) as found,
+    ):
         asyncio.run(found.ready())
         yield found
 

@@ -22,6 +22,7 @@ from gridaccord.cli.consortium.contents import encode_content
 from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, OWNED, Consortium
 from tests.coordinator.node.test_different_seats import succeed
 from tests.gridaccord.support import gridaccord
+from tests.support.simulation import simulated
 
 PACE = {"delay_ms": 100, "heartbeat_ms": 300}
 QUORUM = ORGANIZATIONS[:3]
@@ -52,6 +53,7 @@ def finalize_another_block(consortium: Consortium, name: str) -> int:
 
 
 @pytest.mark.slow
+@simulated()
 def test_a_fork_freezes_a_region_which_pays_again_after_a_thaw(tmp_path: Path) -> None:
     seats = {HUB: QUORUM, "south": ("beta",), "west": ("beta",)}
     with Consortium(tmp_path, seats=seats, pace=PACE, hub_pace=PACE, epoch_length=10_000) as consortium:
@@ -71,6 +73,11 @@ def test_a_fork_freezes_a_region_which_pays_again_after_a_thaw(tmp_path: Path) -
         asyncio.run(consortium.ready())
         consortium.kill("delta")
         height = finalize_another_block(consortium, "delta")
+
+        async def has_own_block() -> bool:
+            return all(consortium.state(name, "north").header.height >= height for name in QUORUM)
+
+        asyncio.run(consortium.until("the others have another block at this height", has_own_block))
         consortium.start("delta")
         asyncio.run(consortium.until("the hub freezes north", is_frozen))
         asyncio.run(consortium.until("delta halts north", has_halted))

@@ -6,7 +6,7 @@ import time
 import pandas as pd
 import pytest
 
-from benchmarks.processes import SERVE, Forked
+from benchmarks.processes import SERVE
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.accounts import balance
@@ -28,8 +28,9 @@ from tests.coordinator.node.setup.three_regions import (
 )
 from tests.gridaccord.backup.test_recovery import agree, lose_disk
 from tests.gridaccord.pilot import succeed
+from tests.support.simulation import launch, simulated
 
-WITHIN_S = 300
+WITHIN_S = 90
 
 
 class Nodes:
@@ -39,7 +40,7 @@ class Nodes:
 
     def start(self, name):
         self.stop(name)
-        self.processes[name] = Forked((*SERVE, str(self.folder / name)), self.folder / f"{name}.log")
+        self.processes[name] = launch((*SERVE, str(self.folder / name)), self.folder / f"{name}.log")
 
     def stop(self, name):
         if process := self.processes.pop(name, None):
@@ -82,10 +83,8 @@ class Nodes:
 
 @pytest.fixture
 def nodes(tmp_path):
-    nodes = Nodes(tmp_path)
-    yield nodes
-    for name in [*nodes.processes]:
-        nodes.stop(name)
+    with simulated():
+        yield Nodes(tmp_path)
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Market intervals in real processes, from offers to money: RTS-GMLC in three regions, while nodes are killed."""
+"""Market intervals on nodes, from offers to money: RTS-GMLC in three regions, while nodes are killed."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ from tests.coordinator.interval.test_intervals import DAY, Hour, rts_day
 from tests.coordinator.node.consortium_harness import ASSET, HUB, ORGANIZATIONS, OWNED, REGIONS, Consortium
 from tests.coordinator.node.readings.test_readings import meter
 from tests.coordinator.node.statements import agreements, executed_transactions
+from tests.support.simulation import simulated
 from topology.case_files import read_case
 
 pytestmark = pytest.mark.slow
@@ -148,7 +149,7 @@ class Market:
 def running_market(
     folder: Path, at: str = "beta", rules: Mapping[str, Any] | None = None, **options: Any
 ) -> Iterator[Market]:
-    """Run the three areas of RTS-GMLC as regions. `rules` adds interval settings, `options` consortium settings."""
+    """Simulate the three areas of RTS-GMLC as regions. `rules` adds interval settings, `options` others."""
     case = read_case(DAY)
     with (folder / "regions.csv").open("w", encoding="utf-8") as stream:
         writer = csv.writer(stream)
@@ -167,7 +168,10 @@ def running_market(
     }
     names = tuple(AREAS[name] for name in cut.interconnection.region_names)
     late = {"late_limit_s": str(10**9)}
-    with Consortium(folder, limit=10**15, credit=CREDIT, intervals=intervals, parameters=late, **options) as consortium:
+    with (
+        simulated(),
+        Consortium(folder, limit=10**15, credit=CREDIT, intervals=intervals, parameters=late, **options) as consortium,
+    ):
         asyncio.run(consortium.ready())
         yield Market(consortium, day, names, at=at)
 

@@ -19,12 +19,14 @@ from coordinator.ledger.storage.store import Store
 from tests.coordinator.node.consortium_harness import HUB, REGIONS, WITHIN_S, Consortium
 from tests.coordinator.node.small_market import curves_of, write_grid
 from tests.coordinator.node.test_intervals import CREDIT, Market
+from tests.support.simulation import simulated
 
 PACE = {"delay_ms": 500, "idle_ms": 60_000}
 SET_UP_S, DURATION_S, CLOSURE_S = 60, 900, 900
 
 
 @pytest.mark.slow
+@simulated()
 def test_a_gate_closes_on_time_after_a_rest_and_the_regions_couple(tmp_path: Path) -> None:
     gate_s = int(time.time()) + SET_UP_S
     interval = Interval(gate_s + CLOSURE_S, DURATION_S)

@@ -20,6 +20,7 @@ from tests.coordinator.ledger.support import Chain
 from tests.coordinator.node.consortium_harness import HUB, WITHIN_S, Consortium
 from tests.coordinator.node.small_market import write_grid
 from tests.coordinator.node.test_different_seats import MEMBERS, SEATS, succeed
+from tests.support.simulation import simulated
 
 PACE = {"delay_ms": 100, "heartbeat_ms": 200}
 
@@ -43,6 +44,7 @@ def test_one_validator_of_four_cannot_make_a_node_leave_or_vote() -> None:
 
 
 @pytest.mark.slow
+@simulated()
 def test_a_member_gains_and_loses_seats_while_its_node_runs(tmp_path: Path) -> None:
     intervals = {**write_grid(tmp_path), "stepper": "alpha", "collateral": 10**8}
     consortium = Consortium(
@@ -104,6 +106,7 @@ def test_a_member_gains_and_loses_seats_while_its_node_runs(tmp_path: Path) -> N
 
 
 @pytest.mark.slow
+@simulated()
 def test_a_node_learns_of_the_seats_that_it_lost_and_gained_while_it_was_away(tmp_path: Path) -> None:
     others = ("alpha", "beta", "gamma")
     with Cluster(tmp_path, pace={"delay_ms": 50, "heartbeat_ms": 200}, epoch_length=8) as cluster:

@@ -23,6 +23,7 @@ from coordinator.ledger.verification import audit
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import ledger_pb2, service_pb2
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -36,15 +37,13 @@ NEW, OLD = ORGANIZATIONS[:3], ORGANIZATIONS[3]
 @pytest.fixture
 def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Yield three nodes that also support the next version, and one that does not."""
-    cluster = Cluster(tmp_path_factory.mktemp("versions"), pace=PACE, epoch_length=EPOCH_LENGTH)
-    try:
+    with simulated():
+        cluster = Cluster(tmp_path_factory.mktemp("versions"), pace=PACE, epoch_length=EPOCH_LENGTH)
         for name in NEW:
             cluster.start(name, program=SCRIPT)
         cluster.start(OLD, str(NOW), str(NOW), program=SCRIPT)
         asyncio.run(cluster.ready())
         yield cluster
-    finally:
-        cluster.__exit__(None, None, None)
 
 
 async def signal_version(cluster: Cluster, organization: str, version: int) -> int:

@@ -12,21 +12,20 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.chain import host
 from coordinator.node.node import Node
 from coordinator.node.setup.home import Home
+from tests.support.simulation import replace_in_this_process
 
 
-def main(home: Path, lowest: int = NEWEST_VERSION, highest: int = NEWEST_VERSION + 1) -> None:
+async def main(home: str, lowest: str | int = NEWEST_VERSION, highest: str | int = NEWEST_VERSION + 1) -> None:
     """Run the node."""
-    host.machine_of = partial(host.machine_of, versions=tuple(range(lowest, highest + 1)))  # type: ignore[attr-defined]
-
-    async def run() -> None:
-        await Node(Home(home)).run()
-
-    asyncio.run(run())
+    versions = tuple(range(int(lowest), int(highest) + 1))
+    replace_in_this_process(host, "machine_of", partial(machine_of, versions=versions))
+    await Node(Home(Path(home))).run()
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), *map(int, sys.argv[2:]))
+    asyncio.run(main(*sys.argv[1:]))

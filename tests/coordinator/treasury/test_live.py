@@ -1,4 +1,4 @@
-"""Money goes round between real nodes. The exporter validates only its own region, and follows the hub."""
+"""Money goes round between nodes. The exporter validates only its own region, and follows the hub."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import json
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -15,13 +16,14 @@ import yaml
 from typer.testing import CliRunner
 
 from actors.cluster.machines.ports import free_ports
-from benchmarks.processes import SERVE, Forked
+from benchmarks.processes import SERVE
 from gridaccord.cli import app
 from gridaccord.web.operators import _node
 from tests.coordinator.node.consortium_harness import WITHIN_S
 from tests.coordinator.treasury.support import EUR
 from tests.gridaccord.web.browser import opened_browser
 from tests.gridaccord.web.support import TOKEN, serving
+from tests.support.simulation import launch, simulated
 
 pytestmark = pytest.mark.slow
 GRID = {
@@ -53,6 +55,12 @@ def until(condition: Callable[[], object]) -> None:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Iterator[Path]:
+    with simulated(), running_nodes(tmp_path) as homes:
+        yield homes
+
+
+@contextmanager
+def running_nodes(tmp_path: Path) -> Iterator[Path]:
     (tmp_path / "grid").mkdir()
     for name, text in GRID.items():
         (tmp_path / "grid" / f"{name}.csv").write_text(text)
@@ -69,7 +77,7 @@ def folder(tmp_path: Path) -> Iterator[Path]:
     content = {"name": "pilot", "organizations": members, "chains": chains}
     (tmp_path / "pilot.yaml").write_text(yaml.safe_dump(content | {"intervals": market}))
     run("init", tmp_path / "pilot.yaml", "-o", tmp_path / "nodes")
-    nodes = [Forked((*SERVE, str(tmp_path / "nodes" / name)), tmp_path / f"{name}.log") for name in OWNERS.values()]
+    nodes = [launch((*SERVE, str(tmp_path / "nodes" / name)), tmp_path / f"{name}.log") for name in OWNERS.values()]
     try:
         for name in OWNERS.values():
             run("status", tmp_path / "nodes" / name, "--wait")
@@ -149,14 +157,16 @@ def test_a_town_that_pays_its_statements_imports_three_times_its_limit(folder: P
         run("audit", ledger, "--quiet")
 
 
-def test_the_operator_sees_the_debts(folder: Path) -> None:
-    trade(folder, 0)
-    with opened_browser(folder.parent / "profile") as browser, serving(folder / "alpha") as served:
-        browser.open(f"{served.url}/operator#{TOKEN}")
-        assert "low 20.00 0.00 20.00 40.00" in " ".join(browser.wait_for("#collateral", "town").split())
-        assert "low 0.00 5.00 0.00" in " ".join(browser.text("#accounts").split())
-        assert "gridaccord bank record" in browser.text("#alerts")
-        assert browser.errors == []
+def test_the_operator_sees_the_debts(tmp_path: Path) -> None:
+    """The web server calls its node from a thread, so these nodes are real."""
+    with opened_browser(tmp_path / "profile") as browser, running_nodes(tmp_path) as folder:
+        trade(folder, 0)
+        with serving(folder / "alpha") as served:
+            browser.open(f"{served.url}/operator#{TOKEN}")
+            assert "low 20.00 0.00 20.00 40.00" in " ".join(browser.wait_for("#collateral", "town").split())
+            assert "low 0.00 5.00 0.00" in " ".join(browser.text("#accounts").split())
+            assert "gridaccord bank record" in browser.text("#alerts")
+            assert browser.errors == []
 
 
 def test_an_owner_without_a_seat_gets_its_deposit_back(folder: Path) -> None:

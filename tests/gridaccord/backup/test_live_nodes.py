@@ -10,11 +10,13 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.sign_guard import SignGuard
 from tests.coordinator.node.test_cluster import PACE, balance, check_audits, pay
 from tests.gridaccord.support import gridaccord
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("loss", ["disk", "disk, with a backup from before the first start", "ledger"])
+@simulated()
 def test_a_restored_validator_never_votes_twice(tmp_path, loss):
     cluster, backup = Cluster(tmp_path, pace=PACE, epoch_length=12), tmp_path / "backup"
     home = cluster.home("delta")

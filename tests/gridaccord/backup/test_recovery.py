@@ -32,6 +32,7 @@ from tests.gridaccord.backup.test_folders import node, refused
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import MEMBERS, RELEASE_0_4, equip, unpack
 from tests.releases.test_continuing import assert_same, resume, tables
+from tests.support.simulation import simulated
 
 VERIFY = Path(recovering.__file__).parent.parent / "web/verify.py"
 
@@ -209,6 +210,7 @@ def test_mistakes_and_unused_files_are_named(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+@simulated()
 def test_a_chain_survives_two_disasters_with_old_backups(tmp_path):
     cluster = Cluster(tmp_path, pace=PACE, epoch_length=12)
     homes = [cluster.home(name) for name in ORGANIZATIONS]

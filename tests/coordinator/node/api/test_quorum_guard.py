@@ -18,6 +18,7 @@ from gridaccord.results.run_ledgers import read_ledger
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import VALIDATORS, Chain
 from tests.gridaccord.support import gridaccord
+from tests.support.simulation import simulated
 
 NEW_KEY = b"n" * 32
 
@@ -74,6 +75,7 @@ def test_every_way_to_change_seats_or_keys_is_seen() -> None:
 
 
 @pytest.mark.slow
+@simulated()
 def test_three_of_four_cannot_dismiss_a_running_validator_unless_they_force_it(tmp_path: Path) -> None:
     running = ("alpha", "beta", "gamma")
     with Cluster(tmp_path, pace={"delay_ms": 100}) as cluster:

@@ -1,19 +1,18 @@
-"""Runs a node whose relay does not submit certain items: `halting_node crash|withhold KIND REGION HOME`.
+"""Runs a node whose relay does not submit certain items: `halting_node HOME crash|withhold KIND REGION`.
 
 With `crash`, the process kills itself at that point; with `withhold`, it skips the item and does everything else.
 """
 
 from __future__ import annotations
 
-import os
-import signal
+import asyncio
 import sys
-from pathlib import Path
+from functools import partial
 
 from coordinator.escrow.ledger.missing import Item, Kind
 from coordinator.node.between import interregional
 from coordinator.node.between.relay import Relay, Side
-from gridaccord.cli.consortium.serve import serve
+from tests.support.simulation import kill_this_process, replace_in_this_process, serve
 
 HALTED = "halted before"
 
@@ -21,9 +20,11 @@ HALTED = "halted before"
 class HaltingRelay(Relay):
     """Does not submit some kinds of items of one region, or of all regions with `any`."""
 
-    mode: str
-    kinds: tuple[Kind, ...]
-    region: str
+    def __init__(self, mode: str, kinds: list[Kind], region: str, *arguments, **options) -> None:
+        super().__init__(*arguments, **options)
+        self.mode = mode
+        self.kinds = kinds
+        self.region = region
 
     async def carry(self, item: Item, target: Side) -> None:
         """Submit an item, unless it is one of those to halt at."""
@@ -32,16 +33,15 @@ class HaltingRelay(Relay):
             return
         self._log.info(f"{HALTED} {item}")
         if self.mode == "crash":
-            os.kill(os.getpid(), signal.SIGKILL)
+            kill_this_process()
 
 
-def main() -> None:
+async def main(home: str, mode: str, kinds: str, region: str) -> None:
     """Run the node with such a relay."""
-    HaltingRelay.mode, kinds, HaltingRelay.region, home = sys.argv[1:5]
-    HaltingRelay.kinds = tuple(Kind[name] for name in kinds.split(","))
-    setattr(interregional, "Relay", HaltingRelay)  # noqa: B010
-    serve(Path(home), False)
+    relay = partial(HaltingRelay, mode, [Kind[name] for name in kinds.split(",")], region)
+    replace_in_this_process(interregional, "Relay", relay)
+    await serve(home)
 
 
 if __name__ == "__main__":
-    main()
+    asyncio.run(main(*sys.argv[1:]))

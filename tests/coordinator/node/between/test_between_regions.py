@@ -9,12 +9,10 @@ from __future__ import annotations
 import asyncio
 import json
 import signal
-import subprocess
 from collections.abc import Iterator, Sequence
 
 import pytest
 
-from benchmarks.processes import gridaccord
 from coordinator.escrow.ledger.finalized import hub_books, region_books
 from coordinator.escrow.ledger.missing import Kind
 from coordinator.escrow.protocol.records import RegionState
@@ -29,6 +27,8 @@ from tests.coordinator.node.consortium_harness import (
     WINDOWS,
     Consortium,
 )
+from tests.gridaccord.support import Ran, gridaccord
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -39,18 +39,15 @@ AMOUNT = 1_000_003
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consortium]:
-    with Consortium(tmp_path_factory.mktemp("regions")) as consortium:
+    with simulated(), Consortium(tmp_path_factory.mktemp("regions")) as consortium:
         asyncio.run(consortium.ready())
         yield consortium
 
 
-def pay(
-    consortium: Consortium, payer: str, source: str, target: str, amount: int, *options: str
-) -> subprocess.CompletedProcess[str]:
+def pay(consortium: Consortium, payer: str, source: str, target: str, amount: int, *options: str) -> Ran:
     return gridaccord(
         *("pay", consortium.home(payer), "--from", source, "--to", target),
         *("--asset", "EUR", "--amount", str(amount), "--wait", "--json", *options),
-        check=False,
     )
 
 
@@ -60,7 +57,7 @@ def balances(consortium: Consortium, source: tuple[str, str], target: tuple[str,
 
 def halting(consortium: Consortium, mode: str, kind: str, region: str, names: Sequence[str] = ORGANIZATIONS) -> None:
     """Restart these nodes with a relay that halts."""
-    consortium.restart(*names, program=(*HALTING, mode, kind, region))
+    consortium.restart(*names, program=HALTING, options=(mode, kind, region))
 
 
 def dead(consortium: Consortium) -> list[str]:
@@ -69,8 +66,8 @@ def dead(consortium: Consortium) -> list[str]:
 
 def test_a_payment_between_regions_commits(running: Consortium) -> None:
     paid = pay(running, "beta", "north", "south:gamma", 250_000)
-    assert json.loads(paid.stdout)["state"] == "commit"
-    assert paid.returncode == 0
+    assert json.loads(paid.out)["state"] == "commit"
+    assert paid.code == 0
     asyncio.run(running.rest())
     for name in ORGANIZATIONS:
         assert balances(running, ("north", "beta"), ("south", "gamma"), name) == [OWNED - 250_000, OWNED + 250_000]
@@ -79,8 +76,8 @@ def test_a_payment_between_regions_commits(running: Consortium) -> None:
 def test_a_payment_with_a_key_is_made_once(running: Consortium) -> None:
     before = balances(running, ("north", "beta"), ("south", "gamma"))
     first, again = (pay(running, "beta", "north", "south:gamma", 7, "--key", "invoice") for _ in range(2))
-    assert json.loads(first.stdout)["sid"] == json.loads(again.stdout)["sid"]
-    assert "already used" in pay(running, "beta", "north", "south:gamma", 8, "--key", "invoice").stderr
+    assert json.loads(first.out)["sid"] == json.loads(again.out)["sid"]
+    assert "already used" in pay(running, "beta", "north", "south:gamma", 8, "--key", "invoice").err
     asyncio.run(running.rest())
     assert balances(running, ("north", "beta"), ("south", "gamma")) == [before[0] - 7, before[1] + 7]
 
@@ -88,10 +85,10 @@ def test_a_payment_with_a_key_is_made_once(running: Consortium) -> None:
 def test_a_payment_to_nobody_aborts_and_its_outcome_says_so(running: Consortium) -> None:
     before = running.balance("alpha", "north", "beta")
     aborted = pay(running, "beta", "north", "south:nobody", 7)
-    asked = gridaccord("outcome", running.home("beta"), aborted.stderr.split()[1], "--json", check=False)
+    asked = gridaccord("outcome", running.home("beta"), aborted.err.split()[1], "--json")
     for ran in (aborted, asked):
-        assert (ran.returncode, json.loads(ran.stdout)["state"]) == (1, "abort")
-        assert "not paid" in ran.stderr
+        assert (ran.code, json.loads(ran.out)["state"]) == (1, "abort")
+        assert "not paid" in ran.err
     asyncio.run(running.rest())
     assert balances(running, ("north", "beta"), ("south", "nobody")) == [before, 0]
 
@@ -99,14 +96,14 @@ def test_a_payment_to_nobody_aborts_and_its_outcome_says_so(running: Consortium)
 def test_a_payment_without_funds_aborts_and_changes_no_balance(running: Consortium) -> None:
     before = balances(running, ("west", "delta"), ("north", "alpha"))
     refused = pay(running, "delta", "west", "north:alpha", OWNED)
-    assert refused.returncode == 1
-    assert "gridaccord signal HOME region" in refused.stderr
+    assert refused.code == 1
+    assert "gridaccord signal HOME region" in refused.err
     local = f'{{"to": "beta", "asset": "EUR", "amount": {OWNED - 5}}}'
     gridaccord("submit", running.home("delta"), "transfer", local, "--chain", "west")
     aborted = pay(running, "delta", "west", "north:alpha", 6)
-    assert aborted.returncode == 1
-    assert json.loads(aborted.stdout)["reason"] == "voted_no"
-    assert "west voted no" in aborted.stderr
+    assert aborted.code == 1
+    assert json.loads(aborted.out)["reason"] == "voted_no"
+    assert "west voted no" in aborted.err
     assert balances(running, ("west", "delta"), ("north", "alpha")) == [5, before[1]]
     asyncio.run(running.rest())
 
@@ -199,7 +196,7 @@ def test_a_decision_is_applied_even_after_the_hub_has_forgotten_it(running: Cons
 
     asyncio.run(forgotten())
     assert epochs_behind(running) > 1
-    assert f"in doubt     {sid} since height" in gridaccord("status", running.home("delta")).stdout
+    assert f"in doubt     {sid} since height" in gridaccord("status", running.home("delta")).out
     page = running.metrics("delta")
     assert 'gridaccord_escrows_in_doubt{chain="north"} 1.0' in page
     assert 'gridaccord_settlements{chain="south",state="committed"}' in page

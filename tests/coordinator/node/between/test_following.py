@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import json
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -35,10 +35,17 @@ from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.ledger.support import PARTICIPANTS, VALIDATORS, Chain
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
 PATIENCE_S = 0.5
+
+
+@pytest.fixture(autouse=True)
+def simulation() -> Iterator[None]:
+    with simulated():
+        yield
 
 
 class Quick(Pace):

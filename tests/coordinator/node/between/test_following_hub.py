@@ -1,4 +1,4 @@
-"""Regions in which only one validator has a seat on the hub, in real processes, while nodes are killed.
+"""Regions in which only one validator has a seat on the hub, while nodes are killed.
 
 The hub's validators are alpha, beta, gamma and delta. The first three also validate one region each. The other three
 validators of every region are epsilon, zeta and eta, which follow the hub. No region has a quorum without two of them.
@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.processes import gridaccord
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET, HUB
 from tests.coordinator.node.test_intervals import Market, running_market
+from tests.gridaccord.support import gridaccord
 
 pytestmark = pytest.mark.slow
 
@@ -78,10 +78,10 @@ def an_hour_from_offers_to_money(market: Market) -> None:
     assert len(found.sources) == 2
     assert set(found.sources) <= set(SEATS[HUB])
     market.check_balances([market.hours[0][0]])
-    shown = gridaccord("status", consortium.home("zeta")).stdout
+    shown = gridaccord("status", consortium.home("zeta")).out
     assert re.search(rf"{HUB} .* followed from \w+, \w+  healthy\n +regions +north, south, west\n", shown)
-    asked = gridaccord("prove", consortium.home("zeta"), "account", "alpha", ASSET, "--chain", HUB, check=False)
-    assert f"chain {HUB}: alpha has no account in {ASSET}" in asked.stderr, "whoever follows a chain can read it"
+    asked = gridaccord("prove", consortium.home("zeta"), "account", "alpha", ASSET, "--chain", HUB)
+    assert f"chain {HUB}: alpha has no account in {ASSET}" in asked.err, "whoever follows a chain can read it"
 
 
 def a_follower_is_killed_and_comes_back(market: Market) -> None:

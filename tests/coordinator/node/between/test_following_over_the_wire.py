@@ -1,4 +1,4 @@
-"""Four nodes validate the hub, and a fifth one follows it. All run in one process, connected by TLS.
+"""Four nodes validate the hub, and a fifth one follows it. All are simulated.
 
 The fifth node alone validates the regions, so only it can relay between them and the hub.
 """
@@ -8,13 +8,14 @@ from __future__ import annotations
 import asyncio
 import io
 import json
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from benchmarks.week.processes import Process
 from coordinator.consensus.core.round import NO_VALUE
 from coordinator.consensus.messages import Vote, encode
 from coordinator.consensus.signing import VoteKind, vote_bytes
@@ -31,6 +32,7 @@ from tests.coordinator.node.between.test_following_results import executed_heigh
 from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, OWNED, REGIONS, Consortium
 from tests.coordinator.node.small_market import small_hours, write_grid
 from tests.coordinator.node.test_intervals import CREDIT, Market
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -51,7 +53,7 @@ class Nodes:
     def start(self, name: str) -> None:
         node, stopping = Node(Home(self.consortium.home(name)), Log(self.log)), asyncio.Event()
         self.running[name], self._stopping[name] = node, stopping
-        self._tasks[name] = asyncio.get_running_loop().create_task(node.run(stopping=stopping))
+        self._tasks[name] = Process(name, lambda: node.run(stopping=stopping)).main
 
     async def stop(self, *names: str) -> None:
         for name in names:
@@ -76,6 +78,12 @@ def new_consortium(folder: Path, **options: Any) -> Consortium:
     """Create regions with a single validator, which has no seat on the hub."""
     seats = {HUB: ORGANIZATIONS, **dict.fromkeys(REGIONS, (FOLLOWER,))}
     return Consortium(folder, organizations=(*ORGANIZATIONS, FOLLOWER), seats=seats, **options)
+
+
+@pytest.fixture(autouse=True)
+def simulation() -> Iterator[None]:
+    with simulated():
+        yield
 
 
 @pytest.fixture

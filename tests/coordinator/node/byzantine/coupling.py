@@ -18,9 +18,7 @@ import sys
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import ClassVar, TypeVar
-from unittest.mock import patch
 
 from coordinator.escrow.ledger.missing import Item
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -35,12 +33,12 @@ from coordinator.node.between.relay import Relay, Side
 from coordinator.node.between.signature_exchange import SignatureMessage, SignatureReply, SignatureRequest
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.node.byzantine import validators as byzantine
+from tests.support.simulation import replace_in_this_process
 
 MODES = ("lie", "forge", "withhold", "replay")
 _STOLEN = 1_000_000
 _KEPT = 500
 _REPLAYED_PER_ROUND = 3
-_RNG = random.Random(2)
 _A = TypeVar("_A")
 _B = TypeVar("_B")
 Messages = Sequence[tuple[bytes, SignatureMessage]]
@@ -104,7 +102,7 @@ def false_message(topic: Topic, message: bytes) -> bytes:
 def false_signature_message(sent: SignatureMessage) -> SignatureMessage:
     """Return a request to sign a false message, or a reply with an invalid signature."""
     if isinstance(sent, SignatureReply):
-        return replace(sent, signature=_RNG.randbytes(64))
+        return replace(sent, signature=random.randbytes(64))
     statement = sent.statement
     return SignatureRequest(sent.target, replace(statement, message=false_message(statement.topic, statement.message)))
 
@@ -114,10 +112,10 @@ def forged(statement: Statement) -> Iterator[Statement]:
     (first, signature), *others = statement.signatures
     yield replace(statement, message=false_message(statement.topic, statement.message))
     yield replace(statement, signatures=tuple(others))
-    yield replace(statement, signatures=((first, _RNG.randbytes(64)), *others))
+    yield replace(statement, signatures=((first, random.randbytes(64)), *others))
     yield replace(statement, signatures=tuple((place, signature) for place, _ in statement.signatures))
     yield replace(statement, epoch=statement.epoch + 1)
-    yield replace(statement, chain_id=_RNG.randbytes(32))
+    yield replace(statement, chain_id=random.randbytes(32))
 
 
 class HostileEngine(IntervalEngine):
@@ -182,7 +180,7 @@ class HostileEngine(IntervalEngine):
 
 
 def _some(known: deque[tuple[_A, _B]]) -> list[tuple[_A, _B]]:
-    return _RNG.sample(list(known), min(_REPLAYED_PER_ROUND, len(known)))
+    return random.sample(list(known), min(_REPLAYED_PER_ROUND, len(known)))
 
 
 class IdleRelay(Relay):
@@ -193,12 +191,12 @@ class IdleRelay(Relay):
         await asyncio.sleep(1.0)
 
 
-def main(home: Path) -> None:
+async def main(home: str) -> None:
     """Run the node."""
-    patch.object(interregional, "IntervalEngine", HostileEngine).start()
-    patch.object(interregional, "Relay", IdleRelay).start()
-    byzantine.main(home, "equivocate")
+    replace_in_this_process(interregional, "IntervalEngine", HostileEngine)
+    replace_in_this_process(interregional, "Relay", IdleRelay)
+    await byzantine.main(home, "equivocate")
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    asyncio.run(main(*sys.argv[1:]))

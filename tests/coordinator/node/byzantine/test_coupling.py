@@ -20,6 +20,7 @@ from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, REGION
 from tests.coordinator.node.small_market import small_hours, write_grid
 from tests.coordinator.node.statements import agreements, executed_transactions
 from tests.coordinator.node.test_intervals import CREDIT, Market
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +34,7 @@ CHAINS = (HUB, *REGIONS)
 def market(tmp_path: Path) -> Iterator[Market]:
     intervals = {**write_grid(tmp_path), "stepper": "alpha", "collateral": 10**10, "step_s": 60}
     names, hours = small_hours(tmp_path, 1, len(MODES))
-    with Consortium(tmp_path, limit=10**12, credit=CREDIT, intervals=intervals) as consortium:
+    with simulated(), Consortium(tmp_path, limit=10**12, credit=CREDIT, intervals=intervals) as consortium:
         asyncio.run(consortium.ready())
         yield Market(consortium, hours, names)
 

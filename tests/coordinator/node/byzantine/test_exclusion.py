@@ -21,6 +21,7 @@ from coordinator.ledger.verification.audit import audit
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import durable_state
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -33,6 +34,7 @@ BYZANTINE = ("-m", "tests.coordinator.node.byzantine.validators")
 USURPED = "it voted, but is not a validator of this epoch"
 
 
+@simulated()
 def test_a_convicted_validator_loses_its_seat_and_the_other_four_continue(tmp_path: Path) -> None:
     with Cluster(tmp_path, organizations=FIVE, pace=PACE, epoch_length=EPOCH_LENGTH) as running:
         asyncio.run(running.ready())

@@ -17,9 +17,9 @@ import random
 import sys
 from collections import deque
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
 
 from actors.cluster.equivocator import EquivocatingCore
 from coordinator.consensus.core.core import Core
@@ -36,14 +36,16 @@ from coordinator.node.network import transport as transport_module
 from coordinator.node.network.frames import Outbox
 from coordinator.node.setup.home import Home
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.support.simulation import is_simulated, replace_in_this_process
 
 _KEPT = 2_000
 _REPLAYED_PER_STEP = 8
 _GARBAGE_S = 0.05
 _USURPED_S, _VIEWS_AHEAD = 0.1, 8
+_SIMULATED_FLOOD_S = 0.01
+"""Simulated work takes no time, so a flood without pauses would stop the clock."""
 _NICE = 10
 """A real attacker has its own machine. Here it must not take processor time from the nodes that it attacks."""
-_RNG = random.Random(1)
 
 
 class Parrot:
@@ -67,14 +69,16 @@ class Parrot:
                 self._recipients = effect.recipients
             if isinstance(effect, Broadcast | Send):
                 self._heard.append(effect.message)
-        again = _RNG.sample(list(self._heard), min(_REPLAYED_PER_STEP, len(self._heard)))
+        again = random.sample(list(self._heard), min(_REPLAYED_PER_STEP, len(self._heard)))
         return (*effects, *(Broadcast(message, self._recipients) for message in again if self._recipients))
 
 
 class ByzantineHost(ChainHost):
     """A validator that attacks in the way that `mode` selects."""
 
-    mode = ""
+    def __init__(self, mode: str, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.mode = mode
 
     async def open(self, force_rejoin: bool = False) -> None:
         """Open the chain and start the attack."""
@@ -101,7 +105,7 @@ class ByzantineHost(ChainHost):
             if len(peers) < self.execution.delivered.epoch_configs()[0].validators.size:
                 continue
             for view in range(status.view, status.view + _VIEWS_AHEAD):
-                digest = _RNG.randbytes(32)
+                digest = random.randbytes(32)
                 signed = vote_bytes(VoteKind.NOTARIZE, self.genesis.chain_id, status.epoch, view, 0, digest)
                 vote = Vote(VoteKind.NOTARIZE, status.epoch, view, 0, digest, self._signer.sign(signed))
                 for peer in peers:
@@ -112,7 +116,9 @@ class ByzantineHost(ChainHost):
             height = self.writer.store.state.header.height
             await asyncio.sleep(_GARBAGE_S)
             if height:
-                block = await asyncio.wrap_future(self.writer.submit(self.writer.store.block, _RNG.randint(1, height)))
+                block = await asyncio.wrap_future(
+                    self.writer.submit(self.writer.store.block, random.randint(1, height))
+                )
                 assert block is not None
                 for transaction in decode_payload(block.payload):
                     self._spread(transaction.encoded)
@@ -121,27 +127,29 @@ class ByzantineHost(ChainHost):
         while True:
             await asyncio.sleep(_GARBAGE_S)
             for peer in self._peers():
-                self._post(peer, _RNG.randbytes(_RNG.choice((0, 1, 40, 200, 20_000, 200_000))))
+                self._post(peer, random.randbytes(random.choice((0, 1, 40, 200, 20_000, 200_000))))
 
     async def _flood(self) -> None:
         header: Header = self.execution.delivered.header
         number = 0
         while True:
-            await asyncio.sleep(0)
+            await asyncio.sleep(_SIMULATED_FLOOD_S if is_simulated() else 0)
             for message in self._requests(header):
                 for peer in self._peers():
                     self._post(peer, encode(message))
             number += 1
-            body = Transaction("nobody", number, 10**9, "transfer", _RNG.randbytes(2_000))
+            body = Transaction("nobody", number, 10**9, "transfer", random.randbytes(2_000))
             self._spread(sign_transaction(self._signer, self.genesis.chain_id, body).encoded)
 
     def _requests(self, header: Header) -> Iterator[Message]:
         epoch, view = self.core.status.epoch, self.core.status.view
-        yield Want(epoch, _RNG.randint(1, view + 3))
+        yield Want(epoch, random.randint(1, view + 3))
         yield GetRange(1)
         yield GetPayload(header.payload_digest)
         for kind in (VoteKind.NOTARIZE, VoteKind.FINALIZE):
-            yield Vote(kind, epoch, max(1, view + _RNG.randint(-40, 1)), 0, _RNG.randbytes(32), _RNG.randbytes(64))
+            yield Vote(
+                kind, epoch, max(1, view + random.randint(-40, 1)), 0, random.randbytes(32), random.randbytes(64)
+            )
 
 
 class TornOutbox(Outbox):
@@ -149,27 +157,24 @@ class TornOutbox(Outbox):
 
     def next_frame(self) -> pb.Frame | None:
         """Return the next frame, or an invalid one now and then."""
-        if _RNG.random() < 0.01:
-            data = _RNG.randbytes(100)
+        if random.random() < 0.01:
+            data = random.randbytes(100)
             return pb.Frame(
-                chunk=pb.Chunk(chain_id=bytes(32), digest=data[:32], size=2**31, offset=_RNG.randint(0, 9), data=data)
+                chunk=pb.Chunk(chain_id=bytes(32), digest=data[:32], size=2**31, offset=random.randint(0, 9), data=data)
             )
         return super().next_frame()
 
 
-def main(home: Path, mode: str) -> None:
+async def main(home: str, mode: str) -> None:
     """Run the node."""
-    os.nice(_NICE)
-    ByzantineHost.mode = mode
-    patch.object(node_module, "ChainHost", ByzantineHost).start()
+    if not is_simulated():
+        os.nice(_NICE)
+        random.seed(1)
+    replace_in_this_process(node_module, "ChainHost", partial(ByzantineHost, mode))
     if mode == "garbage":
-        patch.object(transport_module, "Outbox", TornOutbox).start()
-
-    async def run() -> None:
-        await node_module.Node(Home(home)).run()
-
-    asyncio.run(run())
+        replace_in_this_process(transport_module, "Outbox", TornOutbox)
+    await node_module.Node(Home(Path(home))).run()
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), sys.argv[2])
+    asyncio.run(main(*sys.argv[1:]))
