@@ -290,5 +290,5 @@ class _Channel:
 
         return upload
 
-    def stream_stream(self, method: str, **codecs: _Codec) -> Callable[..., Any]:
-        return partial(_Call, self, method, **codecs)
+    def stream_stream(self, method: str, *codecs: _Codec, **named_codecs: _Codec) -> Callable[..., Any]:
+        return partial(_Call, self, method, *codecs, **named_codecs)

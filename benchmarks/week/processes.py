@@ -45,7 +45,7 @@ class Clock(selectors.SelectSelector):
 
     def select(self, timeout: float | None = None) -> list[Any]:
         assert timeout is not None, "all tasks wait for each other"
-        self._monotonic_ns += ceil(timeout * _NS)
+        self._monotonic_ns += max(1, ceil(timeout * _NS))  # Tasks may wait for less than a nanosecond.
         return []
 
     def monotonic_ns(self) -> int:

@@ -36,8 +36,8 @@ from coordinator.node.setup.home import read_settings
 from coordinator.node.setup.log import Log
 from tests.support.shortcuts import shortcuts
 
-START_S = 1_798_761_600
-"""2027-01-01T00:00Z"""
+START_S = 1_735_689_600
+"""2025-01-01T00:00Z. It is past, so a certificate with the date of the real clock is never valid by chance."""
 _LATENCY_S = 0.005
 _LONGEST_WAIT_S = 600.0
 _flock = fcntl.flock

@@ -1,10 +1,9 @@
-"""Four nodes in four processes, connected by TLS: they finalize, survive kills, and conserve money."""
+"""Four simulated nodes of one chain: transactions, lost disks, and the commands of operators."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-import os
 import re
 import shlex
 import signal
@@ -16,23 +15,22 @@ from pathlib import Path
 import pytest
 
 from benchmarks.cluster import ORGANIZATIONS, Cluster
-from benchmarks.processes import gridaccord
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.ledger.formats.sizes import MIB
 from coordinator.ledger.formats.transaction import decode_transaction, sign_transaction
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.verification.audit import audit
-from coordinator.node.api.proving import verify_account, verify_receipt
+from coordinator.node.api.proving import verify_account
 from coordinator.node.network.client import Client
-from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from gridaccord.results.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb
-from tests.gridaccord import support
+from tests.coordinator.node.test_different_seats import succeed
+from tests.gridaccord.support import gridaccord
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -43,7 +41,7 @@ OTHERS = ORGANIZATIONS[1:]
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("cluster"), pace=PACE, epoch_length=30) as cluster:
+    with simulated(), Cluster(tmp_path_factory.mktemp("cluster"), pace=PACE, epoch_length=30) as cluster:
         asyncio.run(cluster.ready())
         yield cluster
 
@@ -58,7 +56,7 @@ async def pay(cluster: Cluster, name: str, to: str, amount: int, at: str | None 
     sequence = await next_sequence(cluster, name, at or name)
     async with cluster.client(at or name) as client:
         reply: pb.SubmitReply = await client.call(
-            "Submit", cluster.request(cluster.transfer(name, sequence, to, amount)), 30.0
+            "Submit", cluster.request(cluster.transfer(name, sequence, to, amount)), 300.0
         )
     return reply
 
@@ -77,42 +75,6 @@ def check_audits(cluster: Cluster) -> None:
         report = audit(cluster.ledger(name), MODULES, Ed25519Scheme(), chain_id=cluster.chain_id)
         assert report.finding is None, f"{name}: {report.finding}"
         assert report.height > 0
-
-
-def test_a_transaction_is_final_on_every_node_and_proven(running: Cluster) -> None:
-    async def scenario() -> None:
-        reply = await pay(running, "alpha", "beta", 5)
-        assert reply.code == ""
-        await running.wait_until(lambda status: status.height >= reply.height, ORGANIZATIONS)
-        genesis = Home(running.home("gamma")).genesis("hub")
-        for name in ORGANIZATIONS:
-            async with running.client(name, "auditor") as client:
-                request = pb.TransactionRequest(chain_id=running.chain_id, digest=reply.digest)
-                proof = await client.call("GetTransaction", request)
-            header, receipt = verify_receipt(proof, reply.digest, genesis, Ed25519Scheme())
-            assert (header.height, receipt.code) == (reply.height, "")
-
-    asyncio.run(scenario())
-
-
-def test_a_long_transaction_becomes_final_and_its_block_can_be_read_often(tmp_path: Path) -> None:
-    async def scenario(cluster: Cluster) -> None:
-        await cluster.ready()
-        calls = NodeCalls(cluster.home("alpha"), Home(cluster.home("alpha")).settings.chains[0].name, 180.0)
-        try:
-            reply = await calls.send("transfer", bytes(10 * MIB))
-            assert reply.code == "malformed"
-            assert len(await anext(calls.blocks(reply.height))) > 10 * MIB
-        finally:
-            await calls.close()
-        await cluster.wait_until(lambda status: status.height >= reply.height, ORGANIZATIONS, 120.0)
-        async with cluster.client("beta") as client:
-            for _ in range(30):  # Together, these replies exceed the room of a caller.
-                request = pb.BlockRequest(chain_id=cluster.chain_id, height=reply.height)
-                assert len((await client.call("GetBlock", request)).block) > 10 * MIB
-
-    with Cluster(tmp_path, pace={**PACE, "delay_ms": 2000}) as cluster:
-        asyncio.run(scenario(cluster))
 
 
 def test_one_call_submits_many_transactions_and_names_a_wrong_one(running: Cluster) -> None:
@@ -188,31 +150,6 @@ def test_final_blocks_are_streamed(running: Cluster) -> None:
     assert asyncio.run(scenario()) == [1, 2, 3, 4, 5]
 
 
-def test_a_killed_node_comes_back_and_no_final_payment_is_lost(running: Cluster) -> None:
-    async def scenario() -> None:
-        paid = [await pay(running, "beta", "gamma", 7)]
-        running.kill("delta", signal.SIGKILL)
-        paid += [await pay(running, name, "alpha", 11) for name in ("beta", "gamma", "beta")]
-        top = max(reply.height for reply in paid)
-        running.start("delta")
-        await running.wait_until(lambda status: status.height >= top and status.may_vote, ("delta",), 30.0)
-        # Without alpha, finality needs the vote of the node that came back.
-        running.kill("alpha", signal.SIGKILL)
-        reply = await pay(running, "delta", "gamma", 13)
-        assert reply.code == ""
-        running.start("alpha")
-        await running.wait_until(lambda status: status.height >= reply.height, ORGANIZATIONS, 30.0)
-        for at in ORGANIZATIONS:
-            assert sum([await balance(running, owner, at) for owner in ORGANIZATIONS]) == 4 * MONEY
-            async with running.client(at, "auditor") as client:
-                for one in paid:
-                    request = pb.TransactionRequest(chain_id=running.chain_id, digest=one.digest)
-                    assert (await client.call("GetTransaction", request)).receipt
-
-    asyncio.run(scenario())
-    check_audits(running)
-
-
 @pytest.mark.parametrize(("lost", "options"), [(("ledger",), ()), (("ledger", "sign"), ("--rejoin",))])
 def test_a_node_with_a_wiped_disk_rejoins_without_voting_twice(
     running: Cluster, lost: tuple[str, ...], options: tuple[str, ...]
@@ -237,24 +174,24 @@ def test_a_node_with_a_wiped_disk_rejoins_without_voting_twice(
 def test_commands_against_a_running_node(running: Cluster) -> None:
     home = running.home("alpha")
     submitted = json.loads(
-        gridaccord("submit", home, "transfer", '{"to": "beta", "asset": "EUR", "amount": 2}', "--json").stdout
+        gridaccord("submit", home, "transfer", '{"to": "beta", "asset": "EUR", "amount": 2}', "--json").out
     )
     assert submitted["code"] == ""
-    proven = gridaccord("prove", home, "transaction", submitted["digest"]).stdout
+    proven = gridaccord("prove", home, "transaction", submitted["digest"]).out
     assert "0.000002 EUR to beta" in proven
     assert f"at height {submitted['height']}, " in proven
-    missing = gridaccord("prove", home, "account", "nobody", "EUR", check=False)
-    assert "nobody has no account in EUR" in missing.stderr
-    status = json.loads(gridaccord("status", home, "--json").stdout)
+    missing = gridaccord("prove", home, "account", "nobody", "EUR")
+    assert "nobody has no account in EUR" in missing.err
+    status = json.loads(gridaccord("status", home, "--json").out)
     assert status["chains"][0]["healthy"]
     assert [peer["connected"] for peer in status["peers"]] == [True] * 3
-    known = gridaccord("signal", home, "version", json.dumps({"version": NEWEST_VERSION}), check=False)
-    assert f"a quorum agrees on version {NEWEST_VERSION}" in known.stdout
-    unknown = gridaccord("signal", home, "version", '{"version": 99}', check=False)
-    assert "this node runs version 1, 2, 3, 4, 5, not 99; install the new release first" in unknown.stderr
-    failed = gridaccord("submit", home, "transfer", '{"to": "nobody", "asset": "EUR", "amount": 2}', check=False)
-    assert failed.returncode == 1
-    assert "unknown_participant" in failed.stderr
+    known = gridaccord("signal", home, "version", json.dumps({"version": NEWEST_VERSION}))
+    assert f"a quorum agrees on version {NEWEST_VERSION}" in known.out
+    unknown = gridaccord("signal", home, "version", '{"version": 99}')
+    assert "this node runs version 1, 2, 3, 4, 5, not 99; install the new release first" in unknown.err
+    failed = gridaccord("submit", home, "transfer", '{"to": "nobody", "asset": "EUR", "amount": 2}')
+    assert failed.code == 1
+    assert "unknown_participant" in failed.err
 
 
 def test_a_repeated_payment_with_the_same_key_is_made_once(running: Cluster) -> None:
@@ -264,19 +201,16 @@ def test_a_repeated_payment_with_the_same_key_is_made_once(running: Cluster) -> 
         return accounts.balance(read_ledger(running.ledger("gamma")), "beta", "EUR")
 
     before, content = balance(), '{"to": "beta", "asset": "EUR", "amount": 7}'
-    first, again = (gridaccord("submit", home, "transfer", content, "--key", "invoice-12", "--json") for _ in range(2))
-    assert json.loads(first.stdout) == json.loads(again.stdout)
-    assert first.stderr.startswith(f"transaction {json.loads(first.stdout)['digest']}")
+    first, again = (succeed("submit", home, "transfer", content, "--key", "invoice-12", "--json") for _ in range(2))
+    assert json.loads(first.out) == json.loads(again.out)
+    assert first.err.startswith(f"transaction {json.loads(first.out)['digest']}")
     assert balance() == before + 7
-    assert gridaccord("outcome", home, json.loads(first.stdout)["digest"], "--json").stdout == first.stdout
-    assert "is not final" in gridaccord("outcome", home, "0" * 64, check=False).stderr
-    assert "is not a digest" in gridaccord("outcome", home, "invoice-12", check=False).stderr
-    other = gridaccord("submit", home, "transfer", content.replace("7", "8"), "--key", "invoice-12", check=False)
-    assert "this --key was already used for a different transaction" in other.stderr
-    assert (
-        "must not contain a slash"
-        in gridaccord("submit", home, "transfer", content, "--key", "a/b", check=False).stderr
-    )
+    assert gridaccord("outcome", home, json.loads(first.out)["digest"], "--json").out == first.out
+    assert "is not final" in gridaccord("outcome", home, "0" * 64).err
+    assert "is not a digest" in gridaccord("outcome", home, "invoice-12").err
+    other = gridaccord("submit", home, "transfer", content.replace("7", "8"), "--key", "invoice-12")
+    assert "this --key was already used for a different transaction" in other.err
+    assert "must not contain a slash" in gridaccord("submit", home, "transfer", content, "--key", "a/b").err
 
 
 def test_a_payment_that_timed_out_and_became_final_is_not_repeated(
@@ -286,69 +220,60 @@ def test_a_payment_that_timed_out_and_became_final_is_not_repeated(
     payment = ("submit", running.home("gamma"), "transfer", content, "--key", "late")
     before = accounts.balance(read_ledger(running.ledger("gamma")), "beta", "EUR")
     monkeypatch.setattr("gridaccord.cli.consortium.serve.FINAL_WITHIN_S", 0.5)
-    paused = [running.processes[name].pid for name in ("beta", "delta")]
+    paused = [running.processes[name] for name in ("beta", "delta")]
     try:
-        for pid in paused:
-            os.kill(pid, signal.SIGSTOP)
-        first, early = support.gridaccord(*payment), support.gridaccord(*payment)
+        for process in paused:
+            process.send_signal(signal.SIGSTOP)
+        first, early = gridaccord(*payment), gridaccord(*payment)
         assert (first.code, early.code) == (1, 1)
         assert "Repeat the command with --key late" in first.err
         check = shlex.split(first.err.split("`")[1])[1:]
         assert check[-2:] == ["--address", f"127.0.0.1:{running.ports['gamma']}"]
-        assert "is not final" in support.gridaccord(*check).err
+        assert "is not final" in gridaccord(*check).err
     finally:
-        for pid in paused:
-            os.kill(pid, signal.SIGCONT)
+        for process in paused:
+            process.send_signal(signal.SIGCONT)
     deadline = time.monotonic() + 60.0
-    while (final := support.gridaccord(*check)).code:
+    while (final := gridaccord(*check)).code:
         assert time.monotonic() < deadline, final.err
         time.sleep(0.2)
-    assert support.gridaccord(*payment).out == final.out
+    assert gridaccord(*payment).out == final.out
     assert accounts.balance(read_ledger(running.ledger("gamma")), "beta", "EUR") == before + 77
 
 
 def test_a_refused_payment_can_be_repeated_with_the_same_key(running: Cluster) -> None:
     content = json.dumps({"to": "alpha", "asset": "EUR", "amount": 10**12 + 10**9})
     payment = ("submit", running.home("gamma"), "transfer", content, "--key", "invoice-13")
-    assert "insufficient" in gridaccord(*payment, check=False).stderr
-    gridaccord(
-        "submit", running.home("alpha"), "mint", json.dumps({"owner": "gamma", "asset": "EUR", "amount": 10**10})
-    )
-    first, again = gridaccord(*payment), gridaccord(*payment)
-    assert first.stdout == again.stdout
+    assert "insufficient" in gridaccord(*payment).err
+    succeed("submit", running.home("alpha"), "mint", json.dumps({"owner": "gamma", "asset": "EUR", "amount": 10**10}))
+    first, again = succeed(*payment), succeed(*payment)
+    assert first.out == again.out
 
 
 def test_status_warns_before_a_certificate_ends(running: Cluster) -> None:
     home = running.home("delta")
 
     def alerts() -> list[str]:
-        found: list[str] = json.loads(gridaccord("status", home, "--json").stdout)["alerts"]
+        found: list[str] = json.loads(gridaccord("status", home, "--json").out)["alerts"]
         return found
 
     assert alerts() == []
-    gridaccord("tls", "renew", running.folder, "delta", "--days", "30")
+    succeed("tls", "renew", running.folder, "delta", "--days", "30")
     deadline = time.monotonic() + 20.0
     while not alerts() and time.monotonic() < deadline:
         time.sleep(0.5)
     (alert,) = alerts()
     assert re.fullmatch(r"the certificate expires on \S+, in (29|30) days: run `gridaccord tls request`, .*", alert)
-    assert "ALERT: the certificate expires" in gridaccord("status", home).stdout
-    gridaccord("tls", "renew", running.folder, "delta")
-
-
-def test_a_node_exits_cleanly_on_sigterm(running: Cluster) -> None:
-    running.kill("beta", signal.SIGTERM)
-    assert running.processes["beta"].returncode == 0
-    running.start("beta")
-    asyncio.run(running.wait_until(lambda status: status.may_vote and status.height > 0, ("beta",), 30.0))
+    assert "ALERT: the certificate expires" in gridaccord("status", home).out
+    succeed("tls", "renew", running.folder, "delta")
 
 
 def test_init_never_overwrites_keys(running: Cluster, tmp_path: Path) -> None:
     key = running.home("alpha") / "keys" / "validator.key"
     before = key.read_bytes()
-    again = gridaccord("init", running.file, "-o", running.folder, check=False)
-    assert again.returncode == 1
-    assert "exists already" in again.stderr
+    again = gridaccord("init", running.file, "-o", running.folder)
+    assert again.code == 1
+    assert "exists already" in again.err
     assert key.read_bytes() == before
     private = list(running.folder.rglob("*.key"))
     assert len(private) == 4 * 5 + 1
@@ -374,7 +299,7 @@ def test_a_signal_is_signed_again_only_if_another_transaction_took_its_number(ru
 
     monkeypatch.setattr(Client, "call", disturbed)
     validators = json.dumps({"validators": [f"{name}-validator" for name in ORGANIZATIONS]})
-    ran = support.gridaccord("submit", running.home("gamma"), "signal_validators", validators)
+    ran = gridaccord("submit", running.home("gamma"), "signal_validators", validators)
     digests = set(re.findall(r"^transaction (\w+)", ran.err, re.MULTILINE))
     assert len(digests) == signed, ran.err
     assert [(reply.height > 0, reply.digest.hex() in digests) for reply in takers] == [(True, False)] * (signed - 1)

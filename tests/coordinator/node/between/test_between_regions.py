@@ -99,7 +99,7 @@ def test_a_payment_without_funds_aborts_and_changes_no_balance(running: Consorti
     assert refused.code == 1
     assert "gridaccord signal HOME region" in refused.err
     local = f'{{"to": "beta", "asset": "EUR", "amount": {OWNED - 5}}}'
-    gridaccord("submit", running.home("delta"), "transfer", local, "--chain", "west")
+    assert gridaccord("submit", running.home("delta"), "transfer", local, "--chain", "west").code == 0
     aborted = pay(running, "delta", "west", "north:alpha", 6)
     assert aborted.code == 1
     assert json.loads(aborted.out)["reason"] == "voted_no"

@@ -8,6 +8,7 @@ import signal
 import statistics
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,7 @@ from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
@@ -29,14 +31,16 @@ CULPRIT = "delta"
 HONEST = tuple(name for name in ORGANIZATIONS if name != CULPRIT)
 SCRIPT = ("-m", "tests.coordinator.node.byzantine.validators")
 WARM_S, ATTACK_S = 0.5, 2.5
-P50_MAX_S = 5.0
-"""Three delays and a leader's timeout take 0.7 s here; the rest is for a busy machine."""
+SIMULATED_ATTACK_S = 1.5
+MODES = ("equivocate", "replay", "flood", "garbage")
+P50_MAX_S = 0.7
+"""Three delays and a leader's timeout."""
 GROWTH_MAX = 48 * 2**20
 
 
-@pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("byzantine"), pace=PACE, epoch_length=100_000) as cluster:
+@contextmanager
+def running_cluster(folder: Path) -> Iterator[Cluster]:
+    with Cluster(folder, pace=PACE, epoch_length=100_000) as cluster:
         asyncio.run(cluster.ready())
         yield cluster
 
@@ -90,26 +94,37 @@ def become(cluster: Cluster, mode: str) -> None:
         time.sleep(0.05)
 
 
-@pytest.mark.parametrize("mode", ["equivocate", "replay", "flood", "garbage"])
-def test_the_honest_validators_finalize_with_limited_memory(running: Cluster, mode: str) -> None:
-    become(running, mode)
-    asyncio.run(pay_for(running, WARM_S))
-    before = {name: resident_bytes(running, name) for name in HONEST}
-    seconds = asyncio.run(pay_for(running, ATTACK_S))
-    growth = {name: resident_bytes(running, name) - before[name] for name in HONEST}
-    print(mode, f"p50 {statistics.median(seconds):.3f} s, most {max(seconds):.3f} s", growth)
-    assert statistics.median(seconds) < P50_MAX_S
-    assert max(growth.values()) < GROWTH_MAX, growth
+def check_survival(running: Cluster, mode: str) -> None:
     for name in HONEST:
         assert running.processes[name].poll() is None, running.log(name)[-3000:]
         if mode == "garbage":
             assert f'"refused", "node": "{name}", "peer": "{CULPRIT}", "reason": ' in running.log(name)
 
 
-def test_audits_pass_and_only_the_culprit_is_convicted(
-    running: Cluster,
-) -> None:
-    """This runs after the tests above. Only equivocation can produce evidence."""
+def test_the_honest_validators_finalize_with_limited_memory(tmp_path: Path) -> None:
+    with running_cluster(tmp_path) as running:
+        for mode in MODES:
+            become(running, mode)
+            asyncio.run(pay_for(running, WARM_S))
+            before = {name: resident_bytes(running, name) for name in HONEST}
+            asyncio.run(pay_for(running, ATTACK_S))
+            growth = {name: resident_bytes(running, name) - before[name] for name in HONEST}
+            assert max(growth.values()) < GROWTH_MAX, (mode, growth)
+            assert [running.processes[name].poll() for name in HONEST] == [None] * 3, mode
+
+
+@simulated()
+def test_payments_stay_quick_audits_pass_and_only_the_culprit_is_convicted(tmp_path: Path) -> None:
+    with running_cluster(tmp_path) as running:
+        for mode in MODES:
+            become(running, mode)
+            assert statistics.median(asyncio.run(pay_for(running, SIMULATED_ATTACK_S))) < P50_MAX_S, mode
+            check_survival(running, mode)
+        check_convictions(running)
+
+
+def check_convictions(running: Cluster) -> None:
+    """Only equivocation can produce evidence."""
     top = asyncio.run(height(running))
     asyncio.run(running.wait_until(lambda status: status.height >= top, HONEST, 60.0))
     for name in ORGANIZATIONS:

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
 from itertools import product
 
-from benchmarks.processes import gridaccord
 from coordinator.escrow.protocol.types import Outcome, Verdict
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_claims import nonce_of
@@ -30,6 +27,8 @@ from tests.coordinator.node.manifests.recomputation import (
 from tests.coordinator.node.manifests.run import Done, meter_of
 from tests.coordinator.node.small_market import LOADS
 from tests.coordinator.node.statements import agreements, ends, statements
+from tests.gridaccord.support import gridaccord
+from tests.support.shortcuts import shortcuts
 
 _OUTCOMES = {Expected.COMMITTED: [Outcome.COMMIT], Expected.ABORTED: [Outcome.ABORT]}
 _VERDICTS = {
@@ -64,22 +63,18 @@ def check_one_history(consortium: Consortium) -> None:
             assert history == longest[: len(history)], f"{name} has another history of {chain}"
 
 
+@shortcuts()
 def check_audits(consortium: Consortium, done: Done) -> None:
     """Run `gridaccord audit` on every ledger of every node, as an operator would."""
-
-    def audited(place: tuple[str, str]) -> None:
-        name, chain = place
+    for name, chain in product(ORGANIZATIONS, CHAINS):
         chain_id = consortium.genesis[chain].chain_id.hex()
         path = consortium.ledger(name, chain)
-        found = gridaccord("audit", path, "--chain-id", chain_id, "--json", "--quiet", check=False)
-        assert found.returncode == 0, f"audit of {chain} on {name}: {found.stdout}{found.stderr}"
-        report = json.loads(found.stdout)
+        found = gridaccord("audit", path, "--chain-id", chain_id, "--json", "--quiet")
+        assert found.code == 0, f"audit of {chain} on {name}: {found.out}{found.err}"
+        report = json.loads(found.out)
         assert report["valid"], f"audit of {chain} on {name}: {report}"
         assert report["height"] > 0, f"audit of {chain} on {name}: {report}"
         assert report["readings"] == len(done.registers.get(chain, ())), f"audit of {chain} on {name}: {report}"
-
-    with ThreadPoolExecutor(os.cpu_count()) as threads:
-        list(threads.map(audited, product(ORGANIZATIONS, CHAINS)))
 
 
 def check_intervals(consortium: Consortium, name: str, settlements: Settlements, done: Done) -> None:

@@ -1,4 +1,4 @@
-"""End-to-end tests with real processes, each drawn from a seed.
+"""End-to-end tests with simulated processes, each drawn from a seed.
 
     python -m tests.coordinator.node.manifests.command --seeds 24 --resume FILE.jsonl
 
@@ -13,7 +13,6 @@ import argparse
 import asyncio
 import json
 import shutil
-import signal
 import sys
 import tempfile
 import time
@@ -24,11 +23,11 @@ from pathlib import Path
 
 from tests.coordinator.node.consortium_harness import HUB, LIMIT, ORGANIZATIONS, Consortium
 from tests.coordinator.node.manifests.checks import check_all
-from tests.coordinator.node.manifests.gated_network import GatedNetwork, redirected
 from tests.coordinator.node.manifests.plan import PHASES, Manifest, generate
 from tests.coordinator.node.manifests.run import STEPPER, Done, Run
 from tests.coordinator.node.small_market import write_grid
 from tests.coordinator.node.statements import ends
+from tests.support.simulation import simulated
 
 _WINDOWS = {"window_min": 4, "window_max": 1_000, "netting_window": 1_000}
 """Hub blocks until a payment's deadline: more than pass while a process is faulty, so that no payment expires."""
@@ -77,17 +76,18 @@ def run(manifest: Manifest, folder: Path) -> Result:
 def carry_out(manifest: Manifest, folder: Path) -> tuple[Consortium, Done]:
     """Carry out a manifest on a new consortium, and return the consortium, which is stopped."""
     parameters = {"late_limit_s": str(10**9)} if manifest.has_intervals else {}
-    consortium = Consortium(
-        folder,
-        epoch_length=manifest.epoch_length,
-        pace={"delay_ms": _DELAY_MS, "heartbeat_ms": manifest.heartbeat_ms},
-        hub_pace={"delay_ms": _DELAY_MS, "heartbeat_ms": manifest.hub_heartbeat_ms},
-        windows=_WINDOWS,
-        intervals={**write_grid(folder), **_INTERVALS} if manifest.has_intervals else None,
-        parameters=parameters,
-    )
-    with GatedNetwork(redirected(consortium)) as network, consortium:
-        return consortium, asyncio.run(Run(manifest, consortium, network).carry_out())
+    with simulated(manifest.seed) as simulation:
+        consortium = Consortium(
+            folder,
+            epoch_length=manifest.epoch_length,
+            pace={"delay_ms": _DELAY_MS, "heartbeat_ms": manifest.heartbeat_ms},
+            hub_pace={"delay_ms": _DELAY_MS, "heartbeat_ms": manifest.hub_heartbeat_ms},
+            windows=_WINDOWS,
+            intervals={**write_grid(folder), **_INTERVALS} if manifest.has_intervals else None,
+            parameters=parameters,
+        )
+        with consortium:
+            return consortium, asyncio.run(Run(manifest, consortium, simulation.network).carry_out())
 
 
 def _coupled(consortium: Consortium) -> str:
@@ -131,7 +131,7 @@ def _earlier(path: Path | None) -> dict[int, str]:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the seeds that are not in the file yet."""
-    parser = argparse.ArgumentParser(description="End-to-end tests with real processes, each drawn from a seed.")
+    parser = argparse.ArgumentParser(description="End-to-end tests with simulated processes, each drawn from a seed.")
     parser.add_argument("--seeds", type=int, default=24, help="number of seeds")
     parser.add_argument("--start-seed", type=int, default=0, help="first seed")
     parser.add_argument("--phases", type=int, default=PHASES, help="faults per seed")
@@ -139,7 +139,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--resume", type=Path, metavar="FILE", help="results as JSON lines; skip the seeds in it")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the folders of failed seeds here")
     options = parser.parse_args(arguments)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))  # This ends the nodes too.
     errors = _earlier(options.resume)
     wanted = range(options.start_seed, options.start_seed + options.seeds)
     for seed in (seed for seed in wanted if seed not in errors):

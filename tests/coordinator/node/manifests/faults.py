@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 import signal
 
+from benchmarks.week.network import Network
 from coordinator.ledger.machine.misconduct import offences
 from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, REGIONS, Consortium
-from tests.coordinator.node.manifests.gated_network import Gate, GatedNetwork
 from tests.coordinator.node.manifests.plan import Fault, FaultKind
 from tests.coordinator.node.manifests.recomputation import height_of
 
 CHAINS = (HUB, *REGIONS)
-PATIENCE_S = 600.0
-"""Long enough for a busy machine. Also, a peer that sent garbage must wait up to a minute to reconnect."""
+PATIENCE_S = 90.0
+"""A peer that sent garbage must wait up to a minute to reconnect."""
 _BLOCKS = 2
 _BYZANTINE = ("-m", "tests.coordinator.node.byzantine.validators")
 _NEXT_VERSION = ("-m", "tests.coordinator.node.versioned")
@@ -23,7 +23,7 @@ _OTHER_PROGRAM = (FaultKind.BYZANTINE, FaultKind.OTHER_VERSION)
 class Faults:
     """The faults in one consortium."""
 
-    def __init__(self, consortium: Consortium, network: GatedNetwork) -> None:
+    def __init__(self, consortium: Consortium, network: Network) -> None:
         self._consortium = consortium
         self._network = network
 
@@ -83,9 +83,10 @@ class Faults:
             case FaultKind.PAUSE:
                 consortium.send(name, signal.SIGSTOP)
             case FaultKind.CUT:
-                self._network.set(name, Gate.CLOSED)
+                self._network.cut_off = {name}
+                self._network.end_broken_calls()
             case FaultKind.SILENCE:
-                self._network.set(name, Gate.SILENT)
+                self._network.silent = {name}
             case FaultKind.OTHER_VERSION:
                 consortium.kill(name, number=signal.SIGTERM)
                 consortium.start(name, program=_NEXT_VERSION)
@@ -109,6 +110,7 @@ class Faults:
             case FaultKind.PAUSE:
                 consortium.send(name, signal.SIGCONT)
             case FaultKind.CUT | FaultKind.SILENCE:
-                self._network.set(name, Gate.OPEN)
+                self._network.cut_off.clear()
+                self._network.silent.clear()
             case FaultKind.OTHER_VERSION | FaultKind.BYZANTINE:
                 consortium.restart(name)

@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import cycle, islice
 
+from benchmarks.week.network import Network
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.escrow.protocol.types import SettlementId
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -35,7 +36,6 @@ from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET, HUB, ORGANIZATIONS, REGIONS, Consortium
 from tests.coordinator.node.manifests.faults import CHAINS, PATIENCE_S, Faults
-from tests.coordinator.node.manifests.gated_network import GatedNetwork
 from tests.coordinator.node.manifests.plan import (
     Coupling,
     Expected,
@@ -85,7 +85,7 @@ class Progress:
 class Run:
     """The execution of one manifest."""
 
-    def __init__(self, manifest: Manifest, consortium: Consortium, network: GatedNetwork) -> None:
+    def __init__(self, manifest: Manifest, consortium: Consortium, network: Network) -> None:
         self._manifest = manifest
         self._consortium = consortium
         self._faults = Faults(consortium, network)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 import shutil
+import signal
 import sqlite3
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
@@ -13,9 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from actors.cluster.machines.ports import free_ports
+from benchmarks.cluster import Cluster
+from benchmarks.week.network import Network
 from coordinator.escrow.protocol.types import Outcome, SettlementId
 from coordinator.ledger.formats.records import Account
+from gridaccord.results.run_ledgers import chain_file
+from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET, HUB, LIMIT, ORGANIZATIONS, OWNED, REGIONS, Consortium
 from tests.coordinator.node.manifests import bills
 from tests.coordinator.node.manifests import command as manifests
@@ -30,7 +35,6 @@ from tests.coordinator.node.manifests.checks import (
     check_settlements,
 )
 from tests.coordinator.node.manifests.command import Result, carry_out, main, run
-from tests.coordinator.node.manifests.gated_network import Gate, GatedNetwork, Route
 from tests.coordinator.node.manifests.plan import (
     Coupling,
     Expected,
@@ -45,12 +49,12 @@ from tests.coordinator.node.manifests.plan import (
 from tests.coordinator.node.manifests.recomputation import Settlements, settlements_of
 from tests.coordinator.node.manifests.run import Done
 from tests.coordinator.node.small_market import interval_of
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
 PHASES = 3
 CUT_BYZANTINE_KILL_ALL, PAUSE_KILL_LOSE_DISK = 18, 53
-WITHIN_S = 60.0
 
 Past = tuple[Manifest, Consortium, Done]
 
@@ -275,60 +279,61 @@ def test_only_the_poor_organization_can_lack_money_and_no_region_exceeds_its_lim
 
 
 @pytest.fixture
-def routed() -> Iterator[tuple[GatedNetwork, Route]]:
-    route = Route("alpha", "beta", *free_ports(2))
-    with GatedNetwork([route]) as network:
-        yield network, route
+def connected(tmp_path: Path) -> Iterator[tuple[Cluster, Network]]:
+    with simulated() as simulation, Cluster(tmp_path, pace={"delay_ms": 100, "heartbeat_ms": 1000}) as cluster:
+        asyncio.run(cluster.ready())
+        yield cluster, simulation.network
 
 
-async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while data := await reader.read(100):
-        writer.write(data)
-    writer.close()
+def status(cluster: Cluster, name: str) -> pb.StatusReply:
+    async def ask() -> pb.StatusReply:
+        async with cluster.client(name) as client:
+            return await client.call("GetStatus", pb.StatusRequest())
+
+    return asyncio.run(ask())
 
 
-async def exchanged(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, data: bytes) -> bytes:
-    writer.write(data)
-    async with asyncio.timeout(WITHIN_S):
-        return await reader.readexactly(len(data))
+def lost_peers(cluster: Cluster) -> list[str]:
+    return [peer.name for peer in status(cluster, "alpha").peers if not peer.connected]
 
 
-@pytest.mark.parametrize("node", ["alpha", "beta"])
-def test_a_closed_gate_ends_connections_and_accepts_no_new_ones(routed: tuple[GatedNetwork, Route], node: str) -> None:
-    network, route = routed
-
-    async def scenario() -> None:
-        await asyncio.start_server(echo, "127.0.0.1", route.target_port)
-        before = await asyncio.open_connection("127.0.0.1", route.port)
-        assert await exchanged(*before, b"one") == b"one"
-        network.set("gamma", Gate.CLOSED)
-        assert await exchanged(*before, b"two") == b"two"
-        network.set(node, Gate.CLOSED)
-        for connection in (before, await asyncio.open_connection("127.0.0.1", route.port)):
-            with pytest.raises((ConnectionError, asyncio.IncompleteReadError)):
-                await exchanged(*connection, b"three")
-        network.set(node, Gate.OPEN)
-        assert await exchanged(*await asyncio.open_connection("127.0.0.1", route.port), b"four") == b"four"
-
-    asyncio.run(scenario())
+def height_of_beta(cluster: Cluster) -> int:
+    return chain_file(cluster.ledger("beta")).height
 
 
-def test_behind_a_silent_gate_bytes_and_connections_wait(routed: tuple[GatedNetwork, Route]) -> None:
-    network, route = routed
+def test_a_cut_ends_connections_and_accepts_no_new_ones(connected: tuple[Cluster, Network]) -> None:
+    cluster, network = connected
+    network.cut_off = {"beta"}
+    network.end_broken_calls()
+    time.sleep(0.1)
+    height = height_of_beta(cluster)
+    for _ in range(3):
+        assert (lost_peers(cluster), status(cluster, "beta").chains[0].height) == (["beta"], height)
+        time.sleep(1)
+    network.cut_off = set()
+    asyncio.run(cluster.wait_until(lambda chain: chain.height > height + 2, ["beta"], 20))
 
-    async def scenario() -> None:
-        await asyncio.start_server(echo, "127.0.0.1", route.target_port)
-        before = await asyncio.open_connection("127.0.0.1", route.port)
-        assert await exchanged(*before, b"one") == b"one"
-        network.set("beta", Gate.SILENT)
-        connections = (before, await asyncio.open_connection("127.0.0.1", route.port))
-        waiting = [asyncio.create_task(exchanged(*connection, b"two")) for connection in connections]
-        done, _ = await asyncio.wait(waiting, timeout=0.5)
-        assert not done
-        network.set("beta", Gate.OPEN)
-        assert await asyncio.gather(*waiting) == [b"two", b"two"]
 
-    asyncio.run(scenario())
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_messages_wait_in_silence_until_pings_end_the_connections(
+    connected: tuple[Cluster, Network], is_paused: bool
+) -> None:
+    cluster, network = connected
+
+    def set_silence(is_silent: bool) -> None:
+        if is_paused:
+            cluster.processes["beta"].send_signal(signal.SIGSTOP if is_silent else signal.SIGCONT)
+        else:
+            network.silent = {"beta"} if is_silent else set()
+
+    for seconds, lost in ((3, []), (9, ["beta"])):
+        set_silence(True)
+        time.sleep(0.1)
+        height = height_of_beta(cluster)
+        time.sleep(seconds)
+        assert (lost_peers(cluster), height_of_beta(cluster)) == (lost, height)
+        set_silence(False)
+        asyncio.run(cluster.wait_until(lambda chain, height=height: chain.height > height + 2, ["beta"], 20))
 
 
 # The command.

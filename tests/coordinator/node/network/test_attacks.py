@@ -46,6 +46,8 @@ CONNECTIONS_BYTES_MAX = 192 * 2**20
 """Memory limit for 1,000 connections: 75 KiB for one with TLS (measured), and memory kept by the allocator."""
 GROWTH_MAX = 48 * 2**20
 """Memory limit for the other attacks."""
+RESETS = 10_000
+"""Calls on each connection."""
 PAYMENT_MAX_S = 20.0
 NO_MESSAGE = "the request is not a valid message for this method"
 
@@ -204,8 +206,8 @@ def test_calls_that_are_cancelled_at_once_do_not_delay_others(quartet: Cluster) 
     """Four connections begin calls and reset them ("rapid reset"), thousands of them a second."""
 
     async def attack(writer: asyncio.StreamWriter) -> int:
-        stream, end = 1, time.monotonic() + 3.0
-        while time.monotonic() < end:
+        stream = 1
+        while stream < 2 * RESETS:
             cancelled = range(stream, stream + 200, 2)
             writer.write(b"".join(call_headers(at, SUBMIT) + frame(_RESET, at, bytes(4)) for at in cancelled))
             await writer.drain()
@@ -220,7 +222,7 @@ def test_calls_that_are_cancelled_at_once_do_not_delay_others(quartet: Cluster) 
             writers = [await open_tls(quartet, context) for _ in range(4)]
             calls = sum(await asyncio.gather(*map(attack, writers)))
             # On a busy machine gRPC cancels new calls while too many wait, so a client may have to try again.
-            await quartet.wait_until(lambda chain: chain.may_vote, (VICTIM,), 30.0)
+            await quartet.wait_until(lambda chain: chain.may_vote, (VICTIM,))
         print(f"{calls} calls")
         assert calls > 10_000
         assert resident_bytes(quartet) - before < GROWTH_MAX
@@ -289,8 +291,9 @@ def test_many_refusals_write_a_limited_log(quartet: Cluster) -> None:
                 await asyncio.gather(*(submit() for _ in range(100)))
 
     before = len(lines())
+    started_s = time.monotonic()
     asyncio.run(scenario())
-    assert 0 < len(lines()) - before < 500, "a burst of 200, and 10 a second"
+    assert 0 < len(lines()) - before <= 201 + 10 * (time.monotonic() - started_s), "a burst of 200, and 10 a second"
 
 
 def test_a_repeated_transaction_is_executed_once(quartet: Cluster) -> None:

@@ -14,13 +14,21 @@ from coordinator.node.setup.errors import CallFailed
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.readings.test_readings import PACE, PAST_S, at_height, batch, column, register
+from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
+def real_cluster(tmp_path):
+    with Cluster(tmp_path, pace={**PACE, "heartbeat_ms": 500}) as running:
+        asyncio.run(running.ready())
+        yield running
+
+
+@pytest.fixture
 def cluster(tmp_path):
-    with Cluster(tmp_path, pace=PACE) as running:
+    with simulated(), Cluster(tmp_path, pace=PACE) as running:
         asyncio.run(running.ready())
         yield running
 
@@ -46,7 +54,10 @@ def with_gateway(cluster, work, **options):
     asyncio.run(go())
 
 
-def test_calls_streams_and_peers_leave_a_frozen_node(cluster):
+def test_calls_streams_and_peers_leave_a_frozen_node(real_cluster):
+    """Only real connections show that gRPC's pings notice the silence."""
+    cluster = real_cluster
+
     async def work(calls):
         async with cluster.client("alpha") as direct, aclosing(calls.blocks(1)) as blocks:
             stream = direct.stream(pb.StreamRequest(chain_id=cluster.chain_id))

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-import json
 import secrets
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,17 +15,19 @@ import grpc
 import pytest
 import yaml
 
-from benchmarks.processes import gridaccord
 from coordinator.consensus.messages import GetRange, Hello, decode, encode
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.access import CONNECT
 from coordinator.node.network.client import Client
+from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import Role, issue, load_authority, server_name
+from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET, HUB, ORGANIZATIONS, OWNED, REGIONS, Consortium
+from tests.support.simulation import START_S, simulated
 
 pytestmark = pytest.mark.slow
 
@@ -46,17 +47,15 @@ def spies(consortium: Consortium) -> list[str]:
 @pytest.fixture(scope="module")
 def consortium(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consortium]:
     seats = {HUB: ORGANIZATIONS, **dict.fromkeys(REGIONS, (OWNER,))}
-    while True:
-        found = Consortium(tmp_path_factory.mktemp("spied"), organizations=(*ORGANIZATIONS, OWNER), seats=seats)
-        if spies(found):
-            break
-    add_reader(found.home(OWNER) / "node.yaml")
-    found.start(OWNER)
-    try:
+    with simulated():
+        while True:
+            found = Consortium(tmp_path_factory.mktemp("spied"), organizations=(*ORGANIZATIONS, OWNER), seats=seats)
+            if spies(found):
+                break
+        add_reader(found.home(OWNER) / "node.yaml")
+        found.start(OWNER)
         asyncio.run(has_blocks(found))
         yield found
-    finally:
-        found.kill(OWNER)
 
 
 def add_reader(path: Path) -> None:
@@ -129,7 +128,7 @@ def test_the_stream_of_blocks_is_refused(consortium: Consortium) -> None:
 
 def test_the_authority_cannot_read_in_the_name_of_a_validator(consortium: Consortium) -> None:
     """Regression: the name of an organization in a certificate was enough."""
-    folder, now = consortium.folder / "authority", datetime.datetime.now(datetime.UTC)
+    folder, now = consortium.folder / "authority", datetime.datetime.fromtimestamp(START_S, datetime.UTC)
     authority = load_authority((folder / "authority.key").read_bytes(), (folder / "authority.pem").read_bytes())
     region = consortium.genesis[REGION].chain_id
 
@@ -160,9 +159,9 @@ def test_a_node_without_a_seat_gets_no_transactions_blocks_or_readings(consortiu
             wanted = pb.ChainMessage(chain_id=region, consensus=encode(GetRange(1)))
             await call.write(pb.Frame(messages=[wanted]))
             await call.write(pb.Frame(batch_request=pb.BatchRequest(chain_id=region, root=bytes(32), height=1)))
-            payment = json.dumps({"to": "beta", "asset": ASSET, "amount": 5})
-            command = ("submit", consortium.home(OWNER), "transfer", payment, "--chain", REGION)
-            paying = asyncio.create_task(asyncio.to_thread(gridaccord, *command))
+            payment = ledger_pb2.Transfer(to="beta", asset=ASSET, amount=5).SerializeToString()
+            owner = NodeCalls(consortium.home(OWNER), REGION)
+            paying = asyncio.create_task(owner.send("transfer", payment))
             try:
                 async with asyncio.timeout(LISTENS_S):
                     while True:
@@ -170,7 +169,8 @@ def test_a_node_without_a_seat_gets_no_transactions_blocks_or_readings(consortiu
                         assert isinstance(frame, pb.Frame)
                         frames.append(frame)
             except TimeoutError:
-                await paying
+                assert paying.result().code == ""
+                await owner.close()
 
     asyncio.run(listen())
     messages = [message for frame in frames for message in frame.messages if message.chain_id == region]

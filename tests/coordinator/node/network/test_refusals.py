@@ -17,7 +17,7 @@ import grpc
 import pytest
 
 from benchmarks.cluster import Cluster
-from benchmarks.processes import gridaccord
+from benchmarks.processes import Forked
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.keys import load_key
@@ -38,9 +38,11 @@ from coordinator.node.setup.identity import (
     read_identity,
 )
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.gridaccord.support import gridaccord
 
 pytestmark = pytest.mark.slow
 
+WITHIN_S = 120.0
 NOW = datetime.datetime.now(datetime.UTC)
 SIGNER = Ed25519Signer(bytes(range(32)))
 
@@ -51,7 +53,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path_factory.mktemp("refusals"))
     try:
         cluster.start("alpha")
-        asyncio.run(cluster.wait_until(lambda status: True, ("alpha",), 30.0))
+        asyncio.run(cluster.wait_until(lambda status: True, ("alpha",)))
         yield cluster
     finally:
         cluster.__exit__(None, None, None)
@@ -65,7 +67,7 @@ def authority(node: Cluster) -> Authority:
 
 async def status(node: Cluster, credentials: Credentials) -> Any:
     async with Client(f"127.0.0.1:{node.ports['alpha']}", credentials) as client:
-        return await client.call("GetStatus", pb.StatusRequest(), 5.0)
+        return await client.call("GetStatus", pb.StatusRequest(), WITHIN_S)
 
 
 def refusal(node: Cluster, credentials: Credentials) -> str:
@@ -79,7 +81,7 @@ async def connect(node: Cluster, credentials: Credentials, *frames: pb.Frame) ->
     mine = grpc.ssl_channel_credentials(credentials.authority, credentials.key, credentials.certificate)
     options = (("grpc.ssl_target_name_override", ANY_NODE), ("grpc.max_send_message_length", -1))
     async with (
-        asyncio.timeout(20),
+        asyncio.timeout(WITHIN_S),
         grpc.aio.secure_channel(f"127.0.0.1:{node.ports['alpha']}", mine, options=options) as channel,
     ):
         open_stream: Any = channel.stream_stream(CONNECT, pb.Frame.SerializeToString, pb.Frame.FromString)
@@ -121,7 +123,7 @@ def test_a_client_without_a_certificate_gets_no_connection(node: Cluster) -> Non
         bare = grpc.ssl_channel_credentials(trusted)
         async with grpc.aio.secure_channel(f"127.0.0.1:{node.ports['alpha']}", bare, options=options) as channel:
             method: Any = channel.unary_unary("/gridaccord.v1.Ledger/GetStatus")
-            await method(b"", timeout=5.0)
+            await method(b"", timeout=WITHIN_S)
 
     with pytest.raises(grpc.aio.AioRpcError) as failed:
         asyncio.run(call())
@@ -166,7 +168,7 @@ def test_a_revoked_certificate_is_refused_without_a_restart(node: Cluster, autho
     path.write_bytes(listed)
 
     async def until_refused() -> str:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(WITHIN_S):
             while True:
                 try:
                     await status(node, mine)
@@ -181,7 +183,7 @@ def test_a_renewed_certificate_is_used_without_a_restart(node: Cluster) -> None:
     tls = node.home("alpha") / "tls"
     before = (tls / "node.pem").read_bytes()
     port = node.ports["alpha"]
-    gridaccord("tls", "renew", node.folder, "alpha")
+    assert gridaccord("tls", "renew", node.folder, "alpha").code == 0
     fresh = Home(node.home("alpha")).credentials()
     assert fresh.certificate != before
 
@@ -191,13 +193,13 @@ def test_a_renewed_certificate_is_used_without_a_restart(node: Cluster) -> None:
         context.verify_mode = ssl.CERT_NONE
         context.load_cert_chain(tls / "node.pem", tls / "node.key")
         context.set_alpn_protocols(["h2"])
-        with context.wrap_socket(socket.create_connection(("127.0.0.1", port), 5)) as connection:
+        with context.wrap_socket(socket.create_connection(("127.0.0.1", port), WITHIN_S)) as connection:
             found = connection.getpeercert(binary_form=True)
         assert found is not None
         return ssl.DER_cert_to_PEM_cert(found).encode()
 
     async def until_served() -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(WITHIN_S):
             while (await asyncio.to_thread(served)).strip() != fresh.certificate.strip():
                 await asyncio.sleep(0.05)
 
@@ -206,7 +208,7 @@ def test_a_renewed_certificate_is_used_without_a_restart(node: Cluster) -> None:
 
 def replace_and_wait(node: Cluster, name: str, content: bytes, logged: str) -> None:
     """Replace a file in alpha's folder, and wait for a new line in its log."""
-    before, deadline = node.log("alpha").count(logged), time.monotonic() + 20
+    before, deadline = node.log("alpha").count(logged), time.monotonic() + WITHIN_S
     replace_file(node.home("alpha") / name, content)
     while node.log("alpha").count(logged) == before:
         assert time.monotonic() < deadline, node.log("alpha")
@@ -241,9 +243,10 @@ def test_a_node_that_cannot_start_logs_the_reason_as_json(node: Cluster, tmp_pat
         shutil.copytree(node.folder / name, tmp_path / name)
     renew(tmp_path, "beta", NOW - datetime.timedelta(days=9), 1)
     for name, remedy in (("missing", "check the path"), ("beta", "run `gridaccord tls request`")):
-        ended = gridaccord("serve", tmp_path / name, check=False)
-        line = json.loads(ended.stderr)
-        assert (ended.returncode, line["event"]) == (1, "failed")
+        log = tmp_path / f"{name}.log"
+        code = Forked(("-m", "gridaccord.cli", "serve", str(tmp_path / name)), log).wait(WITHIN_S)
+        line = json.loads(log.read_text(encoding="utf-8"))
+        assert (code, line["event"]) == (1, "failed")
         assert remedy in line["reason"]
 
 
@@ -257,7 +260,7 @@ def test_only_tls_1_3_is_accepted(node: Cluster, version: ssl.TLSVersion, works:
 
     def handshake() -> str | None:
         with context.wrap_socket(
-            socket.create_connection(("127.0.0.1", node.ports["alpha"]), 5), server_hostname=ANY_NODE
+            socket.create_connection(("127.0.0.1", node.ports["alpha"]), WITHIN_S), server_hostname=ANY_NODE
         ) as connection:
             return connection.version()
 
@@ -301,8 +304,7 @@ def test_unfinished_long_requests_of_one_caller_get_limited_room(node: Cluster) 
 
 
 def test_a_silent_connection_is_closed(node: Cluster) -> None:
-    with socket.create_connection(("127.0.0.1", node.ports["alpha"]), 20) as connection:
-        connection.settimeout(15)
+    with socket.create_connection(("127.0.0.1", node.ports["alpha"]), 60) as connection:  # Half of gRPC's default.
         assert connection.recv(1) == b""
 
 
@@ -324,7 +326,7 @@ def test_an_invalid_consortium_file_creates_no_files(node: Cluster, tmp_path: Pa
             lines.append(line)
     wrong = tmp_path / "wrong.yaml"
     wrong.write_text("\n".join([*lines, change]), encoding="utf-8")
-    failed = gridaccord("init", wrong, "-o", tmp_path / "out", check=False)
-    assert failed.returncode == 1
-    assert reason in failed.stderr
+    failed = gridaccord("init", wrong, "-o", tmp_path / "out")
+    assert failed.code == 1
+    assert reason in failed.err
     assert [path.name for path in tmp_path.iterdir()] == ["wrong.yaml"]

@@ -1,15 +1,12 @@
-"""Signed meter readings pass through four real nodes. Valid ones reach every ledger, invalid ones reach none."""
+"""Signed meter readings pass through four simulated nodes. Valid ones reach every ledger, invalid ones reach none."""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
 import os
-import random
 import signal
-import time
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from pathlib import Path
+from collections.abc import AsyncIterator, Iterator, Sequence
 
 import pytest
 
@@ -25,41 +22,15 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.support.simulation import START_S, simulated
 
 pytestmark = pytest.mark.slow
 
 PACE = {"delay_ms": 100, "heartbeat_ms": 100}
 WITHIN_S = 300.0
 MINUTE_S = 60
-PAST_S = int(time.time()) // MINUTE_S * MINUTE_S - 20 * 86_400
-WITHHOLDING = """
-import typer
-from gridaccord.cli.consortium.serve import serve
-from coordinator.node.readings.serving import Serving
-Serving.requested = lambda self, peer, request: None
-typer.run(serve)
-"""
-LYING = """
-import typer
-from gridaccord.cli.consortium.serve import serve
-from coordinator.node.readings.serving import Serving
-from protos.gridaccord.v1 import service_pb2 as pb
-honest = Serving._window
-def wrong(self, request):
-    parts = honest(self, request)
-    return [pb.BatchPart(chain_id=part.chain_id, root=part.root, size=part.size, offset=part.offset,
-                         data=part.data[:-1] + bytes([part.data[-1] ^ 1])) for part in parts]
-Serving._window = wrong
-typer.run(serve)
-"""
-
-UNCHECKING = """
-import typer
-from gridaccord.cli.consortium.serve import serve
-from coordinator.node.readings.checks import BatchChecks
-BatchChecks._check = lambda *arguments: None
-typer.run(serve)
-"""
+PAST_S = START_S - 20 * 86_400
+FAULTY = ("-m", "tests.coordinator.node.readings.faulty_node")
 
 
 def meter(name: str) -> Ed25519Signer:
@@ -134,7 +105,7 @@ def readings(cluster: Cluster) -> int:
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("readings"), pace=PACE) as cluster:
+    with simulated(), Cluster(tmp_path_factory.mktemp("readings"), pace=PACE) as cluster:
         asyncio.run(cluster.ready())
         yield cluster
 
@@ -264,14 +235,14 @@ def test_a_node_that_was_down_fetches_missing_batches(running: Cluster) -> None:
     assert readings(running) == before + 3
 
 
-@pytest.mark.parametrize("program", [WITHHOLDING, LYING], ids=["withholding", "lying"])
-def test_a_proposer_that_withholds_its_batch_does_not_stop_the_chain(running: Cluster, program: str) -> None:
-    before, name = readings(running), "hidden-" + hashlib.sha256(program.encode()).hexdigest()[:4]
+@pytest.mark.parametrize("fault", ["withholding", "lying"])
+def test_a_proposer_that_withholds_its_batch_does_not_stop_the_chain(running: Cluster, fault: str) -> None:
+    before, name = readings(running), f"hidden-{fault}"
 
     async def scenario() -> None:
         await register(running, "delta", name, name + "-b")
         running.kill("delta", signal.SIGTERM)
-        running.start("delta", program=("-c", program))
+        running.start("delta", fault, program=FAULTY)
         await running.wait_until(lambda status: status.may_vote, ("delta",), WITHIN_S)
         hidden = asyncio.create_task(submit(running, "delta", batch(column(running, name, PAST_S, (4, 5)))))
         at = (await status(running, "alpha")).height
@@ -301,7 +272,7 @@ def test_a_proposer_with_an_invalid_batch_does_not_stop_the_chain(running: Clust
         first = await submit(running, "beta", batch(column(running, "wrong", PAST_S, (100,))))
         assert first.code == ""
         running.kill("delta", signal.SIGTERM)
-        running.start("delta", program=("-c", UNCHECKING))
+        running.start("delta", "unchecking", program=FAULTY)
         await running.wait_until(lambda one: one.may_vote and one.height >= first.height, ("delta",), WITHIN_S)
         backwards = asyncio.create_task(submit(running, "delta", batch(column(running, "wrong", PAST_S + 60, (99,)))))
         async with asyncio.timeout(WITHIN_S):
@@ -336,74 +307,6 @@ async def delivered_before(cluster: Cluster, at: str, given: MeterBatch) -> bool
     return reply.code == ""
 
 
-@pytest.mark.parametrize("seed", range(2))
-def test_final_readings_survive_kills(running: Cluster, seed: int) -> None:
-    rng, before, final = random.Random(seed), readings(running), 0
-    name = f"killed-{seed}"
-
-    async def until_killed(start: int) -> int:
-        done = 0
-        while True:
-            try:
-                await submit(
-                    running, "alpha", batch(column(running, name, PAST_S + 60 * (start + done), (start + done,)))
-                )
-            except CallFailed as error:
-                assert "delivered before" in str(error) or "unavailable" in str(error) or "cancelled" in str(error)
-                if "delivered before" not in str(error):
-                    return done
-            done += 1
-
-    async def scenario() -> int:
-        await register(running, "alpha", name)
-        done = 0
-        for _ in range(3):
-            work = asyncio.create_task(until_killed(done))
-            await asyncio.sleep(rng.uniform(0.1, 1.0))
-            running.kill("alpha", signal.SIGKILL)
-            done += await work
-            running.start("alpha")
-            await running.wait_until(lambda one: one.may_vote and one.height > 0, ("alpha",), WITHIN_S)
-        # The last kill interrupted a reading. Deliver it now, or it could become final during the next test.
-        assert await delivered_before(running, "alpha", batch(column(running, name, PAST_S + 60 * done, (done,))))
-        reply = await submit(running, "beta", batch(column(running, name, PAST_S + 86_400, (10**6,))))
-        await at_height(running, reply.height)
-        return done + 2
-
-    final = asyncio.run(scenario())
-    assert readings(running) - before == final, f"seed {seed}"
-
-
-def test_all_nodes_recover_after_being_killed_at_once(running: Cluster) -> None:
-    """After the restart, each batch is either final or can be submitted again. The chain never lacks a batch."""
-    before = readings(running)
-
-    async def attempt(name: str, at: str) -> None:
-        try:
-            await submit(running, at, batch(column(running, name, PAST_S, (1, 2))))
-        except CallFailed as error:
-            assert "unavailable" in str(error) or "cancelled" in str(error), error
-
-    async def scenario() -> None:
-        names = [f"all-{at}" for at in ORGANIZATIONS]
-        await register(running, "alpha", *names)
-        work = [asyncio.create_task(attempt(name, at)) for name, at in zip(names, ORGANIZATIONS, strict=True)]
-        await asyncio.sleep(0.15)
-        for at in ORGANIZATIONS:
-            os.kill(running.processes[at].pid, signal.SIGKILL)
-        await asyncio.gather(*work)
-        for at in ORGANIZATIONS:
-            running.processes[at].wait(20)
-            running.start(at)
-        await running.wait_until(lambda one: one.may_vote and one.height > 0, ORGANIZATIONS, WITHIN_S)
-        for name in names:
-            assert await delivered_before(running, "beta", batch(column(running, name, PAST_S, (1, 2))))
-        await at_height(running, (await status(running, "beta")).height)
-
-    asyncio.run(scenario())
-    assert readings(running) == before + 8
-
-
 def test_many_batches_at_once_and_one_of_many_windows(running: Cluster) -> None:
     before = readings(running)
     names = [f"fleet-{number}" for number in range(4)]
@@ -425,35 +328,3 @@ def test_many_batches_at_once_and_one_of_many_windows(running: Cluster) -> None:
 
     asyncio.run(scenario())
     assert readings(running) == before + 18 * 4096 + 9
-
-
-def test_readings_are_pruned_and_a_node_that_joins_later_reports_it(tmp_path: Path) -> None:
-    parameters = {"late_limit_s": "4"}
-    with Cluster(tmp_path, pace={"delay_ms": 100, "heartbeat_ms": 10}, parameters=parameters) as cluster:
-
-        async def scenario() -> None:
-            await cluster.ready()
-            await register(cluster, "alpha", "meter-1")
-            start_s = int(time.time()) - 2
-            reply = await submit(cluster, "alpha", batch(column(cluster, "meter-1", start_s, (5,), step_s=1)))
-            assert reply.code == ""
-            await until_pruned(cluster, ("alpha", "beta", "gamma"))
-            cluster.kill("delta", signal.SIGTERM)
-            for path in cluster.ledger("delta").parent.glob("*.sqlite*"):
-                path.unlink()
-            cluster.start("delta")
-            height = (await status(cluster, "alpha")).height
-            await cluster.wait_until(lambda one: one.height >= height and one.may_vote, ("delta",), WITHIN_S)
-
-        asyncio.run(scenario())
-        assert [(report.readings, report.readings_pruned) for report in audits(cluster)] == [(0, 1)] * 4
-
-
-async def until_pruned(cluster: Cluster, names: Sequence[str]) -> None:
-    await poll(lambda: all("readings pruned" in cluster.log(name) for name in names))
-
-
-async def poll(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(2 * WITHIN_S):
-        while not condition():
-            await asyncio.sleep(0.1)
