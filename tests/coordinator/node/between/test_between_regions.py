@@ -250,9 +250,13 @@ def test_every_ledger_is_valid_after_these_faults_and_light_clients_are_up_to_da
     running.start("delta", "--rejoin")
     asyncio.run(running.ready())
     asyncio.run(running.rest())
+
+    async def know_later_epochs() -> bool:
+        hub = hub_books(running.state("delta", HUB))
+        on_hub = [hub.chains.epoch(running.genesis[region].chain_id) for region in REGIONS]
+        center = running.genesis[HUB].chain_id
+        in_regions = [region_books(running.state("delta", region)).chains.epoch(center) for region in REGIONS]
+        return min(*on_hub, *in_regions) > 0
+
+    asyncio.run(running.until("the hub and the regions have followed each other's epochs", know_later_epochs))
     running.audit_all()
-    hub, center = hub_books(running.state("delta", HUB)), running.genesis[HUB]
-    for region in REGIONS:
-        genesis = running.genesis[region]
-        assert hub.chains.epoch(genesis.chain_id) > 0
-        assert region_books(running.state("delta", region)).chains.epoch(center.chain_id) > 0
