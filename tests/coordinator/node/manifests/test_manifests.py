@@ -280,7 +280,7 @@ def test_only_the_poor_organization_can_lack_money_and_no_region_exceeds_its_lim
 
 @pytest.fixture
 def connected(tmp_path: Path) -> Iterator[tuple[Cluster, Network]]:
-    with simulated() as simulation, Cluster(tmp_path, pace={"delay_ms": 100, "heartbeat_ms": 1000}) as cluster:
+    with simulated() as simulation, Cluster(tmp_path, pace={"delay_ms": 100, "heartbeat_ms": 500}) as cluster:
         asyncio.run(cluster.ready())
         yield cluster, simulation.network
 
