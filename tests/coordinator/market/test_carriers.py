@@ -170,6 +170,7 @@ def test_the_value_of_a_converter_at_its_limit_counts_in_the_gap() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 30, 10))
 def test_coupled_regions_reach_the_central_optimum(first: int) -> None:
     """Converters stay private, and later intervals publish only offers near the last prices."""

@@ -181,10 +181,10 @@ def test_a_sample_of_random_markets(seed):
 
 @pytest.mark.slow
 @pytest.mark.sample(1, of="first")
-@pytest.mark.parametrize("first", range(0, 2_000, 250))
+@pytest.mark.parametrize("first", range(0, 2_000, 50))
 def test_two_thousand_random_markets(first):
     """Each market is cleared directly, and by one of the other ways in turn."""
-    for seed in range(first, first + 250):
+    for seed in range(first, first + 50):
         check_market(seed, ways=[WAYS[seed % 3]])
 
 

@@ -1,7 +1,7 @@
 """200 random networks cost what PyPSA finds for each of them.
 
-PyPSA's time goes into setting a problem up, so it gets 50 unconnected networks at once. Each network's cost is its part
-of PyPSA's own objective. The market clears each network separately. Every second one links its snapshots.
+PyPSA's time goes into setting a problem up, so it gets several unconnected networks at once. Each network's cost is its
+part of PyPSA's own objective. The market clears each network separately. Every second one links its snapshots.
 """
 
 from collections import Counter, defaultdict
@@ -20,7 +20,9 @@ from topology.series import WHOLE_CASE, Series
 
 pytestmark = [pytest.mark.slow, WITHOUT_ADVICE]
 BATCHES = ("unsolved", "unequal steps", "numbered with commitment", "periods")
-NETWORKS, SNAPSHOTS = 50, 4
+NETWORKS = 50
+AT_ONCE = 5
+SNAPSHOTS = 4
 
 
 def elements(random, *, is_linked, is_solved, commits):
@@ -103,8 +105,8 @@ def elements(random, *, is_linked, is_solved, commits):
     yield from (feature for feature in features if random.random() < 0.7)
 
 
-def batch(seed):
-    """Return unconnected networks. The names of elements begin with the network's number and a slash."""
+def batch(seed, first):
+    """Return unconnected networks, from the number `first` on. Elements' names begin with that number and a slash."""
     random, network = Random(f"pypsa batch {seed}"), network_at()
     hours = [random.choice([0.25, 1.0, 3.0]) for _ in range(SNAPSHOTS)]
     unequal = [HOURS[0] + timedelta(hours=start) for start in accumulate([0, *hours[:-1]])]
@@ -122,7 +124,8 @@ def batch(seed):
             own = {
                 key: f"{number}/{one}" if key.startswith("bus") or one == "coal" else one for key, one in row.items()
             }
-            alike[kind, *((key, type(one)) for key, one in own.items())][f"{number}/{name}"] = own
+            if first <= number < first + AT_ONCE:
+                alike[kind, *((key, type(one)) for key, one in own.items())][f"{number}/{name}"] = own
     for (kind, *columns), rows in alike.items():
         values = {key: [row[key] for row in rows.values()] for key, _ in columns}
         network.add(kind, list(rows), **values | {key: np.transpose(values[key]) for key, of in columns if of is list})
@@ -154,9 +157,12 @@ def part(case, number):
     return replace(case, grid=grid, series=Series(case.table.times, columns))
 
 
+@pytest.mark.sample(1, of="first")
+@pytest.mark.parametrize("first", range(0, NETWORKS, AT_ONCE))
 @pytest.mark.parametrize("seed", BATCHES)
-def test_random_networks_cost_what_pypsa_finds(tmp_path, seed):
-    network, path = batch(seed), tmp_path / ("networks.nc" if seed in BATCHES[:2] else "networks")
+def test_random_networks_cost_what_pypsa_finds(tmp_path, seed, first):
+    network = batch(seed, first)
+    path = tmp_path / ("networks.nc" if seed in BATCHES[:2] else "networks")
     save = network.export_to_netcdf if path.suffix else network.export_to_csv_folder
     if seed == "unsolved":
         save(path)
@@ -164,6 +170,6 @@ def test_random_networks_cost_what_pypsa_finds(tmp_path, seed):
     if seed != "unsolved":
         save(path)
     expected, case = operating_costs(network), read_case(path, plan=True)
-    assert len(expected) == NETWORKS
+    assert len(expected) == AT_ONCE
     assert any("the saved" in warning for warning in case.warnings) == (seed != "unsolved")
     assert {number: cost_of(part(case, number)) for number in expected} == pytest.approx(dict(expected), rel=1e-6)

@@ -49,9 +49,10 @@ def test_random_markets_with_losses_in_random_trees(seed):
 
 
 @pytest.mark.slow
-def test_many_random_markets_with_losses():
-    for seed in range(3, 30):
-        check_losses(seed)
+@pytest.mark.sample(5)
+@pytest.mark.parametrize("seed", range(3, 30))
+def test_many_random_markets_with_losses(seed):
+    check_losses(seed)
 
 
 def changed_on_the_way(monkeypatch, session, kind, receiver, change):
