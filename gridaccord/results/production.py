@@ -41,7 +41,7 @@ Costs = Mapping[tuple[Interval, str], Curve]
 def true_costs(run: Path) -> Costs | None:
     """Return the true costs of the units with a bidding strategy or a position. All other units offer at cost.
 
-    Return None if the files of the scenario or of its case are missing, or have changed since the run.
+    Return None if the scenario is missing or has changed. Runs before 0.6.0 also need their case's files.
     """
     path = run / "scenario.yaml"
     if not path.is_file():
@@ -61,7 +61,7 @@ def _trusted(run: Path, scenario: Scenario) -> Scenario | None:
 
     It lacks the user-defined stores, which have no costs, and would run code from a folder that may be untrusted.
     """
-    if scenario.config_hash != RunFolder(run).manifest().get("config_hash"):
+    if not RunFolder(run).is_of(scenario):
         return None
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
@@ -79,7 +79,7 @@ def trusted_market(run: Path) -> ScenarioMarket | None:
 
 
 class RunCase:
-    """The forecasts and emissions of a run, which only its case has. They are unknown without its unchanged files."""
+    """The forecasts and emissions of a run, which only its case has. They are unknown without that case."""
 
     def __init__(self, run: Path) -> None:
         self._market: ScenarioMarket | None = None

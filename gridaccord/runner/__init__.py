@@ -3,7 +3,7 @@
 locking        locks a results folder for one process
 events         the events of a run, one JSON object per line
 run_folder     the folder of a run
-run_market     stores the market of a run, and rebuilds it
+run_market     stores the case and the market of a run, and rebuilds them
 network        delays and cuts the links between organizations
 real_time      the rehearsal of a run with two stages, and what its devices take from it
 day_ahead      makes and keeps the day-ahead plans of a run

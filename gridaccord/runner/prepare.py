@@ -20,7 +20,7 @@ from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
 from gridaccord.runner.real_time import anchor_ratings_w, rehearse, store_real_time, stored_real_time
 from gridaccord.runner.run_folder import RUNNING, RunFolder
-from gridaccord.runner.run_market import store_market, stored_market, with_stored_targets
+from gridaccord.runner.run_market import store_case, store_market, stored_market, with_stored_targets
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import with_patience, write_consortium
 from gridaccord.scenario.day_ahead.planning import plan_warnings
@@ -81,8 +81,9 @@ def prepare(
         market = with_stored_targets(folder, market)
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
-    if not has_begun:
+    if case is not None:
         check_sizes(days)
+        store_case(folder, scenario, case)
         convention, relaxed = market.case.grid.convention, market.parameters.relax_minimum
         folder.write_manifest(scenario, RUNNING, places=market.places, convention=convention, relaxed_minimum=relaxed)
         store_market(folder, market)

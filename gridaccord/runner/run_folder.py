@@ -3,6 +3,7 @@
 scenario.yaml    the scenario with every default written out
 series/          a copy of each file of the scenario's `series`
 manifest.json    releases, versions, hash of the scenario, seed, times, and the state: running or complete
+case.npz         the case as it was read, with the scenario's series and changes
 market.json      the convention, the regions, and where quadratic costs have their narrowest steps
 plans.bin        the day-ahead plans; with two stages, real_time.json says when units run in real time
 stores.json      the limits and targets of each store, so that a report never has to run user-defined classes
@@ -25,21 +26,24 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from importlib.metadata import version
 from pathlib import Path
+from typing import cast
 
-from pydantic import TypeAdapter
+from pydantic import JsonValue, TypeAdapter
 
 from actors.fleet.plan import PlannedStore
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.consortium import unfinished
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.locking import now_iso
-from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.scenario import Scenario, identity_hash
 from gridaccord_base.release import release
 from gridaccord_base.stamps import Format, FormatError
 
 RUNNING, COMPLETE = "running", "complete"
 FORMAT = Format("run")
 """The stamp of the manifest. It also covers the scenario, the stores, the events and the tables."""
+CASE_FILES = "case_files"
+"""In the manifest of a run that has stored its case: the hash of each file from which it was read."""
 _PROGRESS = Format("progress")
 
 
@@ -135,6 +139,14 @@ class RunFolder:
             problem = "this run belongs to another scenario"
             raise ConfigurationError(f"{self.path}: {problem}; give the scenario with which the run began")
         return self.consortium.is_dir()
+
+    def is_of(self, scenario: Scenario) -> bool:
+        """Return whether the run began with this scenario. A run that has stored its case needs none of its files."""
+        manifest = self.manifest()
+        identity = scenario.identity
+        if CASE_FILES in manifest:
+            identity["case"] = cast(JsonValue, manifest[CASE_FILES])
+        return identity_hash(identity) == manifest.get("config_hash")
 
     def manifest(self) -> dict[str, object]:
         """Return the manifest. Raises ConfigurationError if it cannot be read."""

@@ -9,16 +9,18 @@ from pydantic import TypeAdapter, ValidationError
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import GRID
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runner.run_folder import CASE_FILES, RUNNING, RunFolder
 from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.stamps import KEY, Format
+from topology.case_archive import case_archive, read_case_archive
 from topology.case_files import read_case
 from topology.grid import Case
 from topology.pypsa.early import read_as_early_release
 from topology.pypsa.reading import is_pypsa
 from topology.region_files import read_region
 
+_CASE = "case.npz"
 _FILE = "market.json"
 _FORMAT = Format("market", 4)
 """Format 2 says that the run read its case with all kinds of records. Format 3 has `Choices.is_before_0_5`, and
@@ -39,17 +41,26 @@ def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
     replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())
 
 
+def store_case(folder: RunFolder, scenario: Scenario, case: Case) -> None:
+    """Write the case of a run as it was read, so that neither changed files nor changed readers affect the run."""
+    replace_file(folder.path / _CASE, case_archive(case, with_actual=scenario.day_ahead))
+    folder.write_manifest(scenario, RUNNING, **{CASE_FILES: scenario.identity["case"]})
+
+
 def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
-    """Read the case of a run in the same way as the release that began the run. Raises GridError."""
+    """Return the case with which a run began. Raises GridError, FormatError.
+
+    Releases before 0.6.0 did not store it, so their files are read again, as they read them.
+    """
     path = scenario.case
-    if (choices := stored_choices(folder)) is not None:
-        file = folder.path / _FILE
-        number = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file)
-        case = read_case(
-            path, allow_unread=scenario.allow_unread, as_before=number < 2, is_before_0_5=choices.is_before_0_5
-        )
-        return scenario.completed(case)
-    return read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
+    if (choices := stored_choices(folder)) is None:
+        return read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
+    if CASE_FILES in folder.manifest():
+        return read_case_archive(folder.path / _CASE)
+    file = folder.path / _FILE
+    as_before = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file) < 2
+    case = read_case(path, allow_unread=scenario.allow_unread, as_before=as_before, is_before_0_5=choices.is_before_0_5)
+    return scenario.completed(case)
 
 
 def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:

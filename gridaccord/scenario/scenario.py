@@ -543,12 +543,16 @@ class Scenario(Strict):
     @property
     def config_hash(self) -> str:
         """The SHA-256 of `identity`. The same scenario has the same hash in every folder and on every machine."""
-        return hashlib.sha256(json.dumps(self.identity, sort_keys=True).encode()).hexdigest()
+        return identity_hash(self.identity)
 
     @property
     def resolved(self) -> str:
         """The scenario as YAML, with every default written out."""
         return yaml.dump(self.model_dump(mode="json"), Dumper=_Dumper, sort_keys=False, allow_unicode=True)
+
+
+def identity_hash(identity: dict[str, JsonValue]) -> str:
+    return hashlib.sha256(json.dumps(identity, sort_keys=True).encode()).hexdigest()
 
 
 class _Dumper(yaml.SafeDumper):

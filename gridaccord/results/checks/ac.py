@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 from actors.fleet.roles import registered_identities
@@ -14,7 +15,7 @@ from gridaccord.results.collect import RunRecord, complete_manifest
 from gridaccord.results.errors import RunError
 from gridaccord.results.interval_outcome import IntervalOutcome, stated_voltages
 from gridaccord.results.tables import AC_TABLES, FOLDER, Row, write_tables
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runner.run_folder import CASE_FILES, RunFolder
 from gridaccord.runner.run_market import stored_case, stored_market
 from gridaccord.scenario.cases import MarketInterval, market_intervals
 from gridaccord.scenario.horizon import without_series
@@ -68,6 +69,10 @@ def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:
         raise RunError(f"{run}: the AC check needs scenario.yaml and its case; give the folder of a run")
     scenario = read_scenario(file)
     case = stored_case(folder, scenario)
+    manifest = folder.manifest()
+    if CASE_FILES in manifest and scenario.config_hash == manifest.get("config_hash"):
+        # The user may complete the data for this check after the run.
+        case = replace(case, reactive=scenario.read_case().reactive)
     case = without_series(with_parts_apart(case) if scenario.splits_loads else case, scenario.ignore_series)
     grid = case.grid
     if record.folder.hub.is_format_2:
@@ -76,7 +81,7 @@ def _inputs(record: RunRecord) -> tuple[Case, tuple[MarketInterval, ...]]:
         assumption = "the values in the case are unchanged; a run of ledger format 2 has no hash of them"
         case.reactive.warnings.append(assumption)
     else:
-        is_same = scenario.config_hash == folder.manifest().get("config_hash")
+        is_same = folder.is_of(scenario)
     if not is_same:
         raise RunError(
             f"{scenario.case}: the case or the scenario has changed since the run; restore it for the AC check"

@@ -146,6 +146,7 @@ def test_a_stored_run_keeps_the_devices_of_its_release(tmp_path):
     )
     folder = RunFolder(tmp_path)
     begun = market_of(study.scenario, study.case)
+    folder.write_manifest(study.scenario, "running")
     store_market(folder, begun)
     assert stored_market(folder, study.scenario).parameters.homes == begun.parameters.homes
     choices = json.loads((tmp_path / "market.json").read_text())

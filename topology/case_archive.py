@@ -1,0 +1,81 @@
+"""Saves a case exactly as it is in memory, so that it comes back without any reader of grids.
+
+The archive is NumPy's `.npz`. It has the arrays of the series, and a JSON document with all else. That document names
+each record's class and fields. So a new field needs a default, and a released class or field must keep its name.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import zlib
+from collections.abc import Callable, Mapping
+from dataclasses import fields, is_dataclass, replace
+from pathlib import Path
+from typing import Any
+from zipfile import BadZipFile
+
+import numpy as np
+
+from gridaccord_base.stamps import KEY, Format
+from topology import grid
+from topology.account import Use
+from topology.arrays import FloatArray
+from topology.errors import GridError
+from topology.grid import Case
+from topology.series import Actual, Series
+
+_FORMAT = Format("case")
+_RECORDS = {name: kind for name, kind in vars(grid).items() if is_dataclass(kind) or hasattr(kind, "_fields")}
+_WRAPPERS: dict[str, Callable[[Any], object]] = {kind.__name__: kind for kind in (dict, list, set, frozenset, Use)}
+
+
+def case_archive(case: Case, *, with_actual: bool) -> bytes:
+    """Return the archive of a case. The actual values may be large, so they are left out unless `with_actual`."""
+    arrays: list[FloatArray] = []
+    actual = case.actual and (case.actual.name, case.actual.content if with_actual else (Series(), ()))
+    document = _FORMAT.stamped({"content": _encoded((replace(case, actual=None), actual), arrays)})
+    archive = io.BytesIO()
+    np.savez_compressed(archive, *arrays, document=np.frombuffer(json.dumps(document).encode(), np.uint8))
+    return archive.getvalue()
+
+
+def read_case_archive(path: Path) -> Case:
+    """Return the case in a file that `case_archive` has filled. Raises GridError, FormatError."""
+    try:
+        with np.lib.npyio.NpzFile(path) as archive:
+            document = json.loads(archive["document"].tobytes())
+            _FORMAT.check(document[KEY], path)
+            case, actual = _decoded(document["content"], archive)
+    except (OSError, BadZipFile, zlib.error, KeyError, TypeError):
+        raise GridError(str(path), "", "the file is missing or damaged", "restore it") from None
+    return replace(case, actual=Actual(actual[0], lambda: actual[1]) if actual else None)
+
+
+def _encoded(value: Any, arrays: list[FloatArray]) -> object:
+    """Return JSON in which a list is a tuple, and an object has the name of a type as its only key."""
+    kind = type(value).__name__
+    if kind in _RECORDS:
+        names = [field.name for field in fields(value)] if is_dataclass(value) else value._fields
+        return {kind: {name: _encoded(getattr(value, name), arrays) for name in names}}
+    if isinstance(value, np.ndarray):
+        arrays.append(value)
+        return {"array": len(arrays) - 1}
+    if isinstance(value, Mapping):
+        return {"dict": _encoded(tuple(value.items()), arrays)}
+    if kind in _WRAPPERS:
+        return {kind: _encoded(value.value if isinstance(value, Use) else tuple(value), arrays)}
+    if isinstance(value, tuple):
+        return [_encoded(item, arrays) for item in value]
+    return value.item() if isinstance(value, np.generic) else value
+
+
+def _decoded(value: Any, archive: Mapping[str, Any]) -> Any:
+    if isinstance(value, list):
+        return tuple(_decoded(item, archive) for item in value)
+    if not isinstance(value, dict):
+        return value
+    ((kind, content),) = value.items()
+    if kind in _RECORDS:
+        return _RECORDS[kind](**{name: _decoded(item, archive) for name, item in content.items()})
+    return archive[f"arr_{content}"] if kind == "array" else _WRAPPERS[kind](_decoded(content, archive))
