@@ -6,6 +6,7 @@ A market has the identities of its resources. `registered_identities` has those 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
@@ -19,7 +20,7 @@ from topology.grid import LINK_LOSSES, Grid
 HOUSEHOLD = "household"
 """The resource kind for households that have their own accounts. These resources inject nothing but solar energy."""
 _KINDS_THAT_GIVE_BACK = ("battery", "storage", "tank")
-_KINDS_OF_STORES = (*_KINDS_THAT_GIVE_BACK, "vehicle", "heat pump", "electrolyser", "water pump")
+KINDS_OF_STORES = (*_KINDS_THAT_GIVE_BACK, "vehicle", "heat pump", "electrolyser", "water pump")
 
 
 class Role(StrEnum):
@@ -70,6 +71,16 @@ class Identity:
         return Identity(Role.STORE, own_name, kind, injects and not is_drawn_from, store.fuel_micro_per_mwh is not None)
 
 
+def shown_names(identities: Mapping[str, Identity]) -> dict[str, str]:
+    """Return the name of each resource on a page: its user's own, with its kind if that name is ambiguous."""
+    counts = Counter(identity.own_name for identity in identities.values())
+    shown = {}
+    for name, identity in identities.items():
+        is_clear = counts[identity.own_name] == 1 and identity.kind != "load"
+        shown[name] = identity.own_name if is_clear else f"{identity.own_name} ({identity.kind or identity.role})"
+    return shown
+
+
 def unit_identities(grid: Grid) -> dict[str, Identity]:
     """Return the identity of each unit of a grid, by the name of its resource."""
     identities = {}
@@ -102,7 +113,7 @@ def _registered(name: str, resource: Resource, is_at_bus: bool, store: PlannedSt
     # The protocol itself tells loads by their names, and a unit may have any kind.
     if name.startswith(LOAD):
         return Identity(Role.LOAD, name, resource.kind)
-    if is_at_bus and resource.kind in _KINDS_OF_STORES:
+    if is_at_bus and resource.kind in KINDS_OF_STORES:
         return Identity(Role.STORE, name, resource.kind, gives_back=resource.kind in _KINDS_THAT_GIVE_BACK)
     role = _role_of_unit(resource.kind, is_at_bus, resource.lowest_w, resource.highest_w)
     return Identity(role, name, resource.kind)

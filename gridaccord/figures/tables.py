@@ -18,6 +18,11 @@ LEAST_SHADOW_PRICE_PER_MWH = 1e-6
 _WEATHER_KINDS = re.compile(r"wind|solar|pv|photovoltaic|\bror\b|run.of.river", re.IGNORECASE)
 
 
+def follows_weather(kind: str) -> bool:
+    """Return whether the energy of a kind of unit is lost if nobody takes it."""
+    return bool(_WEATHER_KINDS.search(kind))
+
+
 class Resources:
     """The resources of a market. Each array has an entry for each of them, and `region` is a place in `regions`."""
 
@@ -38,7 +43,7 @@ class Resources:
         self.gives_back = flags(lambda identity: identity.gives_back)
         self.burns_fuel = flags(lambda identity: identity.burns_fuel)
         self.can_be_curtailed = ~(self.is_store | self.is_converter)
-        self.follows_weather = flags(lambda identity: _WEATHER_KINDS.search(identity.kind)) & self.is_unit
+        self.follows_weather = flags(lambda identity: follows_weather(identity.kind)) & self.is_unit
 
 
 def _zeros() -> FloatArray:

@@ -13,6 +13,7 @@ from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.result import Recorder
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
+from gridaccord.study_folder.outline import outline
 from gridaccord.study_folder.part import Part
 from topology.grid import Case
 
@@ -39,6 +40,8 @@ class Notes(TypedDict):
     incidents: list[dict[str, Any]]
     figures: Any
     defaults: list[str]
+    outline: dict[str, Any] | None
+    """Only a part without a warm-up has it, so that it is not stored many times."""
 
 
 def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) -> Generator[float, None, Part]:
@@ -71,5 +74,6 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         incidents=simulation.monitor.log.records(),
         figures=observer.figures(dict(result.totals)) if observer else None,
         defaults=scenario.devices.notes_on_defaults,
+        outline=outline(setting) if span.warm_up_s == span.start_s else None,
     )
     return Part.of(result, warnings, notes)

@@ -1,4 +1,4 @@
-"""`gridaccord report`: the results of a run on one HTML page that needs no network. The browser draws the charts.
+"""`gridaccord report`: the results of a run or a study on one HTML page that needs no network. The browser draws it.
 
 totals   the totals, as the command prints them
 lines    the figures of outages and losses
@@ -12,7 +12,7 @@ stores   the level, the spill and the value of energy of each store
 incidents  the warnings about the results, from the ledgers
 page     the page with its style, scripts and data
 steps    longer steps for the charts of many intervals
-study    the report of a study, which no chain has verified
+study    the data for the same page, from the folder of a study
 plot     the payments of contracts as an SVG file
 command  the command `gridaccord report`
 """

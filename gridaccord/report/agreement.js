@@ -73,7 +73,7 @@ function showContracts() {
   if (DATA.responses.length) put("responses",
     el("h3", {}, "Events"),
     note("Customers used less than on earlier days. They saved the cost of the unused energy, and received a premium on top."),
-    grid(["event", "customers", "usual kWh", "used kWh", "saved EUR", "premium EUR"], DATA.responses.map((one) => [one.event, number(one.customers), number(1000 * one.baseline_mwh, 1), number(1000 * one.withdrawn_mwh, 1), number(one.saved_eur, 2), number(one.premium_eur, 2)]), "tnnnnn"));
+    grid(["event", "customers", "usual kWh", "used kWh", `saved ${CURRENCY}`, `premium ${CURRENCY}`], DATA.responses.map((one) => [one.event, number(one.customers), number(1000 * one.baseline_mwh, 1), number(1000 * one.withdrawn_mwh, 1), number(one.saved_eur, 2), number(one.premium_eur, 2)]), "tnnnnn"));
   if (DATA.certificates.length) put("certificates",
     el("h3", {}, "Certificates of origin"),
     grid(["owner", "kind", ENERGY_UNIT], DATA.certificates.map((one) => [one.owner, kindName(one.kind), scaled(one.held_mwh, 3)]), "ttn"));
@@ -97,7 +97,7 @@ function showSuspects() {
   put("suspects",
     el("h3", {}, "Meters that show too little"),
     note("The feeder meter of the bus shows more energy than these meters. The last column shows when bills began to include an estimate of the missing energy."),
-    grid(["meter", "missing", ENERGY_UNIT, "EUR", "billed from"], rows, "tnnnt"));
+    grid(["meter", "missing", ENERGY_UNIT, CURRENCY, "billed from"], rows, "tnnnt"));
 }
 
 // Tie-lines whose meters disagree, and the region whose own meters do not add up.
@@ -107,7 +107,7 @@ function showDisputes() {
   put("disputes",
     el("h3", {}, "Tie-lines whose meters disagree"),
     note("The meters at the two ends differ by the energy shown. The suspect is the area whose reading contradicts its other meters."),
-    grid(["tie-line", "suspect", "since", ENERGY_UNIT, "EUR"], rows, "tttnn"));
+    grid(["tie-line", "suspect", "since", ENERGY_UNIT, CURRENCY], rows, "tttnn"));
 }
 
 // Owners with less than a perfect score. Each owner is followed by the resources that lowered its score.
@@ -117,7 +117,7 @@ function showScores() {
   put("scores",
     el("h3", {}, "Scores"),
     note("A score is the share of energy that was delivered, measured and paid as agreed, in thousandths. Owners that are not listed score 1,000."),
-    grid(["owner", "resource", "area", "score"], lower.map((one) => [one.owner, one.resource ?? "all", area(one.region), number(one.score)]), "tttn"));
+    grid(["owner", "resource", "area", "score"], lower.map((one) => [one.owner, ownName(one.resource) ?? "all", area(one.region), number(one.score)]), "tttn"));
 }
 
 // Money by kind of resource and area. The last rows show the settlement with other areas, and the congestion rent that is left.
@@ -142,13 +142,27 @@ function showBills() {
 
 // Agreement, faults, proof, columns.
 
+function showVerdict() {
+  const first = starts[0], last = labels[labels.length - 1];
+  const when = first ? `${labels.length > 1 ? `${labels[0]} to ` : ""}${last} ${starts[starts.length - 1].slice(0, 4)} (${offsets.join(", ")}), ${plural(labels.length, "interval")} of ${number(each, each % 1 ? 2 : 0)} h, ${plural(DATA.regions.length, "area")}` : "";
+  put("period", when);
+  const failed = DATA.failures.length, checked = sum(DATA.checks.map((check) => check.checked));
+  const verdict = document.getElementById("verdict");
+  verdict.href = "#proof";
+  verdict.className = `verdict ${failed || !checked ? "bad" : "good"}`;
+  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified${DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : DATA.apart ? " in part" : ""}: ${number(checked)} conditions hold`);
+}
+
 function showAgreement() {
+  const objective = DATA.intervals.map((one) => one.objective_eur_per_h);
+  const lacking = objective.filter((value) => !known(value)).length;
   const rounds = DATA.intervals.map((one) => one.rounds), mean = sum(rounds) / (rounds.length || 1);
   const coupled = DATA.intervals.filter((one) => one.coupled).length, moved = sum(DATA.regions.map((region) => Math.max(0, DATA.transfers[region].settled)));
   const bills = sum(DATA.bills.map((one) => one.bills)), optimum = DATA.checks.find((check) => check.check === "optimum" && check.checked);
   put("agreement-tiles",
     tile("Coupled", ["coupled", coupled], number(coupled), `of ${plural(labels.length, "interval")}`, "all areas in one market"),
     tile("Rounds", ["rounds_mean", mean], number(mean, 2), "on average", `at most ${number(Math.max(0, ...rounds))} until all areas agreed`),
+    money("Cost of accepted bids", "cost_eur", energy(objective), lacking ? `without ${plural(lacking, "uncoupled interval")}` : "what the market minimizes"),
     money("Settled between areas", "moved_eur", moved / MICRO, "paid between their chains"),
     tile("Bills", ["bills", bills], number(bills), "", "verified to the micro-unit"),
     tile("Distance from the optimum", ["optimum_worst", optimum ? optimum.worst : ""], optimum ? exponent(optimum.worst) : "–", "", "relative, in the worst interval"));
@@ -193,7 +207,7 @@ function showProof() {
     el("span", { class: check.failures ? "bad-text" : "good-text", role: "img", "aria-label": check.failures ? "fails" : "holds" }, check.failures ? "✗" : "✓"),
     CHECK_MEANINGS[check.check] || check.check,
     el("span", { "data-figure": `checked/${check.check}`, "data-value": check.checked }, number(check.checked)),
-    check.unit ? `${exponent(check.worst)} ${check.unit}` : "",
+    check.unit ? `${exponent(check.worst)} ${check.unit.replace("EUR", CURRENCY)}` : "",
     check.unit ? exponent(check.tolerance) : "",
   ]);
   const failures = DATA.failures.slice(0, 40).map((one) => [one.check, one.interval ? clock(one.interval) : "", one.region ? area(one.region) : "", one.element, one.problem]);
@@ -210,8 +224,6 @@ function showProof() {
 function showColumns() {
   put("columns", DATA.columns.map((one) => el("details", { id: `table-${one.table}` }, [
     el("summary", {}, [el("code", {}, `${one.table}.parquet`), el("span", { class: "soft" }, `  ${number(one.rows)} rows, ${one.row}`)]),
-    grid(["column", "unit", "meaning"], one.columns.map((column) => [el("code", {}, column.name), column.unit, column.meaning]), "ttt"),
+    grid(["column", "unit", "meaning"], one.columns.map((column) => [el("code", {}, column.name), column.unit.replace("EUR", CURRENCY), column.meaning.replace("EUR", CURRENCY)]), "ttt"),
   ])));
 }
-
-for (const show of [showHead, showWarnings, showTiles, showGrid, showNetwork, showFeeders, showAc, showCarriers, showPrices, showMix, showStores, showDayAhead, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();

@@ -64,7 +64,7 @@ function showCarrierPrices() {
   document.getElementById("carrier-prices").append(...CARRIERS.map((carrier, at) => el("div", {}, [el("h3", {}, `Price of ${carrier}`), el("div", { id: `carrier-${at}` })])));
   Object.entries(DATA.carriers).forEach(([carrier, { unit, prices }], at) => {
     const series = Object.entries(prices).map(([region, values]) => ({ name: area(region), color: regionColor(region), dash: regionDash(region), values }));
-    fit(`carrier-${at}`, (width) => [stepLines({ title: `price of ${carrier} in each area`, unit: `EUR/${unit}`, across: "time", series, shade: alone, width, height: 180, format: euros }),
+    fit(`carrier-${at}`, (width) => [stepLines({ title: `price of ${carrier} in each area`, unit: `${CURRENCY}/${unit}`, across: "time", series, shade: alone, width, height: 180, format: euros }),
       legend(series.map((one) => [one.name, one.color, one.dash]))]);
   });
 }
@@ -74,7 +74,7 @@ function showSavings() {
   const isComparable = (one) => known(one.eur) && known(apart.eur) && Math.abs(one.shed_mwh - apart.shed_mwh) < 1e-3;
   const rows = DATA.coupling.map((one, at) => [names[at], figure(`coupling/${at}`, one.eur, number(one.eur)),
     ...(at && isComparable(one) ? [number(apart.eur - one.eur), percent(apart.eur > 0 ? 1 - one.eur / apart.eur : null)] : ["–", "–"]), scaled(one.shed_mwh, 1)]);
-  put("savings", grid(["coupled", "cost EUR", "saving EUR", "saving", `not served ${ENERGY_UNIT}`], rows, "tnnnn"),
+  put("savings", grid(["coupled", `cost ${CURRENCY}`, `saving ${CURRENCY}`, "saving", `not served ${ENERGY_UNIT}`], rows, "tnnnn"),
     DATA.coupling.every(isComparable) ? [] : note("A row shows a saving only if it serves as much demand as the first row."));
 }
 

@@ -50,7 +50,7 @@ function frame(options, low, high) {
   const x = (at) => size.left + (inner * at) / count;
   const y = (value) => size.top + (bottom - size.top) * (1 - (value - from) / (to - from || 1));
   const axis = svg("g", { class: "axis" });
-  if (options.unit) axis.append(svg("text", { x: 0, y: 12, class: "unit" }, options.unit));
+  if (options.unit) axis.append(svg("text", { x: 0, y: 12, class: "unit" }, HAS_LONG_STEPS && options.across === "time" ? `${options.unit}, mean of each ${DATA.step}` : options.unit));
   for (const mark of marks) {
     axis.append(svg("line", { x1: size.left, x2: size.width - size.right, y1: y(mark), y2: y(mark), class: mark === 0 ? "zero" : null }));
     axis.append(svg("text", { x: size.left - 8, y: y(mark) + 4, "text-anchor": "end" }, short(Number((mark * factor).toPrecision(12)), (marks[1] - from) * factor)));
@@ -275,9 +275,8 @@ function divergingBars(rows, format, width) {
 // A chart over time with its legend, and its values as a table. `DATA.step` names the time that each value covers.
 function timeChart(id, options, draw = stepLines) {
   const { series, format } = options;
-  const unit = DATA.step === "interval" ? options.unit : `${options.unit}, mean of each ${DATA.step}`;
   fit(id, (width) => [
-    draw({ ...options, unit, width, across: "time" }),
+    draw({ ...options, width, across: "time" }),
     legend(series.map((line) => [line.name, line.color, line.dash])),
     values([DATA.step, ...series.map((line) => line.name)], () => labels.map((label, at) => [label, ...series.map((line) => format(line.values[at]))])),
   ]);

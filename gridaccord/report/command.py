@@ -14,6 +14,7 @@ from typing import Annotated
 import pyarrow.parquet as pq
 import typer
 
+from actors.fleet.roles import shown_names
 from gridaccord.report.ac import ac_summary, read_ac_summary
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
 from gridaccord.report.feeders import feeder_figures
@@ -32,6 +33,7 @@ from gridaccord.results.collect import MANIFEST, read_run, write_record
 from gridaccord.results.errors import RunError
 from gridaccord.results.interval_outcome import RULES
 from gridaccord.results.overview import run_overview
+from gridaccord.results.production import trusted_market
 from gridaccord.results.tables import FOLDER, read_tables
 from gridaccord.study_folder.folder import StudyFolder
 from gridaccord.study_folder.overview import StoredStudy, studies_of_sweep
@@ -135,6 +137,8 @@ def write_report(
     found["two_stages"] = two_stage_figures(tables)
     found["feeders"] = feeder_figures(tables)
     found["stores"] = store_figures(tables)
+    if (found["stores"] or found["feeders"] or found["day_ahead"]) and (market := trusted_market(run)):
+        found["names"] = shown_names(market.identities)
     found["unseen"] = list(unseen)
     found["apart"] = is_apart
     found["warnings"] = read_warnings(run)

@@ -31,10 +31,10 @@ function showTwoStages() {
   if (!forecasts.length) put("forecast", note("The forecasts are unknown without the unchanged files of the case."));
   else choices("forecast-choice", forecasts.map((one) => [name(one.kind), () =>
     bothStages("forecast", `forecast and actual ${name(one.kind)}`, POWER, ["forecast", "actual"], [one.forecast_mw, one.actual_mw], powerOrDash)]));
-  bothStages("stage-prices", "prices of both stages", { unit: "EUR/MWh" }, ["day ahead", "real time"], [found.day_ahead_price, found.real_time_price], euros);
+  bothStages("stage-prices", "prices of both stages", { unit: PER_MWH }, ["day ahead", "real time"], [found.day_ahead_price, found.real_time_price], euros);
   const layers = [["dearer than planned", REAL.color, 1], ["cheaper than planned", AHEAD.color, -1]]
     .map(([name, color, sign]) => ({ name, color, values: extra.map((eur) => (sign * eur > 0 ? eur : 0)) }));
-  fit("extra-cost", (width) => stackedBars({ title: "actual less planned cost", unit: "EUR/h", layers, width, height: 230, format: (eur) => `${number(eur)} EUR/h` }));
+  fit("extra-cost", (width) => stackedBars({ title: "actual less planned cost", unit: `${CURRENCY}/h`, layers, width, height: 230, format: (eur) => `${number(eur)} ${CURRENCY}/h` }));
   put("extra-cost-key", legend(layers.map((one) => [one.name, one.color])));
   const columns = ["day_ahead_eur", "real_time_eur", "reserve_eur", "gain_eur"], kinds = inOrder(Object.keys(found.kinds));
   const scale = moneyScale(kinds.flatMap((kind) => columns.map((column) => found.kinds[kind][column] * MICRO)));
@@ -47,7 +47,7 @@ function showTwoStages() {
   const mean = (list) => sum(list) / list.filter(known).length;
   const products = Object.entries(found.reserves).map(([product, one]) => [product, scaled(mean(one.required_mw), 1), scaled(mean(one.held_mw), 1),
     number(mean(one.price_eur_per_mwh), 2), number(Math.max(...one.price_eur_per_mwh), 2)]);
-  if (products.length) put("reserves", el("h3", {}, "Reserves"), grid(["product", `mean required, ${POWER.unit}`, `mean held, ${POWER.unit}`, "mean price, EUR/MWh", "highest price, EUR/MWh"], products, "tnnnn"));
+  if (products.length) put("reserves", el("h3", {}, "Reserves"), grid(["product", `mean required, ${POWER.unit}`, `mean held, ${POWER.unit}`, `mean price, ${PER_MWH}`, `highest price, ${PER_MWH}`], products, "tnnnn"));
 }
 
 function showDayAhead() {
@@ -55,7 +55,7 @@ function showDayAhead() {
   if (!DATA.day_ahead) return dropSection("day-ahead");
   const { units, areas, paid } = DATA.day_ahead, regions = Object.keys(areas);
   const ran = (region) => units.filter((one) => one.region === region);
-  const rows = regions.flatMap(ran).map((one) => ({ name: one.unit, values: one.power_mw }));
+  const rows = regions.flatMap(ran).map((one) => ({ name: ownName(one.unit), values: one.power_mw }));
   const groups = regions.map((region) => [area(region), ran(region).length]).filter(([, count]) => count);
   const high = Math.max(1e-6, ...rows.map((row) => Math.max(0, ...row.values.filter(known))));
   const format = (value) => (known(value) ? powerText(value, 1) : "off");
@@ -69,6 +69,6 @@ function showDayAhead() {
     area(region), number(ran(region).length), el("span", figure("starts", region), number(areas[region].starts)),
     scale.cell(areas[region].switching_micro), scale.cell(areas[region].paid_micro, figure("paid_micro", region)),
   ]), "tnnnn"));
-  const largest = paid.slice(0, PAID_UNITS_SHOWN).map((one) => [one.unit, area(one.region), scale.cell(one.micro)]);
+  const largest = paid.slice(0, PAID_UNITS_SHOWN).map((one) => [ownName(one.unit), area(one.region), scale.cell(one.micro)]);
   put("side-payments", largest.length ? grid(["unit", "area", scale.unit], largest, "ttn") : note("No side payment has been made."));
 }

@@ -31,7 +31,7 @@ function drawFeeder(feeder, width) {
   const points = feeder.buses.filter((bus) => known(bus.voltage_pu[chosen])).map((bus) => {
     const lost = curtailedMw(bus.bus), spot = { cx: x(bus.depth), cy: y(bus.voltage_pu[chosen]), "data-feeder-bus": bus.bus };
     return withTip(svg("circle", { ...spot, r: lost ? 6 : 3.5, fill: lost ? CURTAILED_COLOR : "var(--accent)", stroke: "var(--card)" }), `bus ${bus.bus}`, () => [
-      ["voltage", `${number(bus.voltage_pu[chosen], 4)} pu`], ["price", `${euros(BUS_PRICES.get(bus.bus).lmp[chosen])} EUR/MWh`], ["curtailed", `${number(lost * 1000, 1)} kW`]]);
+      ["voltage", `${number(bus.voltage_pu[chosen], 4)} pu`], ["price", `${euros(BUS_PRICES.get(bus.bus).lmp[chosen])} ${PER_MWH}`], ["curtailed", `${number(lost * 1000, 1)} kW`]]);
   });
   document.getElementById("feeder-slider").value = chosen;
   put("feeder-when", labels[chosen]);
@@ -56,7 +56,7 @@ function showFeeders() {
   if (!curtailed.length) return put("curtailed", note("Nobody in a feeder was curtailed."));
   const kwh = (mwh) => number(mwh * 1000, mwh < 1 ? 1 : 0), lost = sum(curtailed.map((one) => one.mwh));
   const headings = ["resource", "bus", "curtailed kWh", "of its offer"];
-  const rows = curtailed.map((one) => [one.resource, one.bus, kwh(one.mwh), percent(one.mwh / one.offered_mwh)]);
+  const rows = curtailed.map((one) => [ownName(one.resource), one.bus, kwh(one.mwh), percent(one.mwh / one.offered_mwh)]);
   const total = [`all ${plural(curtailed.length, "resource")}`, "", figure("feeders_curtailed_mwh", lost, kwh(lost)), ""];
   put("curtailed", note(`Feeders lost ${percent(lost / offered_mwh)} of the ${kwh(offered_mwh)} kWh that they offered at no cost.`),
     grid(headings, rows.slice(0, CURTAILED_LISTED), "ttnn", total), rows.length > CURTAILED_LISTED ? values(headings, () => rows) : []);

@@ -8,7 +8,8 @@ import networkx as nx
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from actors.fleet.plan import CONVERTER, STORES
+from actors.fleet.roles import KINDS_OF_STORES
+from gridaccord.figures.tables import follows_weather
 from gridaccord.report.figures import Json, Tables
 from gridaccord.report.network import by_interval
 
@@ -58,14 +59,13 @@ def feeder_figures(tables: Tables) -> Json | None:
 
 
 def _free_power(tables: Tables, buses: list[str]) -> list[dict[str, Any]]:
-    """Return the power that resources at these buses offered at no cost, and their dispatch, in each interval."""
-    is_free = (pc.field("step") == 0) | (pc.field("price_eur_per_mwh") <= 0)
+    """Return the power that resources at these buses could lose by the figure `curtailed_mwh`, and their dispatch."""
+    weather = pa.array(filter(follows_weather, tables["offers"]["kind"].unique().to_pylist()), pa.string())
+    is_free = (pc.field("step") == 0) | (pc.field("price_eur_per_mwh") <= 0) | pc.field("kind").isin(weather)
     offers = tables["offers"].filter(pc.field("bus").isin(pa.array(buses)) & is_free)
     free = offers.group_by(["interval", "resource"], use_threads=False).aggregate([("power_mw", "sum")])
     free = free.rename_columns({"power_mw_sum": "free_mw"}).filter(pc.field("free_mw") > 0)
-    dispatch = tables["dispatch"].select(["interval", "resource", "bus", "power_mw"])
+    dispatch = tables["dispatch"].select(["interval", "resource", "bus", "kind", "power_mw"])
     rows = free.join(dispatch, ["interval", "resource"], join_type="inner").sort_by("resource").to_pylist()
     stores = {*tables["stores"]["resource"].unique().to_pylist()} if "stores" in tables else set()
-    return [
-        row for row in rows if row["resource"] not in stores and not row["resource"].startswith((*STORES, CONVERTER))
-    ]
+    return [row for row in rows if row["resource"] not in stores and row["kind"] not in KINDS_OF_STORES]

@@ -1,7 +1,7 @@
 """The data of the report, computed from the run's Parquet tables alone. The page embeds the data as JSON.
 
-Power is in MW, prices are in EUR/MWh, money is in whole micro-units, and times are in ISO 8601. A "list by interval"
-has one value for each entry of `intervals`. The value is null if the table has no row for that interval.
+Power is in MW, prices are per MWh, and times are in ISO 8601. Money outside the totals is in whole micro-units.
+A "list by interval" has one value for each entry of `intervals`: null if the table has no row for that interval.
 """
 
 from __future__ import annotations
@@ -18,9 +18,10 @@ from typing import Any, cast
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from actors.fleet.area_price import PricedDemand, weighted_lmp
 from coordinator.node.setup.members import validator_of
-from gridaccord.report.lines import congested_intervals, limit_counts, loss_figures, outage_figures
+from gridaccord.report.lines import limit_counts, loss_figures, outage_figures
+from gridaccord.report.totals import page_totals
+from gridaccord.results.overview import overview_of
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from topology.grid import ELECTRICITY
 
@@ -49,16 +50,15 @@ def figures(tables: Tables) -> Json:
     electric_ties = tables["tie_lines"].filter(
         ~pc.field("from_bus").isin(other_buses) & ~pc.field("to_bus").isin(other_buses)
     )
-    congested = congested_intervals(tables)
     return {
         "regions": regions,
         "intervals": [_interval(row) for row in intervals.to_pylist()],
         "areas": _areas(tables["regions"], regions, place),
-        "lmp_weighted": _average_lmp(tables["regions"], tables["intervals"]),
-        "co2_t": pc.sum(tables["emissions"]["co2_t"]).as_py() if "emissions" in tables else None,
+        **page_totals(overview_of(tables.get)),
         "buses": _buses(prices, regions, place),
         "mix": _mix(balances if tables["balances"].num_rows else tables["dispatch"], regions, place),
         "ties": _ties(electric_ties, place),
+        "lost": {name: intervals[f"{name}_mw"].to_pylist() for name in ("curtailed", "shed")},
         "carriers": _carriers(tables["carriers"], place),
         "balances": _series(tables["balances"], ("region", "carrier", "role", "kind"), "power_mw", place),
         "coupling": _coupling(tables["coupling"], intervals, place),
@@ -66,7 +66,6 @@ def figures(tables: Tables) -> Json:
         "outages": outage_figures(tables),
         "losses": loss_figures(tables),
         "congested": _congested(tables["flows"], place),
-        "binding": [start in congested for start in place],
         "limits": limit_counts(tables),
         "transfers": _transfers(tables["settlements"], regions),
         "nettings": _nettings(tables["settlements"]),
@@ -130,13 +129,6 @@ def _areas(table: pa.Table, regions: Sequence[str], place: Place) -> Json:
     for row in table.to_pylist():
         found[row["region"]].append(row)
     return {region: {name: _by_interval(rows, place, name) for name in columns} for region, rows in found.items()}
-
-
-def _average_lmp(areas: pa.Table, intervals: pa.Table) -> float | None:
-    """Return the demand-weighted average LMP of the whole run."""
-    seconds = dict(zip(intervals["interval"].to_pylist(), intervals["duration_s"].to_pylist(), strict=True))
-    columns = (areas[name].to_pylist() for name in ("interval", "lmp_weighted_eur_per_mwh", "demand_mw"))
-    return weighted_lmp(PricedDemand(lmp, mw * seconds[start]) for start, lmp, mw in zip(*columns, strict=True))
 
 
 def _buses(table: pa.Table, regions: Sequence[str], place: Place) -> list[Json]:

@@ -4,23 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
-from datetime import datetime
 from typing import Any
 
 import pyarrow as pa
 
 from coordinator.market.offers import MICRO
 from topology.series import SECONDS_PER_HOUR
-
-BINDING_TABLES = ("outages", "limits")
-"""Each row of these tables is a limit that binds. Runs of early releases lack them."""
-
-
-def congested_intervals(tables: Mapping[str, pa.Table]) -> set[datetime]:
-    """Return the intervals in which a limit of the grid binds: of a line, an outage, an interface or a voltage."""
-    full_lines = tables["flows"].filter(tables["flows"]["binding"])
-    binding = [full_lines, *(tables[name] for name in BINDING_TABLES if name in tables)]
-    return {start for table in binding for start in table["interval"].unique().to_pylist()}
 
 
 def limit_counts(tables: Mapping[str, pa.Table]) -> Counter[str]:

@@ -1,18 +1,23 @@
 // The market sections: cost, exchange between areas, prices, supply and demand, loading of lines.
 
-const alone = DATA.intervals.map((one) => !one.coupled || one.excluded.length > 0);
+const STUDY = DATA.study;
+const TOTALS = DATA.totals;
+const alone = DATA.intervals.map((one) => !STUDY && (!one.coupled || one.excluded.length > 0));
 const shaded = alone.some(Boolean) ? [["an area cleared its own market", "var(--shade)"]] : [];
-const each = DATA.intervals.length ? hours(DATA.intervals[0]) : 1;
+// The hours of an interval. In a study, those of each value of a duration curve.
+const each = STUDY ? TOTALS.hours / DATA.durations.all_demand.length : DATA.intervals.length ? hours(DATA.intervals[0]) : 1;
 const energy = (values) => sum(values.map((value, at) => (value || 0) * hours(DATA.intervals[at])));
 const none = () => note("No interval has ended yet.");
 let chosen = 0, timer = 0;
 
 function money(name, key, eur, text) {
-  return tile(name, [key, eur], ...worded(eur), text);
+  return known(eur) ? tile(name, [key, eur], ...worded(eur), text) : [];
 }
 
-function power(name, key, values, text, warn) {
-  const mwh = energy(values), [factor, unit] = [[1e8, 1e6, "TWh"], [1e5, 1e3, "GWh"], [1, 1, "MWh"], [1e-9, 1e-3, "kWh"], [-Infinity, 1, ENERGY_UNIT]].find(([least]) => mwh >= least).slice(1);
+function power(name, key, text, warn) {
+  const mwh = TOTALS[key];
+  if (!known(mwh)) return [];
+  const [factor, unit] = [[1e8, 1e6, "TWh"], [1e5, 1e3, "GWh"], [1, 1, "MWh"], [1e-9, 1e-3, "kWh"], [-Infinity, 1, ENERGY_UNIT]].find(([least]) => mwh >= least).slice(1);
   const shown = number(mwh / factor, mwh && mwh / factor < 1000 ? 1 : 0);
   return tile(name, [key, mwh], shown, unit, text, warn && mwh > 0);
 }
@@ -20,14 +25,7 @@ function power(name, key, values, text, warn) {
 function showHead() {
   document.title = `${DATA.title} · GridAccord`;
   put("title", DATA.title);
-  const first = starts[0], last = labels[labels.length - 1];
-  const when = first ? `${labels.length > 1 ? `${labels[0]} to ` : ""}${last} ${starts[starts.length - 1].slice(0, 4)} (${offsets.join(", ")}), ${plural(labels.length, "interval")} of ${number(each, each % 1 ? 2 : 0)} h, ${plural(DATA.regions.length, "area")}` : "";
-  put("period", when);
   put("facts", Object.entries(DATA.facts).map(([name, value]) => `${name} ${value}`).join(" · "));
-  const failed = DATA.failures.length, checked = sum(DATA.checks.map((check) => check.checked));
-  const verdict = document.getElementById("verdict");
-  verdict.className = `verdict ${failed || !checked ? "bad" : "good"}`;
-  verdict.replaceChildren(!checked ? "not verified" : failed ? `✗ ${number(failed)} of ${number(checked)} conditions do not hold` : `✓ verified${DATA.unseen?.length ? ` without ${DATA.unseen.join(", ")}` : DATA.apart ? " in part" : ""}: ${number(checked)} conditions hold`);
 }
 
 function showWarnings() {
@@ -37,6 +35,7 @@ function showWarnings() {
 }
 
 function congestionCauses() {
+  if (STUDY) return "with a limit of the grid that binds";
   const lines = `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit`;
   const outages = DATA.outages.length ? [`${plural(DATA.outages.length, "outage")} would fill a line`] : [];
   const limits = Object.entries(DATA.limits).map(([kind, count]) => `${plural(count, `${kind} limit`)} bind${count === 1 ? "s" : ""}`);
@@ -44,24 +43,35 @@ function congestionCauses() {
 }
 
 function showTiles() {
-  const column = (name) => DATA.intervals.map((one) => one[name]), areas = Object.values(DATA.areas);
-  const electric = DATA.balances.length ? ": electricity" : "";
-  const has = (name) => column(name).some(known);
+  const areas = Object.values(DATA.areas);
+  const electric = DATA.balances?.length ? ": electricity" : "";
   const prices = (name) => areas.flatMap((one) => one[name]).filter(known);
   const [low, high] = [Math.min(...prices("lmp_min_eur_per_mwh")), Math.max(...prices("lmp_max_eur_per_mwh"))];
-  const demand = labels.map((_, at) => sum(areas.map((one) => one.demand_mw[at])));
-  const tight = DATA.intervals.filter((_, at) => DATA.binding[at]);
-  const lacking = column("objective_eur_per_h").filter((value) => !known(value)).length;
-  const emitted = known(DATA.co2_t) ? ["; it emits ", el("data", { "data-figure": "co2_t", "data-value": DATA.co2_t }, number(DATA.co2_t)), " t CO₂"] : [];
+  const demand = DATA.durations?.all_demand ?? labels.map((_, at) => sum(areas.map((one) => one.demand_mw[at])));
+  const inHours = (value) => number(value, value % 1 ? 1 : 0);
+  const emitted = TOTALS.co2_t ? ["; it emits ", el("data", { "data-figure": "co2_t", "data-value": TOTALS.co2_t }, number(TOTALS.co2_t)), " t CO₂"] : [];
   put("tiles",
-    has("production_cost_eur_per_h") ? money("Production cost", "production_eur", energy(column("production_cost_eur_per_h")), ["fuel and other costs of production", ...emitted]) : [],
-    money("Cost of accepted bids", "cost_eur", energy(column("objective_eur_per_h")), lacking ? `without ${plural(lacking, "uncoupled interval")}` : "what the market minimizes"),
-    tile(`Average price${electric}`, ["lmp_weighted", DATA.lmp_weighted], number(DATA.lmp_weighted, 2), "EUR/MWh", "demand-weighted average LMP"),
-    tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", "EUR/MWh", "lowest and highest LMP of all buses"),
-    power(`Demand served${electric}`, "demand_mwh", demand, `peak ${powerText(Math.max(0, ...demand))}`),
-    has("curtailed_mw") ? power("Curtailed", "curtailed_mwh", column("curtailed_mw"), "energy that was offered at no cost and not taken") : [],
-    has("shed_mw") ? power("Energy not served", "shed_mwh", column("shed_mw"), "demand that could not be supplied", true) : [],
-    tile("Congestion", ["congested_h", sum(tight.map(hours))], number(sum(tight.map(hours)), each % 1 ? 1 : 0), `of ${number(sum(DATA.intervals.map(hours)), each % 1 ? 1 : 0)} h`, congestionCauses()));
+    money("Total cost", "total_cost_eur", TOTALS.total_cost_eur, "with flexed and shed demand, and stored energy"),
+    money("Production cost", "production_eur", TOTALS.production_cost_eur, ["fuel and other costs of production", ...emitted]),
+    tile(`Average price${electric}`, ["lmp_weighted", TOTALS.lmp_weighted], number(TOTALS.lmp_weighted, 2), PER_MWH, "demand-weighted average LMP"),
+    tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", PER_MWH, `lowest and highest ${STUDY && !DATA.has_map ? "price of an area" : "LMP of all buses"}`),
+    power(`Demand served${electric}`, "demand_mwh", `peak ${powerText(Math.max(0, ...demand))}`),
+    power("Curtailed", "curtailed_mwh", "wind, sun and other free energy that was not taken"),
+    power("Energy not served", "shed_mwh", STUDY?.adequacy ? "without random outages" : "demand that could not be supplied", true),
+    tile("Congestion", ["congested_h", TOTALS.congested_hours], inHours(TOTALS.congested_hours), `of ${inHours(TOTALS.hours)} h`, congestionCauses()));
+}
+
+function showSurpluses() {
+  const regions = DATA.regions.filter((region) => known(DATA.region_totals[region]?.consumer_surplus));
+  if (!regions.length) return dropSection("surpluses");
+  const amounts = [["production cost", "production_cost", 1], ["cost to consumers", "consumer_surplus", -1], ["profit of producers", "producer_surplus", 1], ["profit of stores", "store_surplus", 1], ["congestion rent", "congestion_rent", 1]];
+  const scale = moneyScale(regions.flatMap((region) => amounts.map(([, name]) => DATA.region_totals[region][name] * MICRO)));
+  const headings = ["", `price (${PER_MWH})`, ...["demand", "shed", "curtailed"].map((name) => `${name} (${ENERGY_UNIT})`), "CO2 (t)", ...amounts.map(([label]) => `${label} (${scale.unit})`)];
+  put("area-table", grid(headings, regions.map((region) => {
+    const sums = DATA.region_totals[region];
+    const cell = ([, name, sign]) => (known(sums[name]) ? scale.cell(sign * sums[name] * MICRO, { "data-figure": `${name}/${region}`, "data-value": sums[name] }) : "–");
+    return [area(region), number(sums.lmp_weighted, 2), ...[sums.demand_mwh, sums.shed_mwh, sums.curtailed_mwh].map((mwh) => scaled(mwh)), number(sums.co2_t), ...amounts.map(cell)];
+  }), `s${"n".repeat(headings.length - 1)}`));
 }
 
 // The map: one arrow with the net flow for each pair of areas. The list beside it has their tie-lines.
@@ -175,13 +185,13 @@ function flowLabel(pair, flow, at, taken) {
 
 function bubble(region, [x, y], radius) {
   const interval = DATA.intervals[chosen], price = interval && DATA.areas[region] ? DATA.areas[region].lmp_weighted_eur_per_mwh[chosen] : null;
-  const itself = interval && (interval.excluded.includes(region) || !interval.coupled), name = area(region);
+  const itself = !STUDY && interval && (interval.excluded.includes(region) || !interval.coupled), name = area(region);
   const text = (dy, value, size, more) => svg("text", { x, y: y + dy, "text-anchor": "middle", style: `font-size:${size}px`, ...more }, value);
   return svg("g", {}, [
     svg("circle", { cx: x, cy: y, r: radius, fill: "var(--card)" }),
     svg("circle", { cx: x, cy: y, r: radius, fill: regionColor(region), "fill-opacity": 0.13, stroke: regionColor(region), "stroke-width": 3, "stroke-dasharray": itself ? "6 5" : null }),
     text(3, number(price, 2), radius * 0.42, { "font-weight": 650 }),
-    text(radius * 0.42 + 3, "EUR/MWh", Math.max(8, radius * 0.24), { class: "soft" }),
+    text(radius * 0.42 + 3, PER_MWH, Math.max(8, radius * 0.24), { class: "soft" }),
     text(radius + 15, (name.length > 16 ? `${name.slice(0, 15)}…` : name) + (itself ? " (own market)" : ""), 13, { class: "halo", "font-weight": 600 }),
   ]);
 }
@@ -202,7 +212,7 @@ function showExchange() {
     const details = el("details", { "data-number": row }, el("summary", {}, [
       el("i", { style: `background:${color}`, title: state }), el("span", {}, `${from} → ${to}`), el("b", {}, powerText(Math.abs(flow))), el("small", {}, plural(pair.ties.length, "line"))]));
     const ties = pair.ties.map((tie) => [`${tie.branch} (${tie.from_bus}–${tie.to_bus})`, el("span", { "data-tie": tie.branch, "data-flow": tie.flow_mw[chosen] ?? "" }, scaled(tie.flow_mw[chosen])), scaled(tie.limit_mw[chosen]), percent(share(tie, chosen)), number(tie.shadow_price_eur_per_mwh[chosen], 2)]);
-    const fill = () => details.append(grid(["tie-line", POWER.unit, "limit", "loading", "EUR/MWh"], ties, "snnnn"));
+    const fill = () => details.append(grid(["tie-line", POWER.unit, "limit", "loading", PER_MWH], ties, "snnnn"));
     details.open = opened.has(pair.key);
     if (details.open) fill();
     details.addEventListener("toggle", () => {
@@ -212,7 +222,7 @@ function showExchange() {
     });
     return details;
   });
-  put("exchange", rows.length ? [el("h3", {}, "Exchange between areas"), el("div", { class: "list" }, rows)] : note("There is only one area, so there is no exchange."));
+  put("exchange", rows.length ? [el("h3", {}, "Exchange between areas"), el("div", { class: "list" }, rows)] : note(DATA.regions.length > 1 ? "No tie-line joins the areas. Controllable links are not drawn." : "There is only one area, so there is no exchange."));
 }
 
 function showInterval() {
@@ -224,25 +234,27 @@ function showInterval() {
     const one = DATA.areas[region];
     return [area(region), number(one.lmp_weighted_eur_per_mwh[chosen], 2), scaled(0 - (DATA.mix[region]?.load?.[chosen] ?? 0)), scaled(made), scaled(out)];
   });
-  const lines = DATA.congested[chosen].map((line) => [`${line.branch} (${line.from_bus}–${line.to_bus}) in ${area(line.region)}`, scaled(Math.abs(line.flow_mw)), number(line.shadow_price_eur_per_mwh, 2)]);
-  const without = interval.excluded.length ? `Excluded, with a market of its own: ${interval.excluded.map(area).join(", ")}.` : "";
+  const lines = (DATA.congested?.[chosen] ?? []).map((line) => [`${line.branch} (${line.from_bus}–${line.to_bus}) in ${area(line.region)}`, scaled(Math.abs(line.flow_mw)), number(line.shadow_price_eur_per_mwh, 2)]);
+  const without = interval.excluded?.length ? `Excluded, with a market of its own: ${interval.excluded.map(area).join(", ")}.` : "";
   put("interval",
-    grid(["area", "EUR/MWh", `demand ${POWER.unit}`, `supply ${POWER.unit}`, `export ${POWER.unit}`], rows, "snnnn"),
-    interval.coupled ? (without ? note(without) : []) : note("Not coupled: every area cleared its own market."),
-    lines.length ? [el("h3", {}, "Congested lines within areas"), grid(["line", POWER.unit, "EUR/MWh"], lines, "tnn")] : []);
+    grid(["area", PER_MWH, `demand ${POWER.unit}`, `supply ${POWER.unit}`, `export ${POWER.unit}`], rows, "snnnn"),
+    STUDY || interval.coupled ? (without ? note(without) : []) : note("Not coupled: every area cleared its own market."),
+    lines.length ? [el("h3", {}, "Congested lines within areas"), grid(["line", POWER.unit, PER_MWH], lines, "tnn")] : []);
 }
 
 function choose(at) {
   chosen = at;
-  document.getElementById("slider").value = at;
-  document.getElementById("slider").setAttribute("aria-valuetext", labels[at] || "");
-  put("when", labels[at] || "");
-  document.getElementById("graph").redraw();
-  for (const id of ["flows", "network", "feeder"]) document.getElementById(id)?.redraw?.();
+  for (const id of ["graph", "flows", "network", "feeder"]) document.getElementById(id)?.redraw?.();
+  document.querySelectorAll("svg .chosen").forEach((mark) => mark.moveTo(at));
+  const slider = document.getElementById("slider");
+  if (!slider) return;
+  slider.value = at;
+  slider.setAttribute("aria-valuetext", labels[at] || "");
+  put("when", whenText(at));
   showExchange();
   showInterval();
-  document.querySelectorAll("svg .chosen").forEach((mark) => mark.moveTo(at));
 }
+const whenText = (at) => (HAS_LONG_STEPS ? `mean of the ${DATA.step} from ${labels[at]}` : labels[at] || "");
 
 function play() {
   const button = document.getElementById("play"), running = timer !== 0;
@@ -253,7 +265,8 @@ function play() {
 }
 
 function showGrid() {
-  const slider = document.getElementById("slider"), tight = (at) => DATA.ties.filter((tie) => tie.binding[at]).length * 1000 + DATA.congested[at].length + Number(DATA.binding[at]);
+  if (STUDY && !DATA.has_map) return dropSection("areas");
+  const slider = document.getElementById("slider"), tight = (at) => DATA.ties.filter((tie) => tie.binding[at]).length * 1000 + (DATA.congested?.[at].length ?? 0);
   slider.max = Math.max(0, labels.length - 1);
   slider.addEventListener("input", () => choose(Number(slider.value)));
   document.getElementById("play").addEventListener("click", play);
@@ -276,26 +289,26 @@ function showPrices() {
     return { name: area(region), color: regionColor(region), dash: regionDash(region), values: one.lmp_weighted_eur_per_mwh, ...band };
   });
   const key = series.map((one) => [one.name, one.color, one.dash]);
-  fit("prices", (width) => stepLines({ title: "price of each area over time, EUR per MWh", unit: "EUR/MWh", across: "time", series, shade: alone, width, height: 270, format: euros }));
+  fit("prices", (width) => stepLines({ title: `price of each area over time, ${CURRENCY} per MWh`, unit: PER_MWH, across: "time", series, shade: alone, width, height: 270, format: euros }));
   put("prices-key", legend([...key, ...shaded]), values(["interval", ...series.map((one) => one.name)], () => labels.map((label, at) => [label, ...series.map((one) => euros(one.values[at]))])));
-  const sorted = series.map((one) => ({ ...one, low: null, high: null, values: falling(one.values) })).filter((one) => one.values.length);
-  if (sorted.length) fit("price-duration", (width) => stepLines({ title: "price duration curve of each area", unit: "EUR/MWh", across: each, series: sorted, width, height: 230, format: euros }));
+  const sorted = series.map((one, at) => ({ ...one, low: null, high: null, values: falling(DATA.durations?.prices[DATA.regions[at]] ?? one.values) })).filter((one) => one.values.length);
+  if (sorted.length) fit("price-duration", (width) => stepLines({ title: "price duration curve of each area", unit: PER_MWH, across: each, series: sorted, width, height: 230, format: euros }));
   showHeat();
 }
 
 // The scale of colours leaves out the lowest and highest 2 % of prices. Otherwise an hour of scarcity would hide all other differences.
 function showHeat() {
-  const all = DATA.buses.flatMap((bus) => bus.lmp).filter(known).sort((one, other) => one - other);
+  const all = (DATA.buses.length ? DATA.buses.flatMap((bus) => bus.lmp) : Object.values(DATA.areas).flatMap((one) => one.lmp_weighted_eur_per_mwh)).filter(known).sort((one, other) => one - other);
   const [low, high] = [0.02, 0.98].map((part) => all[Math.round(part * (all.length - 1))]);
   const count = (region) => DATA.buses.filter((bus) => bus.region === region).length;
-  const draw = (title, rows, groups) => () => fit("heat", (width) => heatMap({ title, rows, groups, low, high, width, format: (value) => `${euros(value)} EUR/MWh` }));
+  const draw = (title, rows, groups) => () => fit("heat", (width) => heatMap({ title, rows, groups, low, high, width, format: (value) => `${euros(value)} ${PER_MWH}` }));
   const buses = DATA.buses.map((bus) => ({ name: `bus ${bus.bus}`, values: bus.lmp }));
   const areas = DATA.regions.map((region) => ({ name: area(region), values: DATA.areas[region].lmp_weighted_eur_per_mwh }));
   choices("heat-choice", [
     ["Buses", draw("price of each bus over time", buses, DATA.regions.map((region) => [area(region), count(region)]))],
     ["Areas", draw("price of each area over time", areas, DATA.regions.map((region) => [area(region), 1]))],
-  ]);
-  put("heat-key", ramp(`${all[0] < low ? "≤ " : ""}${euros(low)}`, `${all[all.length - 1] > high ? "≥ " : ""}${euros(high)}`, "EUR/MWh"));
+  ].slice(DATA.buses.length ? 0 : 1));
+  put("heat-key", ramp(`${all[0] < low ? "≤ " : ""}${euros(low)}`, `${all[all.length - 1] > high ? "≥ " : ""}${euros(high)}`, PER_MWH));
 }
 
 // Supply and demand.
@@ -309,13 +322,14 @@ function showSupply(regions) {
   fit("mix", (width) => stackedBars({ title: "supply by kind of unit, and demand", ...POWER, layers, line, shade: alone, width, height: 300, format: powerText }));
   put("mix-key", legend([...layers.map((layer) => [layer.name, layer.color]), ["demand", "var(--ink)", null], ...shaded]),
     values(["interval", ...layers.map((layer) => `${layer.name} ${POWER.unit}`), `demand ${POWER.unit}`], () => labels.map((label, at) => [label, ...[...layers, line].map((one) => scaled(one.values[at]))])));
-  const series = [{ name: "demand", color: "var(--accent)", values: falling(demand) }];
+  const curve = STUDY ? (regions.length > 1 ? DATA.durations.all_demand : DATA.durations.demand[regions[0]]) : demand;
+  const series = [{ name: "demand", color: "var(--accent)", values: falling(curve) }];
   fit("load-duration", (width) => stepLines({ title: "load duration curve", ...POWER, across: each, series, width, height: 230, format: powerText }));
 }
 
 function showLost() {
-  const layers = [["curtailed", "#56b4e9", "curtailed_mw"], ["not served", "#d55e00", "shed_mw"]]
-    .map(([name, color, column]) => ({ name, color, values: DATA.intervals.map((one) => one[column]) }));
+  const layers = [["curtailed", "#56b4e9", "curtailed"], ["not served", "#d55e00", "shed"]]
+    .map(([name, color, key]) => ({ name, color, values: DATA.lost[key] }));
   document.getElementById("lost-part").hidden = !layers.some((layer) => layer.values.some(known));
   if (!layers.some((layer) => layer.values.some(Boolean))) return put("lost", note("Nothing was curtailed, and all demand was served."));
   fit("lost", (width) => stackedBars({ title: "power that was curtailed, and demand that was not served", ...POWER, width, height: 230, layers, format: powerText }));
@@ -354,7 +368,7 @@ function showLines() {
   const strip = (line) => el("img", { class: "strip", alt: "", src: pixels([line.loading], 0, 1) });
   const row = (line) => [`${line.branch} (${line.from_bus}–${line.to_bus})`, [...new Set(line.regions)].map(area).join(" – "), line.binding ? number(line.binding * each, each % 1 ? 2 : 0) : "–",
     percent(Math.max(...line.loading.filter(known))), line.binding ? number(line.shadow_price_sum / line.binding, 2) : "–", strip(line)];
-  const table = (count) => grid(["line", "area", "hours at limit", "highest loading", "EUR/MWh at limit", `loading, ${labels[0]} to ${labels[labels.length - 1]}`], most.slice(0, count).map(row), "ssnnnt");
+  const table = (count) => grid(["line", "area", "hours at limit", "highest loading", `${PER_MWH} at limit`, `loading, ${labels[0]} to ${labels[labels.length - 1]}`], most.slice(0, count).map(row), "ssnnnt");
   const button = el("button", { type: "button" }, `Show ${most.length}`);
   button.addEventListener("click", () => put("lines", table(most.length)));
   put("lines", table(10), most.length > 10 ? button : []);

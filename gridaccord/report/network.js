@@ -8,7 +8,7 @@ const highest = (values) => values.filter(known).reduce((one, other) => Math.max
 const branchName = (line) => `${line.branch} (${line.from_bus}–${line.to_bus})`;
 
 const MARKET_VIEW = {
-  name: "Market", unit: "EUR/MWh at a bus", digits: 2, worst: "at or above its limit",
+  name: "Market", unit: `${PER_MWH} at a bus`, digits: 2, worst: "at or above its limit",
   values: (bus) => BUS_PRICES.get(bus.bus).lmp, marked: () => false,
   power: (line) => line.flow_mw[chosen], loading: (line) => share(line, chosen), full: (line) => share(line, chosen) >= 0.9999,
 };
@@ -63,10 +63,10 @@ function drawNetwork(view, width) {
       view.marked(bus) ? svg("circle", { cx: x, cy: y, r: radius + 4, fill: "none", stroke: "var(--bad)", "stroke-width": 2 }) : [],
       svg("circle", { cx: x, cy: y, r: radius, stroke: "var(--soft)", fill: known(now[index]) ? `rgb(${heat((now[index] - low) / (high - low || 1))})` : "var(--card)" }),
       count <= Math.min(MOST_NAMED, width / 8) ? svg("text", { x, y: y - radius - 5, "text-anchor": "middle", class: "soft halo" }, bus.bus.length > 12 ? `${bus.bus.slice(0, 11)}…` : bus.bus) : [],
-    ]), `bus ${bus.bus}, ${area(region)}`, () => [["price", `${euros(lmp[chosen])} EUR/MWh`], ...(bus.ac ? [["voltage", `${number(bus.ac.voltage_pu[chosen], 3)} pu`]] : [])]);
+    ]), `bus ${bus.bus}, ${area(region)}`, () => [["price", `${euros(lmp[chosen])} ${PER_MWH}`], ...(bus.ac ? [["voltage", `${number(bus.ac.voltage_pu[chosen], 3)} pu`]] : [])]);
   });
   document.getElementById("network-slider").value = chosen;
-  put("network-when", labels[chosen]);
+  put("network-when", whenText(chosen));
   return [
     svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "the buses and lines of the grid; the table below has the values" }, [drawBranches(view, at, radius), buses]),
     now.some(known) ? ramp(number(low, view.digits), number(high, view.digits), view.unit) : el("p", { class: "bad-text" }, "There is no solution for this interval."),

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -37,16 +39,24 @@ def network_figures(tables: Tables, coordinates: Coordinates) -> Json | None:
     place = {start: number for number, start in enumerate(sorted(tables["intervals"]["interval"].to_pylist()))}
     flows = tables["flows"].filter(pc.field("from_bus").isin(electric))
     branches = flows.group_by(["branch", "from_bus", "to_bus"], use_threads=False).aggregate([]).to_pylist()
-    points, located = positions(names, [(one["from_bus"], one["to_bus"]) for one in branches], coordinates)
     dc = by_interval(flows, "branch", place, "flow_mw", "limit_mw")
     ac = by_interval(tables.get("ac_branches"), "branch", place, "apparent_mva", "loading", "violated")
     voltages = by_interval(tables.get("ac_buses"), "bus", place, "voltage_pu", "violated")
-    spots = zip(names, points.round(5).tolist(), strict=True)
-    return {
-        "located": located,
-        "buses": [{"bus": name, "spot": spot, "ac": voltages.get(name)} for name, spot in spots],
-        "branches": [{**one, **dc[one["branch"]], "ac": ac.get(one["branch"])} for one in branches],
-    }
+    branches = [{**one, **dc[one["branch"]], "ac": ac.get(one["branch"])} for one in branches]
+    return drawing(names, branches, coordinates, voltages)
+
+
+def drawing(
+    buses: Sequence[str],
+    branches: Sequence[Mapping[str, Any]],
+    coordinates: Coordinates,
+    voltages: Mapping[str, object] | None = None,
+) -> Json:
+    """Return the branches, and the buses with their places in the drawing."""
+    points, located = positions(buses, [(one["from_bus"], one["to_bus"]) for one in branches], coordinates)
+    spots = zip(buses, points.round(5).tolist(), strict=True)
+    placed = [{"bus": bus, "spot": spot, "ac": (voltages or {}).get(bus)} for bus, spot in spots]
+    return {"located": located, "buses": placed, "branches": branches}
 
 
 def by_interval(

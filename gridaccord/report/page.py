@@ -4,26 +4,31 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from importlib.resources import files
 
 from gridaccord.report.figures import Json
 
 _INCLUDED = re.compile(r"\{\{(\w+\.(?:css|js))\}\}")
+_OF_RUNS = ("sankey.js", "feeders.js", "carriers.js", "day_ahead.js", "agreement.js")
 
 
 def page(figures: Json, title: str, facts: Mapping[str, str], places: object = None) -> str:
-    """Return the HTML of a report.
+    """Return the HTML of the report of a run, or of a study if `figures` has the key `study`.
 
     The page lists `facts` at the bottom. `places` maps the name of each area to its latitude and longitude.
     """
-    return filled("gridaccord.report", "page.html", figures | {"title": title, "facts": dict(facts), "places": places})
+    document = figures | {"title": title, "facts": dict(facts), "places": places}
+    return filled("gridaccord.report", "page.html", document, _OF_RUNS if "study" in figures else ("study.js",))
 
 
-def filled(package: str, template: str, document: Json) -> str:
+def filled(package: str, template: str, document: Json, left_out: Container[str] = ()) -> str:
     """Return a package's template with its data, and with the styles and scripts of the report that it names."""
-    text = files(package).joinpath(template).read_text(encoding="utf-8")
-    text = _INCLUDED.sub(lambda match: files("gridaccord.report").joinpath(match[1]).read_text(encoding="utf-8"), text)
+
+    def included(match: re.Match[str]) -> str:
+        return "" if match[1] in left_out else files("gridaccord.report").joinpath(match[1]).read_text(encoding="utf-8")
+
+    text = _INCLUDED.sub(included, files(package).joinpath(template).read_text(encoding="utf-8"))
     return text.replace("{{figures.json}}", _embedded(document))
 
 

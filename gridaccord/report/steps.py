@@ -25,12 +25,18 @@ class Steps:
             self._step_of = starts[0] + (starts - starts[0]).floor(f"{hours}h")
 
     @property
+    def count(self) -> int:
+        return int(self._step_of.nunique())
+
+    @property
     def document(self) -> dict[str, object]:
         """The data for the time axis of a page."""
         return {"step": self.name, "intervals": [{"interval": start.isoformat()} for start in self._step_of.unique()]}
 
     def values(self, of_intervals: pd.Series[float], statistic: str = "mean") -> list[float | None]:
         """Return the `mean`, `min` or `max` in each step."""
+        if self.name == "interval":
+            return shortened(of_intervals.astype(float))
         return shortened(of_intervals.astype(float).groupby(self._step_of).agg(statistic))
 
 

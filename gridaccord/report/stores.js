@@ -9,12 +9,15 @@ function storeChart(id, title, unit, series) {
 
 function showStore(store) {
   const [unit, factor] = highest(store.stored_mwh) < 1 ? ["kWh", 1000] : ["MWh", 1];
-  const energies = [[store.name, "var(--accent)", null, store.stored_mwh], ["spilled", "#e69f00", "7 3", store.spilled_mwh], ["missing", "var(--bad)", "2 3", store.missing_mwh]]
-    .map(([name, color, dash, list]) => ({ name, color, dash, values: list.map((mwh) => (known(mwh) ? mwh * factor : null)) }));
-  storeChart("store-level", `level of ${store.name}`, unit, energies.filter((line, at) => !at || line.values.some(Boolean)));
+  const name = ownName(store.name);
+  const inUnit = (list) => list?.map((mwh) => (known(mwh) ? mwh * factor : null));
+  const level = { name, color: "var(--accent)", dash: null, values: inUnit(store.stored_mwh), ...(HAS_LONG_STEPS ? { low: inUnit(store.low), high: inUnit(store.high) } : {}) };
+  const others = [["spilled", "#e69f00", "7 3", store.spilled_mwh], ["missing", "var(--bad)", "2 3", store.missing_mwh]]
+    .map(([label, color, dash, list]) => ({ name: label, color, dash, values: inUnit(list) }));
+  storeChart("store-level", `level of ${name}`, unit, [level, ...others.filter((line) => line.values?.some(Boolean))]);
   const hasValue = store.energy_value_eur_per_mwh.some(known);
   document.getElementById("store-value-part").hidden = !hasValue;
-  if (hasValue) storeChart("store-value", `value of the energy in ${store.name}`, "EUR/MWh", [{ name: "value in the look-ahead", color: "#c2578f", dash: null, values: store.energy_value_eur_per_mwh }]);
+  if (hasValue) storeChart("store-value", `value of the energy in ${name}`, PER_MWH, [{ name: "value in the look-ahead", color: "#c2578f", dash: null, values: store.energy_value_eur_per_mwh }]);
 }
 
 function showStores() {
@@ -22,6 +25,6 @@ function showStores() {
   const { count, drawn } = DATA.stores;
   const total = (name) => el("data", { "data-figure": name, "data-value": DATA.stores[name] }, scaled(DATA.stores[name]));
   put("store-note", `${plural(count, "store")} spilled `, total("spilled_mwh"), ` ${ENERGY_UNIT} and lacked `, total("missing_mwh"), ` ${ENERGY_UNIT}.`,
-    count > drawn.length ? ` These ${drawn.length} lacked or held most. The table of stores has all.` : "");
-  choices("store-choice", drawn.map((store) => [store.name, () => showStore(store)]));
+    count > drawn.length ? ` These ${drawn.length} ${STUDY ? "held" : "lacked or held"} most. The tables have all.` : "");
+  choices("store-choice", drawn.map((store) => [ownName(store.name), () => showStore(store)]));
 }

@@ -11,13 +11,17 @@ import pandas as pd
 
 from gridaccord.adequacy.folder import adequacy_with_warnings
 from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
-from gridaccord.report.page import filled
+from gridaccord.report.figures import Json
+from gridaccord.report.network import drawing
+from gridaccord.report.page import page
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
-from gridaccord.report.totals import total_lines, totals_json
+from gridaccord.report.totals import page_totals, total_lines, totals_json
 from gridaccord.study_folder.overview import StoredStudy
 from gridaccord_base.errors import GridAccordError
 
 _MOST_DRAWN = 12
+_MOST_GRID_VALUES = 200_000
+"""With more buses and lines times steps, the page shows only areas and tie-lines."""
 _PRINTED = ("production_cost", "total_cost", "lmp_weighted", "shed_mwh", "curtailed_mwh", "co2_t")
 
 
@@ -62,45 +66,115 @@ def study_lines(study: StoredStudy, summary: Mapping[str, Any]) -> Iterator[tupl
 
 
 def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
-    """Return the HTML of the report. Its size hardly depends on the length of the study."""
+    """Return the HTML of the report, with the data of a run's page in steps. A long study hardly makes it larger."""
     manifest = study.folder.manifest()
+    overview = study.overview
     starts = study.intervals.index
-    hours = study.intervals["hours"]
     steps = Steps(starts)
     end = datetime.fromtimestamp(starts[-1].timestamp() + study.intervals["duration_s"].iloc[-1], UTC)
-    prices = study.overview.by_region("lmp_weighted")
+    outline = study.folder.notes(study.numbers[0]).get("outline") or {}
+    prices = overview.by_region("lmp_weighted")
+    demand_mw = overview.by_region("demand_mwh").div(overview.hours, axis=0)
+    lmp = study.table("lmp")[list(outline.get("regions", ()))]
     mix_mw = study.table("mix")
-    stored_mwh = study.table("stored")
+    areas = {}
+    for region in prices:
+        own = lmp[[bus for bus in lmp if outline["regions"][bus] == region]] if outline else prices[[region]]
+        areas[region] = {
+            "lmp_weighted_eur_per_mwh": steps.values(prices[region]),
+            "lmp_min_eur_per_mwh": steps.values(own.min(axis=1), "min"),
+            "lmp_max_eur_per_mwh": steps.values(own.max(axis=1), "max"),
+            "demand_mw": steps.values(demand_mw[region]),
+        }
+    lost_mwh = {name: overview.by_region(f"{name}_mwh").sum(axis=1) for name in ("curtailed", "shed")}
     document = {
         **steps.document,
-        "summary": summary,
-        "title": manifest["name"],
+        **page_totals(overview),
+        **_grid(study, steps, outline, lmp),
+        "study": {key: summary[key] for key in ("complete", "parts", "seams", "adequacy")},
+        "warnings": [*summary["warnings"], *summary["notes"]],
         "period": f"{starts[0]:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M} UTC",
-        "facts": manifest["versions"],
+        "names": outline.get("names", {}),
         "regions": list(prices),
-        "prices": [steps.values(prices[region]) for region in prices],
-        "price_duration": [_duration_curve(prices[region], hours) for region in prices],
+        "areas": areas,
+        "durations": {
+            "prices": {region: _duration_curve(prices[region], overview.hours) for region in prices},
+            "demand": {region: _duration_curve(demand_mw[region], overview.hours) for region in prices},
+            "all_demand": _duration_curve(demand_mw.sum(axis=1), overview.hours),
+        },
         "mix": {
             region: {kind: steps.values(power_mw) for kind, power_mw in mix_mw[region].items()}
             for region in mix_mw.columns.unique("region")
         },
-        **{
-            name: steps.values(study.overview.by_region(f"{name}_mwh").sum(axis=1) / hours)
-            for name in ("curtailed", "shed")
-        },
-        "stores": [_band(steps, stored_mwh[name]) for name in _largest(stored_mwh.max())],
-        "limits": _limits(study, steps),
+        "lost": {name: steps.values(energy_mwh / overview.hours) for name, energy_mwh in lost_mwh.items()},
+        "stores": _stores(study, steps),
+        "savings": _limits(study, steps),
     }
-    return filled("gridaccord.report", "study.html", document)
+    return page(document, manifest["name"], manifest["versions"], outline.get("places"))
+
+
+def _grid(study: StoredStudy, steps: Steps, outline: Mapping[str, Any], lmp: pd.DataFrame) -> Json:
+    """Return the data of the maps. A study of an earlier release has no `outline`, and so gets none."""
+    if not outline:
+        return {"buses": [], "ties": [], "network": None}
+    region_of = outline["regions"]
+    is_small = (len(region_of) + len(outline["lines"])) * steps.count <= _MOST_GRID_VALUES
+    flows_mw = study.table("flows")
+    lines = []
+    for line in outline["lines"]:
+        regions = {"from_region": region_of[line["from_bus"]], "to_region": region_of[line["to_bus"]]}
+        if is_small or len({*regions.values()}) > 1:
+            lines.append(line | regions | _flow(steps, line, flows_mw[line["branch"]], study.shadow_prices))
+    ties = [line for line in lines if line["from_region"] != line["to_region"]]
+    if not (is_small and region_of):
+        return {"buses": [], "ties": ties, "network": None, "has_map": True}
+    drawn = ("branch", "from_bus", "to_bus", "flow_mw", "limit_mw")
+    branches = [{key: line[key] for key in drawn} for line in lines if not line["is_link"]]
+    in_order = (bus for region in study.overview.region_totals for bus in region_of if region_of[bus] == region)
+    return {
+        "buses": [{"region": region_of[bus], "bus": bus, "lmp": steps.values(lmp[bus])} for bus in in_order],
+        "ties": ties,
+        "network": drawing(list(region_of), branches, outline["coordinates"]),
+        "has_map": True,
+    }
+
+
+def _flow(steps: Steps, line: Mapping[str, Any], flow_mw: pd.Series[float], shadow_prices: pd.DataFrame) -> Json:
+    """A line binds in a step if it does so most of the time. A limit that varies is known only while it binds."""
+    shadow_price = shadow_prices[line["branch"]]
+    binds = shadow_price >= LEAST_SHADOW_PRICE_PER_MWH
+    forward_mw, reverse_mw = (np.nan if limit_mw is None else limit_mw for limit_mw in line["limits_mw"])
+    limit_mw = pd.Series(np.where(flow_mw >= 0, forward_mw, reverse_mw), flow_mw.index)
+    return {
+        "flow_mw": steps.values(flow_mw),
+        "limit_mw": steps.values(limit_mw.fillna(flow_mw.abs().where(binds))),
+        "binding": [int((share or 0) > 0.5) for share in steps.values(binds)],
+        "shadow_price_eur_per_mwh": steps.values(shadow_price),
+    }
+
+
+def _stores(study: StoredStudy, steps: Steps) -> Json | None:
+    """Return the course of the largest stores, with the range of the level within each step."""
+    stored_mwh, spilled_mwh, values = (study.table(name) for name in ("stored", "spilled", "energy_values"))
+    if not (names := _largest(stored_mwh.max())):
+        return None
+    drawn = [
+        {
+            "name": name,
+            "stored_mwh": steps.values(stored_mwh[name]),
+            "low": steps.values(stored_mwh[name], "min"),
+            "high": steps.values(stored_mwh[name], "max"),
+            "spilled_mwh": steps.values(spilled_mwh[name]),
+            "energy_value_eur_per_mwh": steps.values(values[name]),
+        }
+        for name in names
+    ]
+    totals = {name: study.overview.totals[name] for name in ("spilled_mwh", "missing_mwh")}
+    return {"count": len(stored_mwh.columns), "drawn": drawn, **totals}
 
 
 def _largest(sizes: pd.Series[float]) -> list[str]:
     return list(sizes[sizes > 0].sort_values(ascending=False, kind="stable").index[:_MOST_DRAWN])
-
-
-def _band(steps: Steps, series: pd.Series[float]) -> dict[str, object]:
-    statistics = {"values": "mean", "low": "min", "high": "max"}
-    return {"name": series.name, **{key: steps.values(series, statistic) for key, statistic in statistics.items()}}
 
 
 def _duration_curve(values: pd.Series[float], hours: pd.Series[float]) -> list[float | None]:

@@ -1,4 +1,4 @@
-"""The totals of a run or a study, as `gridaccord report` prints them."""
+"""The totals of a run or a study, as `gridaccord report` prints and shows them."""
 
 from __future__ import annotations
 
@@ -12,6 +12,12 @@ from gridaccord.figures.overview import Overview
 def totals_json(overview: Overview) -> dict[str, object]:
     totals = {"hours": float(overview.hours.sum()), **overview.keyed_totals}
     return {"currency": overview.currency, "totals": totals, "regions": overview.region_totals}
+
+
+def page_totals(overview: Overview) -> dict[str, object]:
+    """Return the same for a page, whose `regions` are only names."""
+    printed = totals_json(overview)
+    return {"region_totals": printed.pop("regions"), **printed}
 
 
 def total_lines(overview: Overview, names: Sequence[str], unless_zero: Sequence[str] = ()) -> Iterator[tuple[str, str]]:

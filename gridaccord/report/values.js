@@ -3,6 +3,9 @@
 const DATA = JSON.parse(document.getElementById("figures").textContent);
 const SVG = "http://www.w3.org/2000/svg";
 const MICRO = 1e6;
+const CURRENCY = DATA.currency || "EUR";
+const PER_MWH = `${CURRENCY}/MWh`;
+const ownName = (resource) => DATA.names?.[resource] ?? resource;
 
 function node(made, attributes, children) {
   for (const [name, value] of Object.entries(attributes || {})) {
@@ -42,15 +45,15 @@ function short(value, step) {
 
 // A large sum in millions or more, so that it fits into a tile: ["12.30", "million EUR"].
 function worded(eur) {
-  const size = Math.abs(eur), scales = [[1e12, 1e12, "trillion EUR"], [1e9, 1e9, "billion EUR"], [1e7, 1e6, "million EUR"]];
-  const [, factor, unit] = scales.find(([least]) => size >= least) || [0, 1, "EUR"];
+  const size = Math.abs(eur), scales = [[1e12, 1e12, `trillion ${CURRENCY}`], [1e9, 1e9, `billion ${CURRENCY}`], [1e7, 1e6, `million ${CURRENCY}`]];
+  const [, factor, unit] = scales.find(([least]) => size >= least) || [0, 1, CURRENCY];
   return [number(eur / factor, factor > 1 ? 2 : size < 100 && size % 1 ? 2 : 0), unit];
 }
 
 // Choose one unit, such as "thousand EUR", for all amounts in a table. The unit appears in the table's heading.
 function moneyScale(sums) {
   const most = Math.max(0, ...sums.map(Math.abs)) / MICRO;
-  const [, factor, unit] = [[1e9, 1e6, "million EUR"], [1e7, 1e3, "thousand EUR"]].find(([least]) => most >= least) || [0, 1, "EUR"];
+  const [, factor, unit] = [[1e9, 1e6, `million ${CURRENCY}`], [1e7, 1e3, `thousand ${CURRENCY}`]].find(([least]) => most >= least) || [0, 1, CURRENCY];
   const text = (micro) => number(micro / MICRO / factor, most > 0 && most < 100 ? 2 : 0);
   return { unit, text, cell: (micro, more) => el("span", { ...more, class: text(micro).startsWith("−") ? "minus" : null }, text(micro)) };
 }
@@ -70,6 +73,7 @@ const day = (iso) => `${Number(iso.slice(8, 10))} ${MONTHS[Number(iso.slice(5, 7
 const clock = (interval) => `${day(WRITTEN.get(interval) || interval)} ${(WRITTEN.get(interval) || interval).slice(11, 16)}`;
 const starts = [...WRITTEN.values()];
 const labels = DATA.intervals.map((one) => clock(one.interval));
+const HAS_LONG_STEPS = (DATA.step || "interval") !== "interval";
 const hours = (one) => one.duration_s / 3600;
 const offsets = [...new Set(starts.map((iso) => `UTC${(/[+-]\d\d:\d\d$/.exec(iso) || [""])[0]}`.replace("+00:00", "").replace("-", "−")))];
 

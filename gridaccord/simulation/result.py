@@ -26,7 +26,7 @@ from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.errors import GridAccordError
 from topology.ac.check import COLUMNS, Rows
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.grid import INSIDE
+from topology.grid import INSIDE, Grid
 from topology.units import W_PER_MW
 
 _INTERVALS_WITH_PROGRESS = 1000
@@ -279,9 +279,8 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
     index = pd.DatetimeIndex(starts, name="interval").as_unit("us")
     sells, is_shown = setting.is_unit | setting.is_store, np.array([bus.carrier != INSIDE for bus in grid.buses])
     buses = [bus.id for bus in grid.buses if bus.carrier != INSIDE]
-    branches = {branch.id for branch in grid.branches}
-    links = {link.id: f"link {link.id}" if link.id in branches else link.id for link in grid.links}
-    lines = [*(branch.id for branch in grid.branches), *links.values()]
+    branches, links = line_columns(grid)
+    lines = [*branches, *links.values()]
     column = {name: place for place, name in enumerate(dict.fromkeys([*lines, *(one.name for _, one in limits)]))}
     shadow_prices, overloads = np.zeros((2, len(intervals), len(column)))
     for number, one in limits:
@@ -334,7 +333,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
         export_limits=frame(export_mw, limited, "connection"),
         import_limits=frame(import_mw, limited, "connection"),
         emissions=frame(found["co2_t"], resources[setting.is_unit]),
-        **(_zonal_frames(zonal, index, lines[: len(branches)]) if len(zonal) == len(index) else {}),
+        **(_zonal_frames(zonal, index, branches) if len(zonal) == len(index) else {}),
         **of_stages,
         voltages=voltages,
         taps=pd.DataFrame(history.taps, index).rename_axis(columns="branch"),
@@ -350,6 +349,12 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
         currency=setting.scenario.market.asset,
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
+
+
+def line_columns(grid: Grid) -> tuple[list[str], dict[str, str]]:
+    """Return the columns of the branches in the frame `flows`, and that of each link by its id."""
+    branches = dict.fromkeys(branch.id for branch in grid.branches)
+    return list(branches), {link.id: f"link {link.id}" if link.id in branches else link.id for link in grid.links}
 
 
 def _zonal_frames(results: Sequence[ZonalResult], index: pd.Index, branches: Sequence[str]) -> dict[str, pd.DataFrame]:

@@ -73,7 +73,9 @@ def test_prices_have_three_parts_and_consumers_get_the_surplus(tables):
 def test_the_report_shows_what_each_outage_costs(tables):
     found = figures(tables)
     assert found["outages"][0]["cost_micro"] > 10**6
-    assert sum(found["binding"]) >= len(set(tables["outages"]["interval"].to_pylist())) > 0
+    hours = {row["interval"]: row["duration_s"] / 3600 for row in tables["intervals"].to_pylist()}
+    with_outages_h = sum(hours[start] for start in set(tables["outages"]["interval"].to_pylist()))
+    assert found["totals"]["congested_hours"] >= with_outages_h > 0
     total_eur = sum(cost or 0 for cost in tables["outages"]["outage_cost_eur"].to_pylist())
     assert sum(one["cost_micro"] for one in found["outages"]) / 1e6 == pytest.approx(total_eur)
     assert [one["region"] for one in found["losses"]] == ["1", "2", "3"]

@@ -13,6 +13,7 @@ from gridaccord.simulation.result import Recorder
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.study_folder.folder import StudyFolder
+from gridaccord.study_folder.outline import outline
 from gridaccord.study_folder.part import Part, Seam
 
 
@@ -41,7 +42,7 @@ def parts_of(study: ga.Study, count: int = 2, *, ac: bool = False) -> list[Part]
         recorder = Recorder(simulation, ac=ac)
         for _ in range(len(simulation.setting.market.intervals) // count):
             recorder.add(simulation.step())
-        parts.append(Part.of(recorder.result(), simulation.warnings))
+        parts.append(Part.of(recorder.result(), simulation.warnings, {"outline": outline(simulation.setting)}))
     return parts
 
 

@@ -13,7 +13,7 @@ from gridaccord.report.steps import Steps
 from gridaccord.study_folder.part import Part, Seam
 from tests.gridaccord.study_folder.support import parts_of, stored, two_towns
 from tests.gridaccord.support import gridaccord
-from tests.gridaccord.test_report import in_a_browser, opened
+from tests.gridaccord.test_report import Shown, in_a_browser, opened
 
 YEAR = pd.date_range("2030-01-01", periods=8760, freq="h", tz="UTC", name="interval")
 SEAM = Seam(int(YEAR[4380].timestamp()), "<img src=x>", "stored_mwh", 70, 75)
@@ -68,3 +68,22 @@ def test_a_browser_shows_the_pages_of_a_year(tmp_path: Path) -> None:
         assert expected in text
         assert ">EUR/MWh, mean of each day<" in text
         assert ">1 Jan<" in text
+
+
+@pytest.mark.slow
+@in_a_browser
+def test_a_study_has_the_map_in_its_currency_and_with_its_names(tmp_path: Path) -> None:
+    """The tie-line carries its 20 MW from a price of 0 to a price of 50, in both hours."""
+    battery = {"name": "quay", "bus": "w", "power_mw": 5, "energy_mwh": 10}
+    stored(tmp_path / "study", parts_of(two_towns(batteries=[battery], market={"asset": "USD"})))
+    assert gridaccord("report", tmp_path / "study").code == 0
+    text, complaints = opened(tmp_path / "study/report.html", tmp_path / "browser")
+    assert complaints == []
+    shown = Shown(text)
+    assert {pair: abs(flow_mw) for pair, flow_mw in shown.pairs.items()} == {"west/east": 20}
+    assert float(shown.figures["congestion_rent/east"]) == pytest.approx(2 * 20 * 50 / 2, abs=0.01)
+    visible = text.partition('<script type="application/json"')[0]
+    assert 'data-branch="tie"' in visible
+    assert "level of quay" in visible
+    assert "USD/MWh" in visible
+    assert not any(word in visible for word in ("EUR", "battery-quay", 'id="proof"'))

@@ -1,0 +1,48 @@
+"""What a report needs of a study's case, which its folder does not hold: the places, lines and names."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from actors.fleet.roles import shown_names
+from gridaccord.simulation.result import line_columns
+from gridaccord.simulation.setting import Setting
+from topology.dc import UNLIMITED_W
+from topology.grid import ELECTRICITY
+from topology.units import W_PER_MW
+
+_SERIES_OF_LIMITS = ("rating", "reverse_rating", "link_min", "link_max")
+
+
+def outline(setting: Setting) -> dict[str, Any]:
+    """Return the electric grid as JSON values. A line has a limit for each direction, unless that varies."""
+    market = setting.market
+    grid = market.case.grid
+    network = market.network_of(grid)
+    buses = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY}
+    varying = {owner for quantity, owner in market.intervals[0].changes if quantity in _SERIES_OF_LIMITS}
+    link_columns = line_columns(grid)[1]
+    kinds = (
+        (False, network.branch_ids, network.from_bus, network.to_bus, network.flow_max_w, -network.flow_min_w),
+        (True, network.link_ids, network.link_from, network.link_to, network.link_max_w, -network.link_min_w),
+    )
+    lines = [
+        {
+            "branch": link_columns[name] if is_link else name,
+            "from_bus": network.bus_ids[from_bus],
+            "to_bus": network.bus_ids[to_bus],
+            "is_link": is_link,
+            "limits_mw": [None if name in varying or w >= UNLIMITED_W else int(w) / W_PER_MW for w in limits_w],
+        }
+        for is_link, *columns in kinds
+        for name, from_bus, to_bus, *limits_w in zip(*columns, strict=True)
+        if network.bus_ids[from_bus] in buses
+    ]
+    located = (bus for bus in buses.values() if bus.latitude_deg is not None and bus.longitude_deg is not None)
+    return {
+        "regions": {bus: market.region_of_site[bus] for bus in buses},
+        "coordinates": {bus.id: (bus.latitude_deg, bus.longitude_deg) for bus in located},
+        "places": market.places,
+        "lines": lines,
+        "names": shown_names(dict(zip(setting.resources, setting.identities, strict=True))),
+    }
