@@ -107,8 +107,12 @@ class Tables:
         regions = len(self.resources.regions)
         if not table.any():
             return np.zeros((len(self.hours), regions))
-        cells = np.broadcast_to(table if only is None else np.where(only, table, 0.0), self.power_mw.shape)
-        return summed_by_group(cells, self.resources.region, regions)
+        cells = np.broadcast_to(table, self.power_mw.shape)
+        if only is None:
+            return summed_by_group(cells, self.resources.region, regions)
+        if only.ndim == 1:
+            return summed_by_group(cells[:, only], self.resources.region[only], regions)
+        return summed_by_group(np.where(only, cells, 0.0), self.resources.region, regions)
 
     @cached_property
     def withdrawn_mwh(self) -> FloatArray:

@@ -10,6 +10,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from actors.fleet.area_price import scheduled_lmp
+from actors.fleet.roles import registered_identities
 from coordinator.economy.contracts import Contract, RegionContracts
 from coordinator.economy.origin import Certificates
 from coordinator.economy.sites import Site
@@ -168,4 +169,7 @@ def price_per_mwh(books: RegionIntervals, interval: Interval, bus: str) -> float
         positions = {name: row for name, row in positions.items() if name in resources and resources[name].bus == bus}
     site = Certificates.of(books.context.view).site
     shares = {} if bus else {name: float(site(one.bus) == Site()) for name, one in resources.items()}
-    return scheduled_lmp((Scheduled(name, row.power_w, row.price) for name, row in positions.items()), shares).lmp
+    rows = (Scheduled(name, row.power_w, row.price) for name, row in positions.items())
+    # The chain does not say which sites are converters, so only the identities of stores are certain.
+    identities = registered_identities(resources, {one.bus for one in resources.values()})
+    return scheduled_lmp(rows, shares, {name: one for name, one in identities.items() if one.gives_back}).lmp

@@ -47,8 +47,8 @@ class Book:
     @cached_property
     def begin_w(self) -> FloatArray:
         """The power of the resource at which each step begins."""
-        before = np.cumsum(self.offered_w) - self.offered_w
-        return np.asarray(np.cumsum(self.width_w) - self.width_w + (self.fixed_w - before)[self.owner])
+        before = self.offered_w.cumsum() - self.offered_w
+        return np.asarray(self.width_w.cumsum() - self.width_w + (self.fixed_w - before)[self.owner])
 
     def accepted_w(self, power_w: FloatArray) -> FloatArray:
         """Return the part of each step that is used if the resources run at this power."""
@@ -64,18 +64,21 @@ class Book:
 
     def steps_cost_per_h(self, low_w: FloatArray, high_w: FloatArray) -> FloatArray:
         """Return the cost of each resource for a change of its power, at the prices of its steps."""
-        moved_w = self.accepted_w(high_w) - self.accepted_w(low_w)
-        return self.by_resource(moved_w * self.price_micro_per_mwh) / (W_PER_MW * MICRO)
+        return self._at_prices(self.accepted_w(high_w) - self.accepted_w(low_w))
 
     def money_per_h(self, power_w: FloatArray) -> tuple[FloatArray, FloatArray, FloatArray]:
         """Return `cost_per_h`, `value_per_h`, and what each resource bids for the withdrawal that it has given up."""
-        accepted_w, idle_w = self.accepted_w(power_w), self.accepted_w(np.zeros_like(power_w))
-        forgone_w, price = np.minimum(accepted_w, idle_w), self.price_micro_per_mwh
-        cost, value, forgone = (
-            self.by_resource(moved_w * price) / (W_PER_MW * MICRO)
-            for moved_w in (accepted_w - forgone_w, idle_w - forgone_w, forgone_w)
-        )
-        return np.where(self.fixed_w >= 0, self.fixed_cost_micro_per_h, 0) / MICRO + cost, value, forgone
+        fixed_cost = self.fixed_cost_micro_per_h * (self.fixed_w >= 0) / MICRO
+        accepted_w = self.accepted_w(power_w)
+        if not np.count_nonzero(self.begin_w < 0):
+            return fixed_cost + self._at_prices(accepted_w), np.zeros(len(power_w)), np.zeros(len(power_w))
+        idle_w = np.minimum(np.maximum(-self.begin_w, 0), self.width_w)
+        forgone_w = np.minimum(accepted_w, idle_w)
+        cost, value, forgone = map(self._at_prices, (accepted_w - forgone_w, idle_w - forgone_w, forgone_w))
+        return fixed_cost + cost, value, forgone
+
+    def _at_prices(self, steps_w: FloatArray) -> FloatArray:
+        return self.by_resource(steps_w * self.price_micro_per_mwh) / (W_PER_MW * MICRO)
 
     def cost_per_h(self, power_w: FloatArray) -> FloatArray:
         """Return the cost of each resource's injection, as `actors.fleet.production.production_cost` defines it."""

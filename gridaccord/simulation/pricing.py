@@ -322,6 +322,8 @@ def settled(rule: PricingRule, auction: Auction, found: object = None) -> tuple[
 
     `found` is what the rule has returned, if the caller has asked it already.
     """
+    if rule is nodal:
+        return auction.lmp, np.zeros(len(auction.resources)), np.zeros(len(auction.resources))
     found = rule(auction) if found is None else found
 
     def refusal(problem: str) -> ConfigurationError:

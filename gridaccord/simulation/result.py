@@ -213,7 +213,7 @@ class Recorder:
         self.connections.append({limit.name: (limit.export_w, limit.import_w) for limit in outcome.connection_limits})
         self.limits += ((self.count, limit) for limit in outcome.cleared.limits)
         network = outcome.cleared.network
-        if network and network.link_ids:
+        if network and np.count_nonzero(outcome.cleared.link_w):
             prices = shadow_prices_of_links(network, outcome.cleared.link_w, outcome.lmp).tolist()
             self.link_prices += ((self.count, *pair) for pair in zip(network.link_ids, prices, strict=True) if pair[1])
         self.zonal += [outcome.zonal] if outcome.zonal else []
