@@ -160,7 +160,7 @@ function stepLines(options) {
     return text;
   };
   for (const one of options.series) {
-    if (one.low && one.values.length && one.low.every(known)) {
+    if (one.low?.every(known) && one.low.some((value, at) => value !== one.high[at])) {
       chart.root.append(svg("path", { d: `${path(one.high)}${path(one.low, true)}Z`, fill: one.color, opacity: 0.13 }));
     }
   }

@@ -41,5 +41,6 @@ class Steps:
 
 
 def shortened(values: Iterable[float]) -> list[float | None]:
-    """Return numbers for a page's JSON, with None for an unknown one."""
-    return [round(value, 2 if abs(value) >= 100 else 5) if isfinite(value) else None for value in values]
+    """Return numbers for a page's JSON, with None for an unknown one. Whole numbers have no decimals."""
+    rounded = (round(value, 2 if abs(value) >= 100 else 5) for value in values)
+    return [(int(value) if value.is_integer() else value) if isfinite(value) else None for value in map(float, rounded)]
