@@ -28,13 +28,16 @@ def plus(column, amount):
 
 @pytest.fixture(scope="module")
 def runs(small_run, tmp_path_factory):
-    """Return a run of three hours, a copy with higher costs and prices, and a copy that is shorter and has failed."""
+    """Return a run of three hours, a copy with higher costs and prices, and a copy that is shorter and has failed.
+
+    The copies lack the table `figures`, like the tables of release 0.5.0.
+    """
     folder = tmp_path_factory.mktemp("compared")
     base, dearer, short = (folder / name for name in ("base", NAME, "short"))
     shutil.copytree(small_run, base)
     assert gridaccord("report", base, "--quiet").code == 0
     for copy in (dearer, short):
-        shutil.copytree(base / "tables", copy / "tables")
+        shutil.copytree(base / "tables", copy / "tables", ignore=shutil.ignore_patterns("figures.*"))
     change(dearer, "intervals", plus("production_cost_eur_per_h", 1000))
     change(dearer, "regions", plus("lmp_weighted_eur_per_mwh", 2))
     change(short, "intervals", lambda table: table[:2])
@@ -49,6 +52,8 @@ def test_figures_are_those_of_the_tables(runs, tmp_path):
     paid = (regions.lmp_weighted_eur_per_mwh * regions.demand_mw).sum()
     assert (base["verified"], base["hours"], base["uncoupled_hours"], found["warnings"]) == (True, 3, 1, [])
     assert base["lmp_weighted"] == pytest.approx(paid / regions.demand_mw.sum())
+    for key in ("demand_mwh", "curtailed_mwh", "congested_hours"):
+        assert dearer[key] == pytest.approx(base[key])
     assert dearer["lmp_weighted_2"] - base["lmp_weighted_2"] == pytest.approx(2)
 
 

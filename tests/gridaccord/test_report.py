@@ -190,9 +190,11 @@ def test_a_browser_shows_the_numbers_of_the_tables(run: Path, tables: dict[str, 
     assert float(shown["cost_eur"]) == pytest.approx(cost, rel=1e-12)
     produced = sum(row["production_cost_eur_per_h"] * row["duration_s"] / 3600 for row in intervals)
     assert float(shown["production_eur"]) == pytest.approx(produced, rel=1e-12)
-    surpluses = [float(value) for name, value in shown.items() if "_surplus/" in name or "congestion_rent/" in name]
-    assert len(surpluses) == 3 * 4
-    assert sum(surpluses) == pytest.approx(-float(shown["total_cost_eur"]))
+    values = tables["figures"].to_pandas().groupby(["figure", "region"])["value"].sum()
+    assert float(shown["total_cost_eur"]) == pytest.approx(values["total_cost"].sum())
+    for name in ("consumer_surplus", "congestion_rent"):
+        assert {region: float(shown[f"{name}/{region}"]) for region in "123"} == pytest.approx(values[name].to_dict())
+    assert "producer_surplus/1" not in shown, "this run has no case with true costs"
     assert int(shown["coupled"]) == sum(row["coupled"] for row in intervals)
     assert [float(value) for value in shown["price_range"].split()] == [min(prices), max(prices)]
     assert float(shown["rounds_mean"]) == pytest.approx(sum(row["rounds"] for row in intervals) / 3)

@@ -24,6 +24,8 @@ from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
 Rows = Mapping[str, Sequence[Row]]
+_NEED_TRUE_COSTS = ("unit_profits", "producer_surplus")
+"""Without the case, the offers stand in for costs, but say nothing about profits."""
 _COLUMNS = {table.name: [one.name for one in table.columns] for table in (FLOWS, SETTLEMENTS, *OPTIONAL_TABLES)}
 
 
@@ -51,11 +53,9 @@ def run_figures(record: RunRecord, costs: Costs | None, rows: Rows, *, has_case:
     if record.folder.changes and network.conversions.ids:
         shares = [scheduled.electric_shares(record.at(ended).study.grid.network) for ended in record.hub.ended]
         tables = replace(tables, electric_share=np.array(shares))
-    return scheduled.figures(
+    values = scheduled.figures(
         replace(
             tables,
-            # Without the true costs, no unit has a known profit.
-            payment=np.where(scheduled.resources.is_unit & (costs is None), np.nan, tables.payment),
             co2_t=by_resource("emissions", "co2_t", scheduled.zeros() + (0 if has_case else np.nan)),
             missing_mwh=by_resource("stores", "missing_mwh", unknown_stores.copy()),
             spilled_mwh=by_resource("stores", "spilled_mwh", unknown_stores),
@@ -64,6 +64,7 @@ def run_figures(record: RunRecord, costs: Costs | None, rows: Rows, *, has_case:
             overload_mw=overload_mw[:, None],
         )
     )
+    return values | {name: values[name] * np.nan for name in _NEED_TRUE_COSTS if costs is None}
 
 
 def _records(rows: Rows, table: str, row_at: Mapping[int, int]) -> Iterator[dict[str, Any]]:

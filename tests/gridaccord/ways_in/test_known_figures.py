@@ -12,7 +12,7 @@ from gridaccord.api.studies import StudyWarning
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.runner.run_market import stored_market
-from gridaccord.sweep.columns import table_of
+from gridaccord.sweep.columns import row_of_totals, table_of
 from gridaccord.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import Markup, frames
 from tests.gridaccord.support import gridaccord, hour, pglib
@@ -194,7 +194,7 @@ def test_a_study_from_frames_is_swept_over_pricing_rules():
 
     study, rules = ga.Study(frames()), ["nodal", "zonal", ga.Zonal({"a": 1, "b": 2, "c": 2}, 0.5), free]
     for row, rule in zip(rows(study.scenario, pricing=rules), rules, strict=True):
-        totals = study.simulate(pricing=rule).totals.drop("unit_profits").to_dict()
+        totals = row_of_totals(study.simulate(pricing=rule).totals.to_dict())
         assert {name: row[name] for name in totals} == pytest.approx(totals, abs=1e-4)
     hashes = {
         ga.make_sweep("x", one, {"pricing": [rule]}).config_hash
