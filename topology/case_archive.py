@@ -42,8 +42,9 @@ def case_archive(case: Case, *, with_actual: bool) -> bytes:
 
 def read_case_archive(path: Path) -> Case:
     """Return the case in a file that `case_archive` has filled. Raises GridError, FormatError."""
+    case: Case
     try:
-        with np.lib.npyio.NpzFile(path) as archive:
+        with path.open("rb") as file, np.lib.npyio.NpzFile(file) as archive:
             document = json.loads(archive["document"].tobytes())
             _FORMAT.check(document[KEY], path)
             case, actual = _decoded(document["content"], archive)
