@@ -14,6 +14,7 @@ import typer
 
 from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress, values
 from benchmarks.exact_dispatch import exact_dispatch
+from coordinator.market.offers import MICRO, MarketRules
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.study.study import Settings, Study
 from gridaccord_base.errors import GridAccordError
@@ -34,10 +35,12 @@ COLUMNS = (
 def compare(case: Case) -> Row:
     """Return the objective of a case, and its differences from the exact solution or the reason why there are none."""
     result = Study(case, Settings(convention="matpower")).couple(MarketInterval())
+    floor = MarketRules().price_floor_micro_per_mwh / MICRO
     obstacles = {
         "no costs": not case.costs,
         "piecewise costs or DC lines": case.grid.links or any(cost.points for cost in case.costs),
-        "infeasible": result.shed or result.curtailed or result.violations,
+        # Units without a cost may be curtailed at a usual price. Only a refused minimum has a price below the floor.
+        "infeasible": result.shed or result.violations or (result.curtailed and result.lmp_min < floor),
     }
     if reasons := [reason for reason, holds in obstacles.items() if holds]:
         return {"objective": result.objective, "reason": reasons[0]}

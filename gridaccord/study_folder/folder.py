@@ -139,7 +139,7 @@ class StudyFolder:
     def part(self, number: int) -> Part:
         record = self._record(number)
         record["tables"] = {name: self._read_table(name, number, record) for name in record["tables"]}
-        return Part(**record)
+        return Part(**record | {"currency": self.currency(number)})
 
     def table(self, name: str, numbers: Iterable[int] | None = None) -> pd.DataFrame:
         """Return a frame of some parts, by default of all that are stored. It is empty if the study has none."""
@@ -152,7 +152,9 @@ class StudyFolder:
         return joined_totals(self._record(at)["totals"] for at in (self.kept() if numbers is None else numbers))
 
     def currency(self, number: int) -> str:
-        return str(self._record(number).get("currency", "EUR"))
+        """Return the market's asset. The parts of release 0.5.0 lack it, but its settings have it."""
+        of_settings = self.manifest()["made_from"].get("market", {}).get("asset", "EUR")
+        return str(self._record(number).get("currency", of_settings))
 
     def notes_on_defaults(self) -> list[str]:
         """Return the defaults that have changed the results, although the user may not know them."""
