@@ -7,11 +7,10 @@ and go on reading the lower numbers.
 from __future__ import annotations
 
 import json
-import sqlite3
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from gridaccord_base.errors import GridAccordError
 
@@ -20,6 +19,14 @@ KEY = "format"
 
 class FormatError(GridAccordError, ValueError):
     """A stored file is of another kind, is damaged, or was written by a later release."""
+
+
+class Database(Protocol):
+    """A connection to SQLite. The readers of grids use this module too, and must not import a database."""
+
+    def execute(self, sql: str, /) -> Any: ...
+
+    def close(self) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +68,7 @@ class Format:
         self.check(content.pop(KEY, None), path)
         return content
 
-    def stamp_database(self, connection: sqlite3.Connection, path: Path) -> None:
+    def stamp_database(self, connection: Database, path: Path) -> None:
         """Check and set the `user_version` of a SQLite file. Call this before anything else changes the file.
 
         Raises FormatError, and closes the connection, if a later release wrote the file.
