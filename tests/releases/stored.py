@@ -30,14 +30,18 @@ Each key was the SHA-256 of `ORGANIZATION/FILE`, so `equip` can write it again.
 import hashlib
 import json
 import tarfile
+import time
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import patch
 
 import yaml
 
 from actors.cluster.machines.ports import free_ports
 from coordinator.node.setup.certificates import renew, write_private
 from coordinator.node.setup.identity import certificate_pem, key_pem, make_authority
+from tests.support import simulation
 
 HERE = Path(__file__).parent
 RELEASES = ("d7f4712", "70d8284", "2d7e417", "85eaed7", "68eeecc")
@@ -49,6 +53,13 @@ def unpack(release, folder):
     with tarfile.open(HERE / f"{release}.tar.xz") as archive:
         archive.extractall(folder, filter="data")
     return folder
+
+
+@contextmanager
+def simulated_from_now():
+    """Simulate nodes from the present time on, because their blocks and certificates were made by the real clock."""
+    with patch.object(simulation, "START_S", int(time.time()) + 1), simulation.simulated():
+        yield
 
 
 def read_json(path):

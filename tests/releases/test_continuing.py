@@ -2,16 +2,12 @@
 
 import json
 import shutil
-import subprocess
-import sys
 import time
-from contextlib import ExitStack
 from pathlib import Path
 
 import pyarrow.parquet as pq
 import pytest
 
-from benchmarks.processes import environment
 from coordinator.consensus.journal import ERA_VIEWS
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.storage.store import Store
@@ -24,7 +20,8 @@ from gridaccord_base.release import release
 from tests.gridaccord.invoices.support import assert_books_add_up, edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
-from tests.releases.stored import MEMBERS, contents, equip, read_json, restore_keys
+from tests.releases.stored import MEMBERS, contents, equip, read_json, restore_keys, simulated_from_now
+from tests.support.simulation import launch
 
 pytestmark = pytest.mark.slow
 
@@ -168,12 +165,8 @@ def test_a_run_of_format_2_resumes_and_keeps_its_ledgers(format_2):
     assert gridaccord("report", "run/earlier", "--json").json["verified"]
 
 
-def serve(home, stack):
-    command = [sys.executable, "-m", "gridaccord.cli", "serve", home]
-    with Path(f"{Path(home).name}.log").open("a") as log:
-        node = stack.enter_context(subprocess.Popen(command, env=environment(), stderr=log))
-    stack.callback(node.terminate)
-    return node
+def serve(home):
+    return launch(("-m", "gridaccord.cli", "serve", str(home)), Path(f"{home.name}.log").resolve())
 
 
 def until(holds):
@@ -186,13 +179,15 @@ def until(holds):
 def test_successors_serve_payments_and_the_market(format_2):
     equip(format_2 / "consortium")
     before = contents("consortium")
-    with ExitStack() as stack:
-        assert serve("consortium/alpha", stack).wait(60) == 1
-        assert "gridaccord migrate" in Path("alpha.log").read_text()
+    assert serve(format_2 / "consortium/alpha").wait(60) == 1
+    assert "gridaccord migrate" in Path("alpha.log").read_text()
+    with simulated_from_now():
         chains = gridaccord("migrate", "consortium", "-o", "new", "--json").json["chains"]
-        for name in MEMBERS:
-            serve(f"new/{name}", stack)
+        nodes = [serve(format_2 / "new" / name) for name in MEMBERS]
         printed = _operate()
+        for node in nodes:
+            node.terminate()
+        assert [node.wait() for node in nodes] == [0] * len(MEMBERS)
     assert contents("consortium") == before
     assert not keys(read_json("printed.json")) - keys(printed)
     assert (printed["prove"]["balance"], printed["prove"]["chain_id"]) == (7_000_001, chains["south"]["chain_id"])
