@@ -205,26 +205,21 @@ def test_slow_senders_and_readers_do_not_delay_others(quartet: Cluster) -> None:
 def test_calls_that_are_cancelled_at_once_do_not_delay_others(quartet: Cluster) -> None:
     """Four connections begin calls and reset them ("rapid reset"), thousands of them a second."""
 
-    async def attack(writer: asyncio.StreamWriter) -> int:
-        stream = 1
-        while stream < 2 * RESETS:
+    async def attack(writer: asyncio.StreamWriter) -> None:
+        for stream in range(1, 2 * RESETS, 200):
             cancelled = range(stream, stream + 200, 2)
             writer.write(b"".join(call_headers(at, SUBMIT) + frame(_RESET, at, bytes(4)) for at in cancelled))
             await writer.drain()
             await asyncio.sleep(0.01)
-            stream += 200
         writer.transport.abort()
-        return stream // 2
 
     async def scenario() -> None:
         before, context = resident_bytes(quartet), tls(quartet)
         async with payments_continue(quartet):
             writers = [await open_tls(quartet, context) for _ in range(4)]
-            calls = sum(await asyncio.gather(*map(attack, writers)))
+            await asyncio.gather(*map(attack, writers))
             # On a busy machine gRPC cancels new calls while too many wait, so a client may have to try again.
             await quartet.wait_until(lambda chain: chain.may_vote, (VICTIM,))
-        print(f"{calls} calls")
-        assert calls > 10_000
         assert resident_bytes(quartet) - before < GROWTH_MAX
 
     asyncio.run(scenario())
