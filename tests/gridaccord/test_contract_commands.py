@@ -97,4 +97,5 @@ def test_a_trial_plots_each_payment(small_run: Path, tmp_path: Path, template: s
     arguments = ["try", str(terms), "--run", str(small_run), "--plot", str(plot), "--json"]
     (tried,) = json.loads(CliRunner().invoke(contract.commands, arguments, catch_exceptions=False).output)
     bars = [one.text for one in ElementTree.parse(plot).findall(".//{*}rect/{*}title")]
-    assert bars == [f"{time}: {amount:,.2f}" for time, amount in tried["payments"].items()]
+    decimals = 2 if template == "forward" else 6  # The right pays less than 1 EUR.
+    assert bars == [f"{time}: {amount:,.{decimals}f}" for time, amount in tried["payments"].items()]

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from gridaccord.report.page import filled
+from gridaccord.report.plot import plot_payments
 from tests.gridaccord.web.browser import Browser
 
 pytestmark = pytest.mark.slow
@@ -37,6 +38,14 @@ def test_sound_charts_pass_and_small_values_have_a_readable_axis(drawn: Browser)
     assert drawn.charts() == (["Price", "Production cost"], [])
     levels = drawn.run("[...document.querySelectorAll('#cost .axis [text-anchor=end]')].map((one) => one.textContent)")
     assert levels == ["0", "0.001", "0.002", "0.003", "0.004"]
+
+
+def test_the_plot_of_a_contract_shows_small_payments(browser: Browser, tmp_path: Path) -> None:
+    file = tmp_path / "plot.html"
+    file.write_text(plot_payments([("tariff", {"01:00": 0.004, "02:00": -0.001})]), encoding="utf-8")
+    browser.open(file.as_uri())
+    assert browser.charts() == (["Payments"], [])
+    assert "0.004000" in browser.run("document.body.textContent")
 
 
 @pytest.mark.parametrize(
