@@ -95,12 +95,15 @@ def page(browser: Browser, village: Village) -> Browser:
     return browser
 
 
-def in_browser(page: Browser, text: str, checkpoint: str = "") -> str:
+def all_in_browser(page: Browser, texts: list[str], checkpoint: str = "") -> list[str]:
     trusted = f"() => {json.dumps(checkpoint)} && Proof.checkpointOf({json.dumps(checkpoint)})"
     refusal = "(error) => error instanceof Proof.Invalid ? `refused: ${error.message}` : Promise.reject(error)"
-    return str(
-        page.run(f"Proof.verify(Proof.join({json.dumps(text)}), {trusted}).then((one) => one.statement, {refusal})")
-    )
+    check = f"(text) => Proof.verify(Proof.join(text), {trusted}).then((one) => one.statement, {refusal})"
+    return page.run(f"Promise.all({json.dumps(texts)}.map({check}))")
+
+
+def in_browser(page: Browser, text: str, checkpoint: str = "") -> str:
+    return all_in_browser(page, [text], checkpoint)[0]
 
 
 def test_the_file_accepts_every_kind(texts: list[str]) -> None:
@@ -145,8 +148,8 @@ def test_the_file_refuses_changed_proofs(mutants: list[str]) -> None:
 
 
 def test_the_browser_refuses_changed_proofs(mutants: list[str], page: Browser) -> None:
-    for text in mutants:
-        assert in_browser(page, text).startswith("refused: ")
+    for text, said in zip(mutants, all_in_browser(page, mutants), strict=True):
+        assert said.startswith("refused: "), text
 
 
 def test_the_browser_refuses_former_validators(histories: Path, page: Browser) -> None:
