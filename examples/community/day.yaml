@@ -27,7 +27,7 @@ contracts:
   - name: wind for the town
     payer: charlie
     payer_region: town
-    payee: alpha
+    payee: bravo  # the owner of the wind turbine
     resources: [unit-mast]
     begins: 2030-01-01T00:00:00+00:00
     ends: 2031-01-01T00:00:00+00:00

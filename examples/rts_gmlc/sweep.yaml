@@ -1,5 +1,5 @@
 # The market of storage.yaml over a grid of parameters: `gridaccord sweep` of this file.
-# docs/reference/scenario.md has every key.
+# A sweep has no chains, so it warns that it leaves the faults out. docs/reference/scenario.md has every key.
 name: storage and tie-lines
 scenario: storage.yaml
 parameters:

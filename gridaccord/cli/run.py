@@ -150,7 +150,7 @@ def _interval_line(fields: Mapping[str, Value]) -> str:
     assert isinstance(prices, Mapping)
     assert isinstance(alone, list)
     shown = "".join(
-        f"{'-' if price is None else f'{price:.2f}':>{_price_width(region)}}" for region, price in prices.items()
+        f"{'-' if price is None else f'{price:z.2f}':>{_price_width(region)}}" for region, price in prices.items()
     )
     apart = f"  without trade: {', '.join(_area(str(region)) for region in alone)}" if alone else ""
     demand_mw, traded_mw = (float(str(fields[name])) for name in ("demand_mw", "traded_mw"))

@@ -25,6 +25,7 @@ from pathlib import Path
 
 from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import environment
+from tests.docs.forking import programs
 from tests.support.programs import PACKAGES, program
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -34,35 +35,22 @@ _READMES = [file for folder in _WITH_READMES for file in (ROOT / folder).rglob("
 _FILES = [*DOCS.rglob("*.md"), *_READMES, ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
 PAGES = {file.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/"): file for file in sorted(_FILES)}
 
-QUICK_WALKS = [
+WALKS = [
     ["README"],
-    ["guides/flexibility"],
     ["guides/secure-dispatch"],
     ["guides/zones"],
-]
-LONG_WALKS = [
-    ["tutorial", "guides/compare-variants", "guides/python"],
     ["guides/own-grid"],
-    ["guides/village"],
-    ["guides/carriers"],
     ["guides/adequacy"],
-    ["guides/day-ahead"],
     ["guides/several-machines"],
     ["guides/faults"],
-    ["guides/invoices"],
-    ["guides/customers"],
     ["guides/consortium"],
     ["guides/founding", "guides/successor"],
     ["guides/market-interval", "guides/openadr", "guides/meters", "guides/contracts"],
     ["guides/pay"],
-    ["guides/gateway"],
     ["guides/operate"],
-    ["examples/carriers/README", "examples/five_carriers/README", "examples/rts_gmlc/README"],
-    ["examples/community/README"],
-    ["examples/consortium/README"],
     ["examples/unattended/README"],
 ]
-"""Pages that are read one after another, in the same folder."""
+"""Pages that are read one after another, in the same folder. The modules in `tests/examples` walk the other pages."""
 
 _PART = re.compile(r"^(?P<heading>#+ .*)$|^(?P<indent> *)```(?P<info>\S.*)\n(?P<text>[\s\S]*?)^(?P=indent)```$", re.M)
 _FILE = re.compile(r"[#%] (\S+\.\w+)\n")
@@ -176,7 +164,7 @@ def _script(steps: Sequence[Block], folder: Path, free: dict[str, str]) -> Itera
 
 def _run(script: str, folder: Path) -> str:
     """Run a script, end all that it has left running, and return its output."""
-    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    path = f"{programs()}:{Path(sys.executable).parent}:{os.environ['PATH']}"
     variables = {**environment(), "PATH": path, "PYTHONPATH": str(ROOT)}
     with (folder / "output").open("wb") as output:
         process = subprocess.Popen(

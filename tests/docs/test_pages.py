@@ -1,4 +1,4 @@
-"""Readers get what the pages promise: quick pages run from top to bottom, and the blocks of all pages are valid."""
+"""A test follows each page with commands, and the blocks of all pages are valid."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.invoices.tariffs import TariffFile
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.sweep.combinations import SweepFile
-from tests.docs.pages import LONG_WALKS, PAGES, QUICK_WALKS, Block, blocks, walk
+from tests.docs.pages import PAGES, WALKS, Block, blocks
+from tests.examples.test_every_example import modules
 
 ALL = [block for page in PAGES for block in blocks(page)]
 EXCEPTIONS = (
@@ -33,7 +34,6 @@ EXCEPTIONS = (
     ("guides/several-machines", "form", "sweeps on these machines"),
     ("explanation/measurements", "form", "the whole benchmarks take hours"),
     ("explanation/measurements", "form", "installs ASSUME for a long benchmark"),
-    ("examples/carriers/README", "form", "is a long run; the guide runs five carriers instead"),
 )
 """The page, the mark and the reason of each block that does not run in every environment."""
 READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (
@@ -56,14 +56,9 @@ def of(*languages: str) -> list[Any]:
     return [pytest.param(block, id=f"{block.page}-{number}") for number, block in enumerate(found)]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("pages", QUICK_WALKS, ids=lambda pages: pages[0])
-def test_a_reader_gets_what_the_page_shows(pages: list[str], tmp_path: Path, pytestconfig: pytest.Config) -> None:
-    walk(pages, tmp_path, rewrite=pytestconfig.getoption("--rewrite"))
-
-
 def test_every_page_with_commands_is_read() -> None:
-    walked = [page for pages in (*QUICK_WALKS, *LONG_WALKS) for page in pages]
+    of_examples = [getattr(module, "WALK", ()) for module in modules()]
+    walked = [page for pages in (*WALKS, *of_examples) for page in pages]
     assert sorted(walked) == sorted({block.page for block in ALL if block.runs})
 
 

@@ -20,12 +20,27 @@ from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.metrics import NodeMetrics
 from gridaccord.cli.consortium.members import signal
 from gridaccord.scenario.scenario import Scenario
+from tests.examples.support import proves
 from tests.support.programs import program
 
 FOLDER = Path(__file__).parents[2] / "examples" / "consortium"
+WALK = ["examples/consortium/README"]
+ANNOUNCED = {
+    "tolerates no fault": "so `init` warns",
+    "^output: 2030-01-01T00:00:00 .* estimated": "It has no meter, so its bill is estimated",
+    "has an account with unpaid bills": "owes the bill, which raises an alert",
+}
 METRIC = re.compile(r"gridaccord_[a-z_]+")
 
 
+@pytest.mark.slow
+def test_the_town_of_the_tree_owes_the_price_of_the_coast(walked: Path) -> None:
+    """50 MW fit into the tie-lines, so steam sets the price everywhere."""
+    bill = re.search(r"load-town +(\S+) +(\S+) +\S+ estimated +(\S+) +(\S+)", (walked / "output").read_text())
+    assert [float(number.replace(",", "")) for number in bill.groups()] == [-50, 22, 0, -50 * 22]
+
+
+@proves("consortium/consortium.yaml")
 def test_init_takes_the_consortium_file(tmp_path: Path) -> None:
     settings = read_settings(FOLDER / "consortium.yaml", Consortium)
     create_consortium(settings, tmp_path / "northern", datetime.datetime.now(datetime.UTC), FOLDER)

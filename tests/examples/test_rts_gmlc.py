@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.examples.support import proves
+
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "rts_gmlc"
 SCENARIOS = {
@@ -32,6 +34,7 @@ def rows(folder: Path, table: str) -> list[dict[str, str]]:
         return list(csv.DictReader(file))
 
 
+@proves("rts_gmlc/convert.py")
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_the_converter_writes_the_example_byte_for_byte(scenario: str, tmp_path: Path) -> None:
     result = convert(tmp_path / "case", *SCENARIOS[scenario])

@@ -23,6 +23,7 @@ from examples.unattended.files import ORGANIZATIONS, REGIONS
 from examples.unattended.physics import HARBOUR, HYDRO, SQUARE, Grid
 from gridaccord.results.run_ledgers import LEDGER, read_ledger
 from tests.docs.pages import PAGES
+from tests.examples.support import proves
 from tests.support.shortcuts import shortcuts
 
 pytestmark = pytest.mark.slow
@@ -121,6 +122,7 @@ def test_the_whole_first_day_is_sold_ahead(example, region, resource, power_kw):
     assert dict(planned.priced.prices)[position.site] == (40_000_000,) * 10
 
 
+@proves("unattended")
 def test_the_plant_is_paid_during_the_suspension(example):
     assert sorted(example.books["upland"].uncoupled_s) == [OPENS_S + 60, OPENS_S + 90]
     energy_kwh = (643 - 300) / INTERVALS_PER_HOUR

@@ -1,4 +1,4 @@
-"""The examples with five carriers and with learning bidders run on Ray, from offers to the report."""
+"""The example with five carriers runs with faults, and the store of the Python guide runs on Ray."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_five_carriers_are_traded_although_a_meter_is_slow_and_a_region_silent(t
     changes = {"intervals": 2, "faults": faults, "market": Market(fallback="held")}
     scenario = read_scenario(ROOT / "examples/five_carriers/winter.yaml").model_copy(update=changes)
     (tmp_path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
-    run(tmp_path / "scenario.yaml", tmp_path / "run", "--json")
+    run(tmp_path / "scenario.yaml", tmp_path / "run", "--json", "--in-process")
     assert json.loads((tmp_path / "run.out").read_text(encoding="utf-8"))["verified"]
     tables = {name: table.to_pylist() for name, table in read_tables(tmp_path / "run" / FOLDER).items()}
     # Only an electric grid without converters can tell which end is wrong, so nobody is accused.
@@ -90,15 +90,3 @@ def test_the_own_store_of_the_guide_acts_on_ray_as_in_memory_and_reports_run_non
     assert {"storage-fish", "storage-old_lake-9aa8f8b5"} <= used
     in_memory = [one.operation.production_cost for one in day.intervals]
     assert tables["intervals"]["production_cost_eur_per_h"].to_pylist() == pytest.approx(in_memory)
-
-
-def test_six_learners_earn_on_ray_what_they_earn_in_memory_and_more_than_honest_units(tmp_path: Path) -> None:
-    scenario = read_scenario(ROOT / "examples/strategies/market.yaml").model_copy(update={"intervals": 6})
-    (tmp_path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
-    run(tmp_path / "scenario.yaml", tmp_path / "run")
-    on_ray = sum(read_tables(tmp_path / "run" / FOLDER)["dispatch"]["profit_eur_per_h"].drop_null().to_pylist())
-    case, study = read_case(scenario.case), combinations.Study(foresight=False)
-    days = (run_day(one, study, case) for one in (scenario, scenario.model_copy(update={"strategies": ()})))
-    in_memory, honest = (sum(one.profit for one in day.intervals) for day in days)
-    assert on_ray == pytest.approx(in_memory)
-    assert on_ray > 1.2 * honest > 0

@@ -1,0 +1,132 @@
+"""Spares the commands of pages their imports, which take seconds. One process imports the code, and forks for each.
+
+`programs` returns a folder for `PATH`. Its `gridaccord` and `python` are `stand_in.py`, which hands its arguments,
+streams, folder and environment to a fork, passes signals on, and ends with the fork's exit code.
+As in all tests, a run with `--in-process` takes place on a simulated clock.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import marshal
+import os
+import runpy
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from contextlib import suppress
+from functools import cache
+from importlib import import_module
+from pathlib import Path
+from select import select
+from shutil import rmtree
+from threading import Thread
+
+from benchmarks.processes import ROOT, environment
+
+_LARGEST_REQUEST = 2**17
+
+
+@cache
+def programs() -> Path:
+    """Start the process that forks, and return the folder of its programs. The process ends together with this one."""
+    folder = Path(tempfile.mkdtemp(prefix="pages-"))
+    source = Path(__file__).with_name("stand_in.py").read_text(encoding="utf-8")
+    for name in ("gridaccord", "python"):
+        (folder / name).write_text(f"#!{sys.executable} -IS\n{source}", encoding="utf-8")
+        (folder / name).chmod(0o755)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
+        listener.bind(str(folder / "socket"))
+        listener.listen()
+        server = subprocess.Popen(
+            [sys.executable, "-m", __name__, str(listener.fileno())],
+            cwd=ROOT,
+            env=environment(),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            pass_fds=[listener.fileno()],
+        )
+    atexit.register(rmtree, folder)
+    atexit.register(server.communicate)
+    return folder
+
+
+def _import_commands() -> None:
+    for _, module in import_module("gridaccord.cli").COMMANDS.values():
+        import_module(module)
+    for module in ("coordinator.node.node", "gridaccord.api.studies", "pandas"):
+        import_module(module)
+    gc.freeze()
+
+
+def _next_request(listener: socket.socket) -> socket.socket:
+    """Fork for each connection, and return it in the fork. The server itself ends when its input is closed."""
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    while sys.stdin not in select([listener, sys.stdin], [], [])[0]:
+        connection, _ = listener.accept()
+        if not os.fork():
+            listener.close()
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            return connection
+        connection.close()
+    os._exit(0)
+
+
+def _become(connection: socket.socket) -> list[str]:
+    """Fork the program, and return its arguments there. This process stays behind to supervise it."""
+    request, streams, _, _ = socket.recv_fds(connection, _LARGEST_REQUEST, 3)
+    arguments, folder, variables, umask = marshal.loads(request)
+    if program := os.fork():
+        for stream in streams:
+            os.close(stream)
+        _supervise(program, connection)
+    os.setsid()
+    connection.close()
+    for number, stream in enumerate(streams):
+        os.dup2(stream, number)
+        os.close(stream)
+    os.chdir(folder)
+    os.umask(umask)
+    os.environ.update(variables)
+    return arguments
+
+
+def _supervise(program: int, connection: socket.socket) -> None:
+    """Pass signals on, and report the exit code. If the stand-in is killed, so are the program and its children."""
+
+    def pass_signals_on() -> None:
+        with suppress(OSError):
+            while number := connection.recv(1):
+                os.kill(program, number[0])
+            os.killpg(program, signal.SIGKILL)
+
+    Thread(target=pass_signals_on, daemon=True).start()
+    code = os.waitstatus_to_exitcode(os.waitpid(program, 0)[1])
+    with suppress(OSError):
+        connection.send(bytes([code if code >= 0 else 128 - code]))
+    os._exit(0)
+
+
+def _run(program: str, *arguments: str) -> None:
+    """Run `gridaccord ...`, `python FILE ...`, `python -c CODE ...` or `python -` as the real programs would."""
+    if Path(program).name == "gridaccord":
+        sys.argv = [program, *arguments]
+        import_module("gridaccord.cli").main()
+    elif arguments[0] in ("-", "-c"):
+        code = sys.stdin.read() if arguments[0] == "-" else arguments[1]
+        sys.argv = [arguments[0], *arguments[1 + (arguments[0] == "-c") :]]
+        sys.path.insert(0, "")
+        exec(compile(code, "<string>", "exec"), {"__name__": "__main__"})
+    else:
+        sys.argv = list(arguments)
+        sys.path.insert(0, str(Path(arguments[0]).resolve().parent))
+        runpy.run_path(str(Path(arguments[0]).resolve()), run_name="__main__")
+
+
+if __name__ == "__main__":
+    _import_commands()
+    with import_module("tests.support.simulated_runs").simulated_runs():
+        _run(*_become(_next_request(socket.socket(fileno=int(sys.argv[1])))))

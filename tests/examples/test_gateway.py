@@ -1,0 +1,28 @@
+"""The wind park of the gateway's guide is scheduled, metered and paid."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.examples.support import proves
+
+pytestmark = pytest.mark.slow
+
+WALK = ["guides/gateway"]
+ANNOUNCED = {
+    "has had no schedule since 2025": "the nodes alert that they have had no schedule",
+    '"kind": "(excluded|uncoupled)"': "each region clears without the other",
+    "meter not read|no reading came from|offers not opened|estimated": "may miss a gate or a reading",
+}
+
+
+@proves("gateway")
+def test_the_wind_park_gets_its_price_for_the_metered_energy(walked: Path) -> None:
+    """The town takes 20 of 30 MW, so the park's offer sets the price. Real meters are read a moment late."""
+    output = (walked / "output").read_text(encoding="utf-8")
+    metered_mwh, paid_eur = re.search(r"unit-breeze +20\.000 +1\.50 +([\d.]+) +([\d.]+) *\n", output).groups()
+    assert 0 < float(metered_mwh) <= 20 * (30 + 5) / 3600
+    assert float(paid_eur) == pytest.approx(1.50 * float(metered_mwh), abs=0.006)

@@ -1,0 +1,77 @@
+"""The figures of the RTS-GMLC example are those of an independent program. CI runs `secure_day.yaml` on chains."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+import gridaccord as ga
+from tests.examples.rts import flows_after_outages_mw, lines_of, optimum, read
+from tests.examples.support import EXAMPLES, proves, simulated, text_of
+
+pytestmark = pytest.mark.slow
+
+WALK = ["examples/rts_gmlc/README"]
+JANUARY = "2020-01-27"
+JULY = "2020-07-06-ties-0.4"
+
+
+@pytest.mark.parametrize("case", [JANUARY, JULY])
+def test_the_table_of_the_readme_has_the_optimum(walked: Path, case: str) -> None:
+    hours = optimum(case)
+    output = (walked / "output").read_text(encoding="utf-8")
+    costs_eur = [float(line.split()[1].replace(",", "")) for line in output.splitlines() if "EUR in 48 hours" in line]
+    assert costs_eur[case == JULY] == pytest.approx(hours.cost_eur.sum(), rel=1e-7)
+    areas = read(case, "buses").set_index("id").area
+    means = hours.prices.mean().groupby(areas).mean()
+    curtailed_gwh = hours.free_mw.sum() / 1000
+    for cell in (
+        f"{hours.binding[read(case, 'tie_lines').id].any(axis=1).sum()} of 48",
+        f"{hours.prices.min(axis=None):.2f} to {hours.prices.max(axis=None):.2f} |",
+        ", ".join(f"{mean:.2f}" for mean in means),
+        f"{curtailed_gwh:.2f} GWh" if curtailed_gwh > 1e-6 else "sun at 324 | nothing",
+    ):
+        assert cell in text_of(*WALK)
+
+
+@proves("rts_gmlc/day.yaml")
+def test_the_main_scenario_has_the_optimal_prices() -> None:
+    result = simulated("rts_gmlc/day.yaml", intervals=6)
+    hours = optimum(JANUARY, hours=6)
+    assert result.totals["production_cost"] == pytest.approx(hours.cost_eur.sum())
+    assert result.prices[hours.prices.columns].to_numpy() == pytest.approx(hours.prices.to_numpy(), abs=1e-3)
+
+
+@proves("rts_gmlc/secure_day.yaml")
+def test_the_secure_day_survives_outages_produces_its_losses_and_keeps_minimums() -> None:
+    announced = {"split the grid": "unless that splits the grid"}
+    result = simulated("rts_gmlc/secure_day.yaml", announced, intervals=2, look_ahead_h=0)
+    lines = lines_of(JANUARY)
+    units = read(JANUARY, "units").set_index("id")
+    for time, flows_mw in result.flows.iterrows():
+        after_mw = flows_after_outages_mw(JANUARY, flows_mw)
+        assert after_mw.shape == (120, 120 - 2)
+        assert after_mw.abs().div(lines.rating_c_mw, axis=0).max(axis=None) < 1.0001
+        losses_mw = lines.resistance_pu @ flows_mw[lines.index] ** 2 / 100
+        assert result.dispatch.loc[time].sum() == pytest.approx(losses_mw, rel=0.05)
+        running_mw = result.dispatch.loc[time, units.index][lambda mw: mw > 1e-6]
+        assert (running_mw >= units.min_mw[running_mw.index] - 1e-6).all()
+
+
+@proves("rts_gmlc/sweep.yaml")
+def test_the_sweep_stays_above_the_foresight_and_narrow_ties_cost_more(tmp_path: Path) -> None:
+    """The notebook's test checks the whole day of this scenario."""
+    plan = yaml.safe_load((EXAMPLES / "rts_gmlc/sweep.yaml").read_text(encoding="utf-8"))
+    plan["scenario"] = str(EXAMPLES / "rts_gmlc" / plan["scenario"])
+    plan["parameters"]["intervals"] = [1]
+    (tmp_path / "sweep.yaml").write_text(yaml.safe_dump(plan), encoding="utf-8")
+    with pytest.warns(UserWarning, match="`faults` have no effect without chains"):
+        rows = ga.sweep(tmp_path / "sweep.yaml", tmp_path / "sweep", workers=1).to_pandas()
+    assert len(rows) == 2 * 2 * 3
+    for scale, of_scale in rows.groupby("study.tie_line_scale"):
+        without_stores_eur = optimum(JANUARY, 1, scale, flexible_share=0.05).cost_eur.sum()
+        assert (of_scale.foresight_cost <= of_scale.net_cost.clip(upper=without_stores_eur) + 0.01).all()
+    narrow_eur, wide_eur = rows.groupby("study.tie_line_scale").production_cost.mean()
+    assert narrow_eur > wide_eur > 0

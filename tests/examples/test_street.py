@@ -1,0 +1,47 @@
+"""Each invoice of the street follows from its meter files and its tariff."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pandas as pd
+import pytest
+
+from tests.examples.support import EXAMPLES, proves
+
+pytestmark = pytest.mark.slow
+
+WALK = ["guides/invoices"]
+METERS = {"C1": "M1", "C2": "M2", "C2b": "M2", "C3": "M3", "C4": "M4", "C5": "M5"}
+NEIGHBOURS = ["M1", "M2", "M3", "M4"]
+
+
+def hourly_kwh(meter: str) -> pd.DataFrame:
+    """Return the import and export of each hour, by its local start."""
+    file = EXAMPLES / "street" / "meters" / f"{meter}.csv"
+    rows = pd.read_csv(file, index_col=0, **({"sep": ";", "decimal": ","} if meter in ("M2", "M5") else {}))
+    kwh = rows.iloc[:, -2:].set_axis(["taken", "given"], axis=1).set_axis(pd.to_datetime(rows.index.str[:16]))
+    return kwh.diff().shift(-1).dropna() if meter == "M3" else kwh
+
+
+@proves("street/tariffs.yaml")
+def test_each_invoice_has_the_total_that_follows_by_hand(walked: Path) -> None:
+    hours = pd.concat({meter: hourly_kwh(meter) for meter in set(METERS.values())}, axis=1).swaplevel(axis=1)
+    shared_kwh = hours.given[NEIGHBOURS].sum(axis=1).clip(upper=hours.taken[NEIGHBOURS].sum(axis=1))
+    bought_kwh, sold_kwh = (
+        kwh.mul(shared_kwh / kwh.sum(axis=1), axis=0).fillna(0).assign(M5=0)
+        for kwh in (hours.taken[NEIGHBOURS], hours.given[NEIGHBOURS])
+    )
+    grid_price = [0.29 if 6 <= hour < 22 else 0.18 for hour in hours.index.hour]
+    charges_eur = (hours.taken - bought_kwh).mul(grid_price, axis=0) + 0.15 * bought_kwh + 0.30 / 24
+    credits_eur = 0.06 * (hours.given - sold_kwh) + 0.12 * sold_kwh
+    total_eur = 1.2 * charges_eur - credits_eur
+
+    documents = pd.read_csv(walked / "street/invoices/invoices.csv")
+    assert len(documents) == 6 + 2 * 2 + 5, "June, the corrections for both tenants, and July"
+    for row in documents.itertuples():
+        sign = -1 if row.type == "credit_note" else 1
+        expected_eur = sign * total_eur.loc[row.first_day : row.last_day, METERS[row.customer]].sum()
+        # Each line and the VAT are rounded to cents.
+        assert row.total == pytest.approx(expected_eur, abs=0.03), row
+    assert list(documents.query("customer == 'C2'").last_day) == ["2025-06-15", "2025-06-15", "2025-06-19"]

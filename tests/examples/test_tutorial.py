@@ -1,0 +1,129 @@
+"""The tutorial and the two guides that continue it show the amounts that follow by hand."""
+
+from __future__ import annotations
+
+import re
+from itertools import product
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from tests.examples.five_buses import DEMAND_MW, WIND_MW, cleared, cost_eur
+from tests.examples.support import EXAMPLES, by_interval, proves, series, table, text_of
+
+pytestmark = pytest.mark.slow
+
+WALK = ["tutorial", "guides/compare-variants", "guides/python"]
+ANNOUNCED = {r"rest on only \d+ samples": "With only 50 samples, the commands warn"}
+TEXT = text_of(*WALK)
+
+
+@proves("five_buses/day.yaml")
+def test_each_resource_of_the_first_run_is_paid_its_energy_at_its_price(walked: Path) -> None:
+    dispatch, prices = cleared()
+    paid_eur = by_interval(table(walked / "results/first", "bills"), "paid_micro") / 1e6
+    expected = {f"load-{bus}": -DEMAND_MW[bus] * prices[bus] for bus in DEMAND_MW}
+    expected |= {"unit-steam": 22 * dispatch.steam, "unit-diesel": 64 * dispatch.diesel, "unit-turbine": 0 * WIND_MW}
+    expected["unit-breeze"] = WIND_MW * prices.town
+    assert paid_eur.to_numpy() == pytest.approx(pd.DataFrame(expected)[paid_eur.columns].to_numpy(), abs=0.01)
+    assert f"production cost {cost_eur(dispatch):,.2f} EUR" in TEXT
+    # Steam and diesel get their costs, so only the wind makes a profit.
+    assert f"[{expected['unit-breeze'].sum():.0f}.0, {cost_eur(dispatch):.0f}.0]" in TEXT
+    assert f"consumer_payments {(DEMAND_MW * prices[DEMAND_MW.columns]).sum(axis=None):.0f}.0" in TEXT
+
+
+def test_the_battery_and_wider_tie_lines_replace_diesel() -> None:
+    """The battery holds 80 MWh at first, and loses a tenth in a full cycle."""
+    assert f"production costs {80 * 0.9**0.5 * 64:,.0f} EUR less" in TEXT
+    assert f"[{cost_eur(cleared(0.5)[0]):.0f}.0, {cost_eur(cleared()[0]):.0f}.0," in TEXT
+
+
+def test_diesel_fills_the_gap_of_the_failed_line(walked: Path) -> None:
+    """At 9:00, the valley takes 128 + 48 MW. The wind gives 60, and the other line 70."""
+    second_hour = by_interval(table(walked / "results/failures", "bills"), "credit_eur").iloc[1]
+    battery_mw = by_interval(table(walked / "results/failures", "bills"), "metered_mwh")["battery-ridge"].iloc[1]
+    assert second_hour["unit-diesel"] == pytest.approx(64 * (128 + 48 - 60 - 70 - battery_mw), abs=0.01)
+    assert second_hour["load-town"] == pytest.approx(-64 * 128, abs=0.01)
+
+
+@proves("strategies/learn_on_ray.py")
+def test_the_learned_profit_is_the_mark_up_on_what_steam_still_sells(walked: Path) -> None:
+    """Steam now asks 35, after 350 MW of cheaper units. It sells the rest of the demand, up to its 150 MW."""
+    sold_mwh = sum(min(150, 550 * factor - 350) for factor in (0.8, 1.0, 0.9, 1.1, 0.8, 1.0))
+    mark_up, profit = re.search(r"steam: mark-up (\d+), profit ([\d,]+) ", (walked / "output").read_text()).groups()
+    assert int(profit.replace(",", "")) / sold_mwh == pytest.approx(int(mark_up), abs=0.5)
+    assert 32 < 20 + int(mark_up) < 36, "between the engine's cost and the diesel's"
+
+
+NORTH_SOUTH = series("tie_line/grid")
+UNITS = pd.read_csv(EXAMPLES / "tie_line/grid/units.csv", index_col="id")
+COSTS = pd.read_csv(EXAMPLES / "tie_line/grid/cost_polynomials.csv", index_col="unit").c1.reindex(UNITS.index).fillna(0)
+IS_NORTH = UNITS.bus != "city"
+
+
+def merit_order(available_mw: pd.DataFrame, demand_mw: pd.Series) -> tuple[pd.DataFrame, pd.Series]:
+    """Return the MW of each unit and the price, if the cheapest units serve the demand."""
+    ordered = available_mw[COSTS[available_mw.columns].sort_values().index]
+    cheaper_mw = ordered.cumsum(axis=1) - ordered
+    dispatch = cheaper_mw.rsub(demand_mw, axis=0).clip(0, ordered)
+    return dispatch, ((dispatch > 1e-9) * COSTS[ordered.columns]).max(axis=1)
+
+
+def two_regions(limit_mw: float) -> dict[str, float]:
+    """Trade what one merit order asks for, up to the limit. Then each region has its own merit order."""
+    available_mw = pd.DataFrame({unit: NORTH_SOUTH.get(f"available:{unit}", mw) for unit, mw in UNITS.max_mw.items()})
+    north_mw = NORTH_SOUTH["demand:port"]
+    south_mw = NORTH_SOUTH["demand:city"]
+    together, common_price = merit_order(available_mw, north_mw + south_mw)
+    wanted_mw = together.loc[:, IS_NORTH].sum(axis=1) - north_mw
+    flow_mw = wanted_mw.clip(-limit_mw, limit_mw)
+    sums = {"cost": 0.0, "curtailed": 0.0, "rent": 0.0}
+    for region, is_own, demand_mw, sign in (("north", IS_NORTH, north_mw, 1), ("south", ~IS_NORTH, south_mw, -1)):
+        dispatch, own_price = merit_order(available_mw.loc[:, is_own], demand_mw + sign * flow_mw)
+        price = own_price.where(flow_mw != wanted_mw, common_price)
+        cost = (dispatch @ COSTS[dispatch.columns]).sum()
+        sums["cost"] += cost
+        sums["curtailed"] += (available_mw - dispatch).loc[:, is_own & (COSTS == 0)].to_numpy().sum()
+        sums["rent"] -= sign * flow_mw @ price
+        sums[f"{region} consumers"] = -demand_mw @ price
+        sums[f"{region} producers"] = (demand_mw + sign * flow_mw) @ price - cost
+    return sums
+
+
+def shown_numbers(row: str, count: int) -> list[float]:
+    numbers = re.findall(r"[+-]?\d[\d,.]*", TEXT.partition(row)[2])[:count]
+    return [float(number.replace(",", "")) for number in numbers]
+
+
+@proves("tie_line/base.yaml", "tie_line/line.yaml")
+def test_the_second_line_saves_what_two_merit_orders_give(walked: Path) -> None:
+    base = pd.Series(two_regions(200))
+    line = pd.Series(two_regions(400))
+    gain = line - base
+    for row, name in (("total cost EUR", "cost"), ("curtailed MWh", "curtailed")):
+        assert shown_numbers(row, 3) == pytest.approx([base[name], line[name], gain[name]], abs=1)
+    for region, row in (("north", "together north"), ("south", " south +")):
+        expected = [gain[f"{region} consumers"], gain[f"{region} producers"], 0, gain.rent / 2]
+        assert shown_numbers(row, 4) == pytest.approx(expected, rel=0.002)
+
+
+def lole_h(circuits: int) -> float:
+    """Add up the chance of a shortage in each hour, over all states of the units and the tie-lines."""
+    thermal = UNITS.dropna(subset="outage_rate")
+    sizes_mw = np.array([*thermal.max_mw, *[200] * circuits])
+    rates = np.array([*thermal.outage_rate, *[0.005] * circuits])
+    places = np.array([*thermal.bus, *["tie"] * circuits])
+    works = np.array(list(product((True, False), repeat=len(rates))))
+    north_mw, south_mw, tie_mw = (works @ (sizes_mw * (places == place))[:, None] for place in ("port", "city", "tie"))
+    spare_north_mw = north_mw + (NORTH_SOUTH["available:wind"] - NORTH_SOUTH["demand:port"]).to_numpy()
+    spare_south_mw = south_mw + (NORTH_SOUTH["available:solar"] - NORTH_SOUTH["demand:city"]).to_numpy()
+    is_short = (spare_north_mw + spare_south_mw < 0) | (np.minimum(spare_north_mw, spare_south_mw) < -tie_mw)
+    return np.where(works, 1 - rates, rates).prod(axis=1) @ is_short.sum(axis=1)
+
+
+def test_the_sampled_loss_of_load_is_near_the_exact_one() -> None:
+    base_h, base_error_h, line_h, line_error_h = shown_numbers("LOLE h", 4)
+    assert base_h == pytest.approx(lole_h(1), abs=3 * base_error_h)
+    assert line_h == pytest.approx(lole_h(2), abs=3 * line_error_h)
