@@ -92,7 +92,7 @@ class _Server:
         self.process = PROCESS.get()
         self.names: list[str] = []
         self._network = network
-        (self._gate,) = interceptors or (None,)
+        self._gate: Any = interceptors[0] if interceptors else None
         self._services = list(handlers)
         self._address = ""
 
