@@ -8,6 +8,7 @@ from benchmarks.week import oracle
 from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, bad_week, calm_week
 from benchmarks.week.oracle import CHECKS, Outcome
 from coordinator.interval.chain.region.charges import Reason
+from tests.support.shortcuts import shortcuts
 
 pytestmark = pytest.mark.slow
 
@@ -26,25 +27,28 @@ def days_with(days, *troubles):
     return replace(week, mishaps=tuple(mishaps), hub_validators=("exchange",))
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _without_syncs():
+    with shortcuts():
+        yield
+
+
 @pytest.fixture(scope="module")
 def calm(tmp_path_factory):
     return Outcome.of(calm_week(0, 1, 2), tmp_path_factory.mktemp("calm"))
 
 
-@pytest.mark.slow
 def test_unattended_calm_days_equal_the_study(calm):
     assert not faults(calm, *CHECKS.values())
     assert {line.resource for line in calm.lines if line.scheduled_w} == {line.resource for line in calm.lines}
 
 
-@pytest.mark.slow
 def test_unattended_days_with_every_mishap_have_fair_bills(tmp_path):
     outcome = Outcome.of(bad_week(1, 2, 3), tmp_path)
     assert not faults(outcome, *(check for check in CHECKS.values() if check is not oracle.differences_from_study))
     assert all(books.uncoupled_s for books in outcome.books.values())
 
 
-@pytest.mark.slow
 def test_unattended_books_fail_the_oracle_once_they_are_changed(calm):
     town = calm.books["town"]
     upland = calm.books["upland"]
