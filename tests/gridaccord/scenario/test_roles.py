@@ -1,6 +1,7 @@
 """A resource's role follows from what it is, and never from what it is called."""
 
 import pandas as pd
+import pytest
 
 import gridaccord as ga
 from actors.fleet.roles import Identity, Role, registered_identities
@@ -50,3 +51,25 @@ def test_resources_on_chains_have_roles_without_a_scenario():
     }
     roles = [identity.role for identity in registered_identities(resources, {"a"}).values()]
     assert roles == [Role.LOAD, Role.PRODUCER, Role.STORE, Role.ELASTIC_DEMAND, Role.CONVERTER, Role.LINK_LOSSES]
+
+
+class Withholding:
+    def __init__(self, share):
+        self.share = share
+
+    def offer(self, unit):
+        return [(self.share * power_mw, price) for power_mw, price in unit.cost]
+
+
+@pytest.mark.parametrize(("share", "producers", "consumers"), [(1, 0, 4050), (0.3, 1800, 1800)])
+def test_elastic_demand_is_a_consumer(share, producers, consumers):
+    """Demand is 100 - price, and energy costs 10. Competitors sell 90 MW at 10, and Cournot's two sell 60 MW at 40."""
+    units = ["one", "two", "buyers"]
+    case = {
+        "buses": pd.DataFrame({"area": {"a": "A"}}),
+        "units": pd.DataFrame({"bus": "a", "min_mw": [0, 0, -100], "max_mw": [100, 100, 0]}, units),
+        "cost_polynomials": pd.DataFrame({"c0": 0, "c1": [10, 10, 100], "c2": [0, 0, 0.5]}, units),
+    }
+    result = ga.Study(case).simulate({"one": Withholding(share), "two": Withholding(share)})
+    assert result.regions["producer_surplus"]["A"].sum() == pytest.approx(producers, abs=0.5)
+    assert result.regions["consumer_surplus"]["A"].sum() == pytest.approx(consumers, abs=0.5)

@@ -1,0 +1,132 @@
+"""Laws that GridAccord still breaks, each on a market where it surely does. Once one holds, it joins the drawn laws."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.gridaccord.laws.changes import a_line_as_two_circuits
+from tests.gridaccord.laws.figures import assert_same, simulated
+from tests.gridaccord.laws.markets import MODES, drawn_market, market_of
+
+pytestmark = pytest.mark.slow
+DAY_MW = [110, 110, 110, 190, 190, 190, 110, 60]
+
+
+def broken(reason):
+    return pytest.mark.xfail(reason=reason, raises=AssertionError, strict=True)
+
+
+def unit(bus, min_mw, max_mw, cost):
+    return bus, "generator", min_mw, max_mw, 0, cost
+
+
+def only(figures, *names, owners=None):
+    return {key: values for key, values in figures.items() if key[0] in names and (owners is None or key[1] in owners)}
+
+
+class MarkUp:
+    def __init__(self, per_mwh):
+        self.per_mwh = per_mwh
+
+    def offer(self, unit):
+        return [(power_mw, price + self.per_mwh) for power_mw, price in unit.cost]
+
+
+def test_a_region_that_trades_almost_nothing_leaves_the_rent_alone():
+    assert_bystander_gets_no_rent("plain")
+
+
+@broken("with `day_ahead`, all regions share the rent of a line equally, even if it lies inside one of them")
+def test_a_region_that_trades_almost_nothing_leaves_the_day_ahead_rent_alone():
+    assert_bystander_gets_no_rent("day_ahead")
+
+
+def assert_bystander_gets_no_rent(mode):
+    units = {"cheap": unit("a", 0, 500, 20), "dear": unit("b", 0, 500, 80)}
+    lines = {"ab": ("a", "b", 0.2, 200)}
+    alone = market_of({"a": "big", "b": "big"}, units, {"demand:b": [300]}, lines)
+    series = {"demand:b": [300], "demand:c": [0.001]}
+    joined = market_of({"a": "big", "b": "big", "c": "small"}, units, series, lines | {"ac": ("a", "c", 0.2, 500)})
+    assert_same(*(only(simulated(one.with_keys(**MODES[mode])), "congestion_rent") for one in (joined, alone)))
+
+
+@broken("with `day_ahead`, deviations are paid at a mean price in which each circuit of a tie-line counts")
+def test_a_tie_line_as_two_circuits_leaves_the_day_ahead_rent_alone():
+    market = drawn_market(2, "day_ahead")
+    doubled, expected = a_line_as_two_circuits(market, simulated(market), "ca")
+    assert_same(simulated(doubled), expected)
+
+
+@broken("the consumers of all carriers share the side payments of power plants")
+@pytest.mark.parametrize("mode", ["commitment", "day_ahead"])
+def test_gas_customers_without_a_converter_leave_electric_bills_alone(mode):
+    units = {"plant": unit("a", 50, 200, 30), "oil": unit("a", 0, 300, 200)}
+    starts = {"plant": 2000}
+    alone = market_of({"a": "A"}, units, {"demand:a": [100] * 2}, starts=starts)
+    units["well"] = unit("gas", 0, 2000, 25)
+    both = market_of({"a": "A", "gas": "A"}, units, {"demand:a": [100] * 2, "demand:gas": [900] * 2}, starts=starts)
+    both = both.with_tables(buses=both.tables["buses"].assign(carrier=["electricity", "gas"]))
+    assert_same(
+        *(only(simulated(one.with_keys(**MODES[mode])), "payments", owners=["load-a"]) for one in (both, alone))
+    )
+
+
+def with_battery(market):
+    return market.with_keys(batteries=[{"name": "b", "bus": "a", "power_mw": 20, "energy_mwh": 80}])
+
+
+@pytest.mark.parametrize(
+    "resource",
+    ["mid", pytest.param("battery-b", marks=broken("a store with any strategy plans alone, as a price taker"))],
+)
+def test_a_strategy_that_returns_its_input_changes_nothing(resource):
+    units = {"base": unit("a", 0, 100, 20), "mid": unit("a", 0, 60, 45), "peak": unit("a", 0, 100, 90)}
+    market = with_battery(market_of({"a": "A"}, units, {"demand:a": DAY_MW}))
+    assert_same(simulated(replace(market, strategies={resource: MarkUp(0)})), simulated(market))
+
+
+@pytest.mark.parametrize(
+    "variant",
+    [
+        pytest.param(lambda market: market, id="plain"),
+        pytest.param(with_battery, id="store", marks=broken("stores plan with true costs, and not with the offers")),
+        pytest.param(
+            lambda market: market.with_keys(commitment=True),
+            id="commitment",
+            marks=broken("the plan commits units by their true costs, and not by their offers"),
+        ),
+    ],
+)
+def test_a_mark_up_gives_the_dispatch_and_prices_of_the_same_cost(variant):
+    def market(cost):
+        units = {"base": unit("a", 0, 170, 40), "mid": unit("a", 10, 100, cost), "peak": unit("a", 10, 100, 90)}
+        return variant(market_of({"a": "A"}, units, {"demand:a": DAY_MW}, starts={"mid": 10, "peak": 10}))
+
+    marked_up = replace(market(42), strategies={"mid": MarkUp(200)})
+    assert_same(*(only(simulated(one), "dispatch", "prices") for one in (marked_up, market(242))))
+
+
+@broken("of two regions that lack as much, the order of their names decides which one gets help")
+@pytest.mark.filterwarnings("ignore")
+def test_other_names_for_the_regions_leave_their_adequacy_alone():
+    def unserved_mwh(west, east):
+        lines = {"aw": ("a", "w", 0.2, 500), "ae": ("a", "e", 0.2, 500)}
+        areas = {"a": "middle", "w": west, "e": east}
+        market = market_of(areas, {"plant": unit("a", 0, 50, 20)}, {"demand:w": [50] * 2, "demand:e": [50] * 2}, lines)
+        return list(market.study().adequacy(2, workers=1).regions.loc[[west, east], "eens_mwh"])
+
+    assert unserved_mwh("one", "two") == pytest.approx(unserved_mwh("two", "one"), abs=0.001)
+
+
+@broken("a plan may miss the optimum by more than a small battery saves, and the result states no error")
+def test_a_battery_that_may_stay_idle_does_not_raise_the_cost():
+    """Without a search, this small market errs as large ones do by default. The battery adds 225."""
+    sizes = [(40, 95, 55), (35, 95, 59), (45, 55, 38), (35, 65, 35), (35, 90, 43), (25, 85, 54)]
+    units = {f"u{number}": unit("ab"[number % 2], *size) for number, size in enumerate(sizes)}
+    starts = dict(zip(units, (300, 1000, 1800, 900, 400, 1600), strict=True))
+    units["oil"] = unit("a", 0, 500, 200)
+    series = {"demand:a": [120, 210, 150, 320]}
+    market = market_of({"a": "A", "b": "B"}, units, series, {"ab": ("a", "b", 0.2, 500)}, starts)
+    market = market.with_keys(commitment=True, plan_nodes=0)
+    battery = {"name": "b", "bus": "a", "power_mw": 1, "energy_mwh": 4, "initial": 0, "efficiency": 1}
+    assert simulated(market.with_keys(batteries=[battery]))["total_cost", ""] <= simulated(market)["total_cost", ""] + 1
