@@ -17,8 +17,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from actors.fleet.plan import LOAD
 from actors.fleet.production import profit, stored_price
+from actors.fleet.roles import Role
 from actors.look_ahead.periods import Period, StoreLimits, StoreSite
 from actors.look_ahead.program import LookAhead, Plan
 from coordinator.commitment.model import Worth
@@ -138,7 +138,8 @@ class _Horizon:
     def _period(self, number: int) -> Period:
         """Return an interval without stores, and note its cost if no step is accepted."""
         offers = self._market.offers(number)
-        lowest = ((Curve.of(one), one.fixed_w) for one in offers if not one.id.startswith(LOAD))
+        identities = self._market.identities
+        lowest = ((Curve.of(one), one.fixed_w) for one in offers if identities[one.id].role is not Role.LOAD)
         self.fixed_cost[number] = -self.weights_h[number] * sum(profit(*one, 0.0) for one in lowest)
         book = build_book(offers, {}, self._market.case.grid.site_position, self._rules)
         steps = tabulate(book, self._rules).steps
