@@ -13,6 +13,7 @@ from pathlib import Path
 import numpy as np
 
 from actors.fleet.production import per_mwh
+from actors.fleet.roles import Identity, Role
 from actors.fleet.storage import UNITS_PER_WH
 from actors.look_ahead.inventory import Inventory
 from coordinator.interval.statements.schedules import Curve
@@ -22,7 +23,7 @@ from coordinator.market.sites import electric_shares
 from gridaccord.figures.definitions import all_figures
 from gridaccord.figures.tables import Resources, Tables
 from gridaccord.results.economy_rows import switching
-from gridaccord.results.production import Costs, identities_of, offers_at_cost, sites_of, store_steps
+from gridaccord.results.production import Costs, identities_of, offers_at_cost, sites_of, store_steps, trusted_market
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import PRODUCTION_FIGURES, Row
 from gridaccord.runner.run_folder import RunFolder
@@ -56,11 +57,7 @@ class ScheduledTables:
         self.intervals = intervals
         self.row = {interval: row for row, interval in enumerate(intervals)}
         self._stores = {store.name: store for store in RunFolder(run).stores()}
-        identities = {
-            (region.name, name): identity
-            for region in regions
-            for name, identity in identities_of(region, network, self._stores.values()).items()
-        }
+        identities = self._identities(run, network)
         self.column = {key: place for place, key in enumerate(identities)}
         names = [region.name for region in regions]
         self.resources = Resources([*identities.values()], [region for region, _ in identities], names)
@@ -106,6 +103,21 @@ class ScheduledTables:
     def electric_shares(self, network: DcNetwork) -> FloatArray:
         of_site = electric_shares(network)
         return np.array([of_site.get(one.bus, 1.0) for region in self._regions for one in region.resources.values()])
+
+    def _identities(self, run: Path, network: DcNetwork) -> dict[tuple[str, str], Identity]:
+        """Only the case tells what a unit is that withdraws, or has the kind of a store. It is read only for these."""
+        registered = {
+            (region.name, name): identity
+            for region in self._regions
+            for name, identity in identities_of(region, network, self._stores.values()).items()
+        }
+        is_in_doubt = any(
+            row.power_w < 0 and registered[region.name, row.resource].role is Role.PRODUCER
+            for _, interval, region in self._schedules()
+            for row in region.schedules[interval].schedule.rows
+        ) or any(one.role is Role.STORE and name not in self._stores for (_, name), one in registered.items())
+        known = market.identities if is_in_doubt and (market := trusted_market(run)) else {}
+        return {(region, name): known.get(name, identity) for (region, name), identity in registered.items()}
 
     def _book(self, interval: Interval, costs: Costs) -> Book:
         scheduling = [region for region in self._regions if interval in region.schedules]
