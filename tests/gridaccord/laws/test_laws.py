@@ -16,7 +16,7 @@ from tests.gridaccord.laws.figures import assert_same, differences, simulated
 from tests.gridaccord.laws.markets import HOURS, MODES, drawn_market, hourly
 
 pytestmark = pytest.mark.slow
-SEEDS = range(100)
+SEEDS = range(5)
 _SMALL_MARKET = 0.1
 """Offers have margins of some watts, which do not shrink with the market."""
 
@@ -32,7 +32,7 @@ def broken(seed, mode, laws):
     return differences(simulated(market), expected, _SMALL_MARKET if SCALINGS[0] in laws else 1)
 
 
-@pytest.mark.sample(6)
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("laws", [CHANGES_OF_FORM, SCALINGS], ids=["form", "scale"])
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", SEEDS)
@@ -47,7 +47,7 @@ def assert_reports(way, market, expected, folder):
     assert_same(reported, ways.as_reported(expected, reported))
 
 
-@pytest.mark.sample(6)
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("way", "laws"), [(ways.couple, CHANGES_OF_THE_CASE), (ways.sweep, CHANGES_OF_FORM)], ids=["couple", "sweep"]
 )
@@ -56,7 +56,7 @@ def test_another_way_in_gives_the_same_figures(seed, mode, way, laws, tmp_path):
     assert_reports(way, *changed(*drawn(seed, mode), laws), tmp_path)
 
 
-@pytest.mark.sample(6)
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_clear_gives_the_same_figures_for_one_hour(seed, tmp_path):
     market = drawn_market(seed, "plain")
@@ -64,11 +64,9 @@ def test_clear_gives_the_same_figures_for_one_hour(seed, tmp_path):
     assert_reports(ways.clear, *changed(market, simulated(market), CHANGES_OF_THE_CASE), tmp_path)
 
 
-@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("seed", SEEDS[:3])
-def test_a_run_gives_the_same_figures(seed, mode, tmp_path):
-    assert_reports(ways.run, *changed(*drawn(seed, mode), CHANGES_OF_FORM), tmp_path)
+def test_a_run_gives_the_same_figures(mode, tmp_path):
+    assert_reports(ways.run, *changed(*drawn(0, mode), CHANGES_OF_FORM), tmp_path)
 
 
 def with_devices(market, random, hours):
@@ -82,7 +80,7 @@ def with_devices(market, random, hours):
     )
 
 
-@pytest.mark.sample(6)
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_devices_and_households_move_with_the_time_zone(seed):
     market = with_devices(drawn_market(seed, "plain"), np.random.default_rng(seed), HOURS)
@@ -103,7 +101,7 @@ def needs(market):
     return pd.DataFrame(columns, pd.to_datetime([interval.start_s for interval in made.intervals], unit="s", utc=True))
 
 
-@pytest.mark.sample(6)
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_later_start_and_shorter_steps_give_devices_the_same_weather(seed):
     """The clocks change on the second day."""

@@ -48,7 +48,7 @@ def sweep(market, folder):
     row = run_combination(combination, combination.scenario.read_case())
     assert "error" not in row, row["error"]
     figures = {(name, ""): row[_SWEEP_COLUMNS.get(name, name)] for name in FIGURES}
-    return figures | {("total_profit", unit): row[f"profit_unit-{unit}"] for unit in market.tables["units"].index}
+    return figures | {("profits", f"sum/{unit}"): row[f"profit_unit-{unit}"] for unit in market.tables["units"].index}
 
 
 def run(market, folder):
@@ -56,7 +56,11 @@ def run(market, folder):
     assert result.verified, result.verification.failures
     figures = {(name, ""): result.totals[figure.key] for name, figure in FIGURES.items()}
     by_region = result.tables["figures"].to_pandas().dropna(subset="region").groupby(["figure", "region"])["value"]
-    figures |= {key: values.to_numpy() for key, values in by_region}
+    for (name, region), values in by_region:
+        # A run books starts and the value of stored energy as they arise, and a study at the end of the day.
+        figures |= (
+            {(name, region): values.to_numpy()} if FIGURES[name].weight else {(name, f"sum/{region}"): values.sum()}
+        )
     for name, frame in (("lmp", result.prices), ("dispatch", result.dispatch)):
         figures |= {(name, column): frame[column].to_numpy() for column in frame}
     return figures
@@ -64,7 +68,5 @@ def run(market, folder):
 
 def as_reported(expected, reported):
     """Return those figures of a study that another way in has reported."""
-    profits = {
-        ("total_profit", owner): np.sum(values) for (name, owner), values in expected.items() if name == "profits"
-    }
-    return {key: values for key, values in (expected | profits).items() if key in reported}
+    sums = {(name, f"sum/{owner}"): np.sum(values) for (name, owner), values in expected.items()}
+    return {key: values for key, values in (expected | sums).items() if key in reported}
