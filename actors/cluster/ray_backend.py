@@ -35,7 +35,8 @@ from coordinator.node.setup.log import Log
 
 _STARTS = 1_000
 """Maximum number of restarts of an actor. If a node fails at every start, its log gives the reason."""
-_RETRIES = 5
+_RESTART_S = 300.0
+"""How long a call waits for a node that restarts."""
 _PLACE_S = 60.0
 _OPENING_S_PER_METER, _LOOK_S = 0.002, 0.1
 """The time that a node gets to open its ledgers. Only then do the gateways begin to count it as absent."""
@@ -195,9 +196,13 @@ class RayBackend:
         """Call a method of these processes, and wait if one is restarting. Skip one whose machine is lost."""
 
         async def tell(process: ProcessId) -> None:
-            call = getattr(self._validators[process], method).options(max_task_retries=_RETRIES)
-            with suppress(MachineLost):
-                await self._machines[process].wait(call.remote(*arguments))
+            call = getattr(self._validators[process], method).options(max_task_retries=-1)
+            try:
+                with suppress(MachineLost):
+                    await asyncio.wait_for(self._machines[process].wait(call.remote(*arguments)), _RESTART_S)
+            except TimeoutError:
+                problem = f"the node of {process[0]} has not answered for {_RESTART_S:g} s"
+                raise ServiceError(f"{problem}; see {self._log(process[0])}, and continue with --resume") from None
 
         await _all(map(tell, processes))
 
