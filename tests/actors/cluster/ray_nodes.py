@@ -24,7 +24,7 @@ ENVIRONMENT = {
     "RAY_worker_niceness": "0",
     "RAY_health_check_initial_delay_ms": "0",
     "RAY_health_check_period_ms": "1000",
-    "RAY_health_check_timeout_ms": "4000",
+    "RAY_health_check_timeout_ms": "30000",
     "RAY_health_check_failure_threshold": "5",
 }
 

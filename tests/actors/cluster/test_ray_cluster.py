@@ -15,22 +15,21 @@ import ray
 from actors.cluster import ray_backend
 from actors.cluster.connection import confined_to_machine
 from actors.cluster.ray_backend import RayBackend
-from coordinator.ledger.machine.misconduct import offences
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.results.run_grid import open_run
 from gridaccord.runner.driver import Driver
 from gridaccord.runner.events import Events, Value
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
-from gridaccord.scenario.scenario import Cluster, Fault, FaultKind, Market, Scenario
-from tests.actors.cluster.ray_nodes import ENVIRONMENT, ray_nodes
+from gridaccord.scenario.scenario import Cluster, read_scenario
+from tests.actors.cluster.ray_nodes import ENVIRONMENT, WITHIN_S, ray_nodes
+from tests.gridaccord.runner.support import ORGANIZATIONS, PATIENT, convicted, scenario_file
 from tests.gridaccord.support import folder_that_hides_modules
 
 pytestmark = pytest.mark.slow
 
-CASE = Path(__file__).parents[3] / "examples" / "rts_gmlc" / "2020-01-27"
-ORGANIZATIONS = ("alpha", "bravo", "charlie", "delta")
-_NOTICED_FAST = {"health_check_period_ms": 500, "health_check_timeout_ms": 500, "health_check_failure_threshold": 6}
+# A killed node refuses the checks at once. A node that is only slow has time to answer.
+_NOTICED_FAST = {"health_check_period_ms": 500, "health_check_timeout_ms": 30_000, "health_check_failure_threshold": 6}
 
 
 @pytest.fixture
@@ -51,14 +50,8 @@ def cluster() -> Iterator[Any]:
 
 
 def test_a_node_of_the_cluster_is_lost_with_its_validators_and_the_run_goes_on(cluster: Any, tmp_path: Path) -> None:
-    scenario = Scenario(
-        name="lost node",
-        case=CASE,
-        intervals=3,
-        organizations=ORGANIZATIONS,
-        devices={"meters": 210},  # type: ignore[arg-type]
-        cluster=Cluster(address=cluster.address, spread=True),
-    )
+    machines = {"address": cluster.address, "spread": True}
+    scenario = read_scenario(scenario_file(tmp_path, intervals=3, market=PATIENT, cluster=machines))
     folder = RunFolder(tmp_path / "run")
     run = prepare(scenario, folder, resume=False)
     backend = RayBackend(scenario.cluster, folder.logs)
@@ -81,7 +74,7 @@ def test_a_node_of_the_cluster_is_lost_with_its_validators_and_the_run_goes_on(c
             )
         if len(ended) == 3:
             # On a busy machine, the last intervals can end before Ray has started the validators again.
-            deadline = time.monotonic() + 120
+            deadline = time.monotonic() + WITHIN_S
             while starts() < 2 * (len(run.parts) + 1) and time.monotonic() < deadline:
                 time.sleep(0.2)
 
@@ -113,20 +106,12 @@ def test_a_cluster_that_is_too_small_is_refused(tmp_path: Path, monkeypatch: pyt
         asyncio.run(start_and_stop(address=nodes.address))
 
 
-def test_an_organization_that_equivocates_and_a_region_that_is_silent_stop_nobody(
+def test_an_organization_that_equivocates_is_convicted_and_stops_nobody(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(folder_that_hides_modules(tmp_path))
-    equivocates = Fault(kind=FaultKind.BYZANTINE, interval=1, validators="delta")
-    silent = Fault(kind=FaultKind.SILENT, interval=1, region="2")
-    scenario = Scenario(
-        name="byzantine",
-        case=CASE,
-        intervals=3,
-        devices={"meters": 210},  # type: ignore[arg-type]
-        market=Market(step_s=5),
-        faults=(equivocates, silent),
-    )
+    faults = [{"kind": "byzantine", "interval": 0, "validators": "delta"}]
+    scenario = read_scenario(scenario_file(tmp_path, intervals=2, market=PATIENT, faults=faults))
     folder = RunFolder(tmp_path / "run")
     run = prepare(scenario, folder, resume=False)
     backend = RayBackend(scenario.cluster, folder.logs)
@@ -138,10 +123,5 @@ def test_an_organization_that_equivocates_and_a_region_that_is_silent_stop_nobod
 
     with Events(folder.events, heard) as events:
         asyncio.run(Driver(run, backend, events).run())
-    assert ended == [[], ["2"], []]
-    record = open_run(folder.path)
-    convicted = [chain.name for chain in (record.hub, *record.regions) if offences(chain.view(), "delta-validator")]
-    assert convicted
-    assert not any(
-        offences(chain.view(), f"{name}-validator") for chain in record.regions for name in ORGANIZATIONS[:3]
-    )
+    assert ended == [[], []]
+    assert convicted(folder.path) == {"delta"}

@@ -6,9 +6,8 @@ import ray
 from actors.cluster.ray_backend import RayBackend
 from actors.cluster.settings import Cluster
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 def test_an_own_cluster_runs_until_the_end_of_the_block(tmp_path):
     with RayBackend(Cluster(address="local"), tmp_path).warming_up():
         assert ray.get(ray.remote(lambda: 7).remote()) == 7

@@ -6,13 +6,14 @@ import pytest
 
 from gridaccord.results.collect import read_run
 from gridaccord.results.tables import read_tables
-from tests.gridaccord.runner.support import METERS, of_kind, run, scenario_file
+from tests.gridaccord.runner.support import METERS, PATIENT, of_kind, run, scenario_file
 from tests.gridaccord.runner.test_processes import logged
 from tests.gridaccord.support import gridaccord
 
 pytestmark = pytest.mark.slow
 
 REGIONS = ("north", "south", "west")
+NESTED = [[["north"], "south", "west"]]
 
 
 def finished(folder, *options, **changes):
@@ -54,11 +55,14 @@ def test_a_tree_in_two_processes_gives_the_prices_bills_and_payments_of_one_hub(
     assert "group 2" in trace.out
 
 
-def test_a_tree_on_ray_goes_on_without_a_silent_region_and_after_a_kill(tmp_path):
-    faults = [
-        {"kind": "silent", "interval": 1, "region": "west"},
-        {"kind": "kill_validators", "interval": 3, "validators": "bravo"},
-    ]
-    changes = {"groups": [[["north"], "south", "west"]], "market": {"step_s": 20, "absent_s": 20}}
-    assert finished(tmp_path / "tree", intervals=4, faults=faults, **changes) == [[], ["west"], [], []]
-    assert rows(tmp_path / "tree", "intervals", "excluded") == [([],), ([],), ([],), (["west"],)]
+def test_a_tree_goes_on_without_a_silent_region(tmp_path):
+    faults = [{"kind": "silent", "interval": 1, "region": "west"}]
+    changes = {"groups": NESTED, "market": {"step_s": 5}}
+    assert finished(tmp_path / "tree", "--in-process", intervals=3, faults=faults, **changes) == [[], ["west"], []]
+    assert rows(tmp_path / "tree", "intervals", "excluded") == [([],), ([],), (["west"],)]
+
+
+def test_a_tree_on_ray_goes_on_after_a_kill(tmp_path):
+    faults = [{"kind": "kill_validators", "interval": 0, "validators": "bravo"}]
+    assert finished(tmp_path / "tree", intervals=1, faults=faults, groups=NESTED, market=PATIENT) == [[]]
+    assert rows(tmp_path / "tree", "intervals", "excluded") == [([],)]

@@ -10,7 +10,7 @@ import pytest
 
 from actors.cluster.machines.ports import free_ports
 from tests.actors.cluster.ray_nodes import descendants, ray_nodes, title, wait
-from tests.gridaccord.runner.support import WITHIN_S, events, of_kind, scenario_file, start_run
+from tests.gridaccord.runner.support import PATIENT, WITHIN_S, events, of_kind, scenario_file, start_run
 
 pytestmark = [
     pytest.mark.slow,
@@ -35,7 +35,7 @@ def test_validators_run_on_the_machines_of_the_scenario_or_nothing_starts(tmp_pa
         cluster: dict[str, object] = {"address": nodes.address, "port": min(free_ports(4))}
         cluster["hosts"] = {"alpha": FIRST, "bravo": FIRST, "charlie": SECOND, "delta": SECOND}
         cluster["folder"] = str(tmp_path / "disk")
-        scenario, folder = scenario_file(tmp_path, intervals=1, cluster=cluster), tmp_path / "run"
+        scenario, folder = scenario_file(tmp_path, intervals=1, cluster=cluster, market=PATIENT), tmp_path / "run"
         early = tmp_path / "early"
         assert f"no Ray node is at {SECOND}; use addresses from {FIRST}" in failed(start_run(scenario, early), early)
         second = nodes.add(SECOND)

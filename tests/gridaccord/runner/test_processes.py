@@ -11,7 +11,7 @@ import pytest
 from actors.cluster.machines.homes import elsewhere
 from gridaccord.results.collect import read_run
 from tests.actors.cluster.ray_nodes import descendants, end, ray_nodes, title, wait
-from tests.gridaccord.runner.support import METERS, WITHIN_S, events, of_kind, run, scenario_file, start_run
+from tests.gridaccord.runner.support import METERS, PATIENT, WITHIN_S, events, of_kind, run, scenario_file, start_run
 from tests.gridaccord.runner.test_runs import objectives, readings
 
 pytestmark = pytest.mark.slow
@@ -49,7 +49,7 @@ def test_an_organization_uses_two_machines_and_survives_kills(tmp_path: Path) ->
         machines = [nodes.head, *map(nodes.add, WORKERS)]
         cluster = {"address": nodes.address, "processes": 2, "folder": str(disk)}
         faults = [{"kind": "kill_validators", "interval": 0, "validators": "alpha"}]
-        scenario = scenario_file(tmp_path, intervals=2, cluster=cluster, faults=faults)
+        scenario = scenario_file(tmp_path, intervals=2, cluster=cluster, faults=faults, market=PATIENT)
         running = start_run(scenario, folder)
         wait(lambda: of_kind(events(folder), "interval_ended") or running.poll() is not None, "an interval", WITHIN_S)
         assert running.poll() is None, folder.with_suffix(".err").read_text(encoding="utf-8")

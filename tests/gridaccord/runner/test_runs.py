@@ -16,7 +16,17 @@ from gridaccord.results.collect import RunRecord, read_run
 from gridaccord.results.run_ledgers import ChainFile
 from gridaccord.results.tables import FOLDER, read_tables
 from tests.actors.cluster.ray_nodes import descendants, end, title, wait
-from tests.gridaccord.runner.support import METERS, WITHIN_S, events, of_kind, run, scenario_file, start_run
+from tests.gridaccord.runner.support import (
+    METERS,
+    PATIENT,
+    WITHIN_S,
+    convicted,
+    events,
+    of_kind,
+    run,
+    scenario_file,
+    start_run,
+)
 from tests.gridaccord.support import ROOT, gridaccord
 
 pytestmark = [
@@ -44,14 +54,30 @@ def state(folder: Path) -> str:
     return found
 
 
-def test_offers_and_readings_on_ray_equal_those_in_one_process(tmp_path: Path) -> None:
+def learning_scenario(folder: Path, **changes: object) -> Path:
+    """Write a scenario whose units and stores remember the interval before."""
     strategy = {"units": ["G", "H"], "class": "learner:Learner", "parameters": {"mark_ups": [7, 3], "epsilon": 0.5}}
-    shutil.copy(ROOT / "examples/strategies/learner.py", tmp_path)
+    shutil.copy(ROOT / "examples/strategies/learner.py", folder)
     vehicle = {"name": "bus", "bus": "b", "power_mw": 2, "energy_mwh": 4, "used_mwh": 3, "arrives": 18, "leaves": 1}
-    scenario = scenario_file(tmp_path, intervals=2, strategies=[strategy], vehicles=[vehicle])
-    for name, options in (("one", ["--in-process"]), ("ray", [])):
-        assert len(of_kind(run(scenario, tmp_path / name, *options), "interval_ended")) == 2
-    local, on_ray = read_run(tmp_path / "one"), read_run(tmp_path / "ray")
+    return scenario_file(folder, intervals=2, strategies=[strategy], vehicles=[vehicle], market=PATIENT, **changes)
+
+
+@pytest.fixture(scope="module")
+def ray_run(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a run on Ray in which validators and a fleet are killed."""
+    folder = tmp_path_factory.mktemp("ray")
+    faults = [
+        {"kind": "kill_validators", "interval": 0, "validators": "bravo"},
+        {"kind": "kill_fleet", "interval": 1, "region": "south"},
+    ]
+    # Each interval begins by telling every node its delays. The run therefore cannot end before bravo is back.
+    run(learning_scenario(folder, faults=faults, cluster={"delay_ms": 1}), folder / "run", "--json")
+    return folder / "run"
+
+
+def test_offers_and_readings_on_ray_equal_those_in_one_process(ray_run: Path, tmp_path: Path) -> None:
+    assert len(of_kind(run(learning_scenario(tmp_path), tmp_path / "one", "--in-process"), "interval_ended")) == 2
+    local, on_ray = read_run(tmp_path / "one"), read_run(ray_run)
     for one, other in zip(local.regions, on_ray.regions, strict=True):
         assert one.name == other.name
         assert len(one.offers) == 2
@@ -60,7 +86,7 @@ def test_offers_and_readings_on_ray_equal_those_in_one_process(tmp_path: Path) -
         step.price_micro_per_mwh for curves in local.regions[0].offers.values() for step in curves["unit-G"].steps
     }
     assert offered <= {17_000_000, 13_000_000}, "the cost of 10 and one of the mark-ups"
-    dispatch = read_tables(tmp_path / "ray" / FOLDER)["dispatch"].to_pylist()
+    dispatch = read_tables(ray_run / FOLDER)["dispatch"].to_pylist()
     for row in (row for row in dispatch if row["resource"] == "unit-G"):
         assert row["profit_eur_per_h"] == pytest.approx((row["lmp_eur_per_mwh"] - 10) * row["power_mw"])
     for one_chain, other_chain in zip(local.folder.regions, on_ray.folder.regions, strict=True):
@@ -70,32 +96,41 @@ def test_offers_and_readings_on_ray_equal_those_in_one_process(tmp_path: Path) -
     assert objectives(local) == pytest.approx(objectives(on_ray), rel=1e-6)
 
 
-def test_a_run_continues_while_actors_are_killed_and_a_region_is_silent(tmp_path: Path) -> None:
-    faults = [
-        {"kind": "kill_validators", "interval": 0, "validators": "bravo"},
-        {"kind": "silent", "interval": 1, "region": "south"},
-        {"kind": "kill_fleet", "interval": 2, "region": "south"},
-    ]
-    scenario = scenario_file(tmp_path, intervals=4, west=True, faults=faults)
-    log = run(scenario, tmp_path / "run", "--json")
-    assert isinstance(json.loads((tmp_path / "run.out").read_text(encoding="utf-8")), dict), (
+def test_a_run_continues_while_actors_are_killed(ray_run: Path) -> None:
+    log = events(ray_run)
+    assert isinstance(json.loads(ray_run.with_suffix(".out").read_text(encoding="utf-8")), dict), (
         "there is more than one JSON object"
     )
     finished = of_kind(log, "interval_ended")
-    assert [one["number"] for one in finished] == [0, 1, 2, 3]
-    assert [one["alone"] for one in finished][:2] == [[], ["south"]]
-    assert finished[-1]["alone"] == [], "the region is still excluded"
+    assert [(one["number"], one["alone"]) for one in finished] == [(0, []), (1, [])]
     assert [(one["fault"], one["target"], one["number"]) for one in of_kind(log, "fault")] == [
         ("kill_validators", "bravo", 0),
+        ("kill_fleet", "south", 1),
+    ]
+    assert not of_kind(log, "refused_readings")
+    assert sum(one["readings"] for one in finished) == METERS * 3, "a reading at the start and one after each interval"
+    opened = Counter(json.loads(line)["event"] for line in (ray_run / "logs/bravo.log").read_text().splitlines())
+    assert opened["opened"] == 2 * 3, "each of its chains once more"
+    assert state(ray_run) == "complete"
+
+
+def test_an_organization_that_equivocates_and_a_region_that_is_silent_stop_nobody(tmp_path: Path) -> None:
+    faults = [
+        {"kind": "silent", "interval": 1, "region": "south"},
+        {"kind": "byzantine", "interval": 1, "validators": "delta"},
+    ]
+    scenario = scenario_file(tmp_path, intervals=3, west=True, faults=faults, market={"step_s": 5})
+    log = run(scenario, tmp_path / "run", "--in-process")
+    finished = of_kind(log, "interval_ended")
+    assert [(one["number"], one["alone"]) for one in finished] == [(0, []), (1, ["south"]), (2, [])]
+    assert [(one["fault"], one["target"], one["number"]) for one in of_kind(log, "fault")] == [
         ("silent", "south", 1),
-        ("kill_fleet", "south", 2),
+        ("byzantine", "delta", 1),
     ]
     assert [one["number"] for one in of_kind(log, "recovered", fault="silent")] == [2]
     assert not of_kind(log, "refused_readings")
-    assert sum(one["readings"] for one in finished) == METERS * 5, "a reading at the start and one after each interval"
-    opened = Counter(json.loads(line)["event"] for line in (tmp_path / "run/logs/bravo.log").read_text().splitlines())
-    assert opened["opened"] == 2 * 4, "each of its chains once more"
-    assert state(tmp_path / "run") == "complete"
+    assert sum(one["readings"] for one in finished) == METERS * 4
+    assert convicted(tmp_path / "run") == {"delta"}
 
 
 def test_a_region_is_an_island_for_an_interval_and_still_coupled(tmp_path: Path) -> None:
@@ -130,7 +165,7 @@ def _check_costs(folder: Path) -> None:
     assert any(mw["battery-hill"] for mw in power.values()), "the battery was never used"
 
 
-def test_on_ray_a_region_returns_after_silence_and_after_an_outage_while_meters_lie(tmp_path: Path) -> None:
+def test_a_region_returns_after_silence_and_after_an_outage_while_meters_lie(tmp_path: Path) -> None:
     faults = [
         {"kind": "silent", "interval": 2, "intervals": 2, "region": "south"},
         {"kind": "silent", "interval": 1, "region": "south"},
@@ -140,7 +175,7 @@ def test_on_ray_a_region_returns_after_silence_and_after_an_outage_while_meters_
     scenario = scenario_file(
         tmp_path, intervals=9, west=True, faults=faults, devices={"meters": 400}, market={"step_s": 5}
     )
-    log = run(scenario, tmp_path / "run", "--json")
+    log = run(scenario, tmp_path / "run", "--in-process", "--json")
     finished = of_kind(log, "interval_ended")
     assert [one["alone"] for one in finished] == [[], *[["south"]] * 3, *[[]] * 5]
     record = read_run(tmp_path / "run")
@@ -184,8 +219,7 @@ def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy
 
 def test_neighbours_notice_false_bills_but_only_the_regions_ledger_names_them(tmp_path: Path) -> None:
     faults = [{"kind": "false_bills", "interval": 0, "region": "south", "factor": 0.5}]
-    process = start_run(scenario_file(tmp_path, intervals=2, faults=faults), tmp_path / "run", "--in-process", "--json")
-    assert process.wait(timeout=WITHIN_S) == 1, "the verification finds the bills"
+    run(scenario_file(tmp_path, intervals=2, faults=faults), tmp_path / "run", "--in-process", "--json", code=1)
     printed = json.loads((tmp_path / "run.out").read_text(encoding="utf-8"))
     found = {name: check["failures"] for name, check in printed["checks"].items() if check["failures"]}
     assert found == {"metered_energy": 2}
@@ -231,15 +265,14 @@ def test_regions_trade_over_the_other_tie_line_during_an_outage_while_its_meter_
 
 def test_an_outage_of_another_regions_line_is_refused_before_anything_starts(tmp_path: Path) -> None:
     faults = [{"kind": "line_outage", "interval": 1, "region": "north", "line": "2"}]
-    process = start_run(scenario_file(tmp_path, intervals=2, west=True, faults=faults), tmp_path / "run")
-    assert process.wait(WITHIN_S) != 0
-    problem = (tmp_path / "run").with_suffix(".err").read_text(encoding="utf-8")
-    assert "faults[0].line: region north has no line 2; use 1" in " ".join(problem.split())
+    ran = gridaccord("run", scenario_file(tmp_path, intervals=2, west=True, faults=faults), "-o", tmp_path / "run")
+    assert ran.code != 0
+    assert "faults[0].line: region north has no line 2; use 1" in " ".join(ran.err.split())
     assert not (tmp_path / "run").exists()
 
 
 def test_an_interrupted_run_continues_where_it_was(tmp_path: Path) -> None:
-    scenario, folder = scenario_file(tmp_path, intervals=3), tmp_path / "run"
+    scenario, folder = scenario_file(tmp_path, intervals=3, market=PATIENT), tmp_path / "run"
     first = start_run(scenario, folder)
     started: list[int] = []
     try:

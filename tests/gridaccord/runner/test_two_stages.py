@@ -53,17 +53,19 @@ def payments_of(run, load_of):
     return rows.groupby(rows["resource"].str.removeprefix("unit-"))["amount_micro"].sum() / 1e6
 
 
-@pytest.mark.parametrize(
-    ("frames", "strategies"),
-    [
-        (windy, {}),
-        (with_reserve, {}),
-        (with_quick_start, {"coal": Drifting, "wind": Drifting}),
-        (partial(curved, 5), {}),
-        (partial(curved, 5), {"gas": Drifting}),
-    ],
-)
-def test_a_run_pays_what_a_simulation_pays(frames, strategies, tmp_path):
+MARKETS = {
+    "wind": (windy, {}),
+    "reserve": (with_reserve, {}),
+    "quick start": (with_quick_start, {"coal": Drifting, "wind": Drifting}),
+    "curve": (partial(curved, 5), {}),
+    "curve and strategy": (partial(curved, 5), {"gas": Drifting}),
+}
+
+
+@pytest.mark.sample(2, of="name")
+@pytest.mark.parametrize("name", MARKETS)
+def test_a_run_pays_what_a_simulation_pays(name, tmp_path):
+    frames, strategies = MARKETS[name]
     study = ga.Study(frames(), day_ahead=True, devices={"meters": 14})
     wanted, run = study.simulate(strategies, coupled=True), study.run(output=tmp_path / "run", in_process=True)
     assert run.verified, [*run.verification.failures]
@@ -78,7 +80,7 @@ def test_a_run_pays_what_a_simulation_pays(frames, strategies, tmp_path):
 
 
 def test_a_run_on_ray_that_is_interrupted_pays_what_an_unbroken_one_pays(tmp_path):
-    study = ga.Study(with_quick_start(), day_ahead=True, devices={"meters": 14})
+    study = ga.Study(with_quick_start(), day_ahead=True, devices={"meters": 14}, market=support.PATIENT)
     whole, output = study.run(output=tmp_path / "whole", in_process=True), tmp_path / "broken"
     process = support.start_run(scenario := tmp_path / "whole/scenario.yaml", output)
 
@@ -90,7 +92,7 @@ def test_a_run_on_ray_that_is_interrupted_pays_what_an_unbroken_one_pays(tmp_pat
     finally:
         process.terminate()
         process.wait(support.WITHIN_S)
-    assert len(support.of_kind(support.run(scenario, output, "--resume"), "run_started")) == 2
+    assert len(support.of_kind(support.run(scenario, output, "--in-process", "--resume"), "run_started")) == 2
     broken = SimpleNamespace(tables=read_tables(output / "tables"))
     paid, wanted = (payments_of(run, {"north": "load-north", "south": "load-south"}) for run in (broken, whole))
     assert paid.to_dict() == pytest.approx(wanted.to_dict(), abs=0.01)

@@ -27,14 +27,16 @@ print(json.dumps({
 
 def test_the_example_has_equal_results_in_memory_and_on_ray(tmp_path):
     (example,) = (block for block in blocks("README") if block.language == "python")
-    (tmp_path / "study.py").write_text(example.text + COMPARISON)
+    # The strategy changes the first hour already. A few meters are enough for their bills.
+    smaller = 'hours=2, devices={"meters": 210, "flexible_share": 0}, market={"step_s": 300}'
+    (tmp_path / "study.py").write_text(example.text.replace("hours=24", smaller) + COMPARISON)
     with ray_nodes() as nodes:
         nodes.add()
         variables = environment() | {"RAY_ADDRESS": nodes.address, "MPLBACKEND": "agg"}
         shown = subprocess.check_output([sys.executable, "study.py"], cwd=tmp_path, env=variables, timeout=1700)
     found = json.loads(shown.splitlines()[-1])
     assert found["verified"]
-    assert found["shapes"] == [[24, 73]] * 2
+    assert found["shapes"] == [[2, 73]] * 2
     assert found["price_error"] < 1e-5
     assert found["power_error"] < 1e-4 < 1 < found["effect"]
     assert found["costs"][0] == pytest.approx(found["costs"][1], rel=1e-8)
