@@ -28,13 +28,6 @@ _PAUSE_S = 5
 """The simulated time before a run continues."""
 
 
-class _TickingClock(Clock):
-    """Moves by a nanosecond at least. A delayed message may otherwise wait for ever for the rest of one."""
-
-    def select(self, timeout: float | None = None) -> list:
-        return super().select(None if timeout is None else max(timeout, 1e-9))
-
-
 class _NodeTask(NodeThread):
     """A node in the caller's event loop."""
 
@@ -54,7 +47,7 @@ class _NodeTask(NodeThread):
 @contextmanager
 def simulated_nodes(folder: RunFolder) -> Iterator[Callable[[Coroutine], None]]:
     """Let `LocalBackend` start simulated nodes. Return what runs the driver beside them, in place of `asyncio.run`."""
-    clock = _TickingClock(_start_s(folder))
+    clock = Clock(_start_s(folder))
     dates = SimpleNamespace(now=lambda zone: datetime.fromtimestamp(clock.now_s(), zone))
     with (
         shortcuts(),

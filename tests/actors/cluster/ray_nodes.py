@@ -50,7 +50,11 @@ class RayNodes:
             f"--temp-dir={self._folder}",
         )
         self._nodes = [self._start(*head)]
-        wait(self._answers, "the head of the Ray cluster")
+        try:
+            wait(self._answers, "the head of the Ray cluster")
+        except BaseException:
+            self.close()
+            raise
 
     @property
     def head(self) -> int:
