@@ -17,6 +17,7 @@ from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, selling, succe
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5
 from tests.support.programs import program
+from tests.support.shortcuts import shortcuts
 
 pytestmark = pytest.mark.slow
 
@@ -42,6 +43,12 @@ def couple(pilot):
         return {at for at, one in schedules if one.time_ms > since_ms and one.schedule.transfer}
 
     pilot.until(lambda: coupled("east") & coupled("west"))
+
+
+@shortcuts()
+def audit_all(pilot):
+    for ledger in pilot.folder.glob("homes/*/chains/*/ledger.sqlite"):
+        succeed("audit", ledger, "--quiet")
 
 
 def price_while_west_is_off(pilot, source=ROOT):
@@ -76,6 +83,7 @@ def payments(pilot, name):
     return [paid for key, one in books.all().items() if one.terms.name == name for _, paid in books.payments(key)]
 
 
+@pytest.mark.sample(1, of="commit", keep=[RELEASE_0_5])
 @pytest.mark.parametrize(("commit", "version"), [(FORMAT_3, 2), (FORMAT_4, 3), (RELEASE_0_4, 4), (RELEASE_0_5, 5)])
 def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
     signal = ("version", f'{{"version": {version}}}')
@@ -123,8 +131,7 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
             pilot.stop(name)
 
     assert {at: pilot.bills("load-e2")[at] for at in old_bills} == old_bills
-    for ledger in tmp_path.glob("homes/*/chains/*/ledger.sqlite"):
-        succeed("audit", ledger, "--quiet")
+    audit_all(pilot)
     assert sum(payments(pilot, "fee")) == -sum(one.metered_wh for one in pilot.bills("load-e2").values()) > 0
     check, history = Check("contracts", 0.0, ""), pilot.history("east")
     check_contracts(check, history, settled_intervals(history))
