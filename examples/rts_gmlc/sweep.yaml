@@ -5,4 +5,4 @@ scenario: storage.yaml
 parameters:
   batteries.west.energy_mwh: [400, 800]
   study.tie_line_scale: [0.4, 1.0]
-seeds: [1, 2, 3]          # of what batteries expect of prices
+seeds: [1, 2, 3]          # they matter only where a scenario draws something, such as forecast errors

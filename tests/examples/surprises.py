@@ -29,8 +29,8 @@ _OF_THE_MACHINE = {
     "clock",
 }
 """Events and alerts of logs that tell of the machine, or of the order in which it starts and stops the nodes."""
-_LINE_OF_THE_MACHINE = re.compile(r"ALERT: .*(no connection to|disk)|\sWARNING \w+\.py:\d+ -- |\(raylet\)|/ray/")
-"""The same in plain output, and Ray's own messages."""
+_LINE_OF_THE_MACHINE = re.compile(r"ALERT: .*(no connection to|disk)|\sWARNING \w+\.py:\d+ -- |\(raylet\)|/ray/|Tqdm")
+"""The same in plain output, and the messages of Ray and of its progress bar."""
 
 
 def surprises_in(folder: Path) -> list[str]:

@@ -45,13 +45,13 @@ def test_the_batteries_save_against_an_independent_optimum_without_them(tmp_path
     notebook.cells.append(nbformat.v4.new_code_cell(f"frame.to_parquet({str(tmp_path / 'frame.parquet')!r})"))
     NotebookClient(notebook, timeout=_CELL_S, resources={"metadata": {"path": str(path.parent)}}).execute()
     (counted,) = (cell for cell in cells if "len(plan.combinations)" in cell.source)
-    assert counted.outputs[0]["data"]["text/plain"] == "8"
+    assert counted.outputs[0]["data"]["text/plain"] == "4"
     assert "study.tie_line_scale" in cells[-1].outputs[0]["data"]["text/plain"]
     (tmp_path / "output").write_text("".join(output.get("text", "") for cell in cells for output in cell.outputs))
     announced = {"`faults` have no effect": "warns that it leaves its faults out"}
     assert unannounced(surprises_in(tmp_path), announced, path.read_text(encoding="utf-8")) == []
     for scale, rows in pd.read_parquet(tmp_path / "frame.parquet").groupby("study.tie_line_scale"):
         optimum_eur = optimum("2020-01-27", 24, scale, flexible_share=0.05).cost_eur.sum()
-        assert list(rows.net_cost[rows.storage == "without"]) == pytest.approx([optimum_eur] * 2)
+        assert list(rows.net_cost[rows.storage == "without"]) == pytest.approx([optimum_eur])
         with_batteries = rows[rows.storage == "with"]
         assert with_batteries.net_cost.between(with_batteries.foresight_cost - 0.01, optimum_eur - 1000).all()

@@ -19,7 +19,7 @@ ANNOUNCED = {
     "tolerates no fault": "`init` warns that its chains have too few validators",
 }
 TEXT = text_of(*WALK)
-FORECAST = series("wind/grid")
+FORECAST = series("wind/grid").astype(float)
 WIND_MW = series("wind/grid", "actual")["available:park"]
 UNITS = {
     # lowest and highest MW, ramp, EUR per hour, per MWh and per start, least hours on and off
@@ -27,23 +27,27 @@ UNITS = {
     "cycle": (80, 200, 120, 1200, 55, 4000, 5, 4),
     "turbine": (10, 120, 120, 400, 115, 500, 1, 1),
 }
+RESERVES_MW = {"steam": 30, "cycle": 60, "turbine": 60}
 
 
 def least_cost_eur() -> float:
-    """Solve the textbook unit commitment for all three days at once, with the actual wind."""
+    """Solve the textbook unit commitment for all three days at once, with the actual wind and 40 MW of reserve."""
     program = highspy.Highs()
     program.silent()
     hours = range(len(WIND_MW))
     diesel = [program.addVariable(0, 150, obj=240) for _ in hours]
     wind = [program.addVariable(0, mw, obj=1) for mw in WIND_MW]
     supply = {"coast": [1 * mw for mw in wind], "city": [1 * mw for mw in diesel]}
+    held = [[] for _ in hours]
     for name, (low_mw, high_mw, ramp_mw, per_h, per_mwh, per_start, up_h, down_h) in UNITS.items():
         on = [program.addBinary(obj=per_h) for _ in hours]
         starts = [program.addVariable(0, 1, obj=per_start) for _ in hours]
         power = [program.addVariable(0, high_mw, obj=per_mwh) for _ in hours]
         for hour in hours:
             before = [1, *on]
-            program.addConstrs(power[hour] >= low_mw * on[hour], power[hour] <= high_mw * on[hour])
+            reserve = program.addVariable(0, RESERVES_MW[name])
+            held[hour].append(reserve)
+            program.addConstrs(power[hour] >= low_mw * on[hour], power[hour] + reserve <= high_mw * on[hour])
             program.addConstr(starts[hour] >= on[hour] - before[hour])
             program.addConstr(sum(starts[max(0, hour - up_h + 1) : hour + 1]) <= on[hour])
             program.addConstr(
@@ -55,6 +59,7 @@ def least_cost_eur() -> float:
                 program.addConstr(power[hour - 1] - power[hour] <= ramp_mw + leap_mw * (1 - on[hour]))
             supply["coast" if name == "steam" else "city"][hour] += power[hour]
     for hour in hours:
+        program.addConstr(sum(held[hour]) >= 40)
         flow = program.addVariable(-300, 300)
         program.addConstr(supply["coast"][hour] - flow == FORECAST["demand:coast"].iloc[hour])
         program.addConstr(supply["city"][hour] + flow == FORECAST["demand:city"].iloc[hour])
@@ -64,10 +69,10 @@ def least_cost_eur() -> float:
 
 @proves("wind/better_forecast.py")
 def test_a_perfect_forecast_costs_little_more_than_the_optimum(walked: Path) -> None:
-    """The market plans day by day, and also keeps 40 MW of reserve."""
+    """The market plans day by day."""
     shown = re.search(r"production_cost +(\d+) +(\d+) +(\d+)", (walked / "output").read_text(encoding="utf-8"))
     wrong_eur, half_wrong_eur, perfect_eur = map(int, shown.groups())
-    assert 1 <= perfect_eur / least_cost_eur() < 1.02
+    assert 1 <= perfect_eur / least_cost_eur() < 1.005
     assert perfect_eur < half_wrong_eur < wrong_eur
     assert f"saves {100 * (1 - perfect_eur / wrong_eur):.0f} %" in TEXT
 
@@ -79,13 +84,13 @@ def test_the_park_sells_its_forecast_and_buys_back_what_it_lacks(walked: Path) -
     bills = table(run, "bills")
     park = bills[bills.resource == "unit-park"].set_index("interval")
     assert len(park) == 12
-    assert (sold.position_mw <= FORECAST["available:park"][sold.index] + 1e-6).all()
-    assert (park.metered_mwh <= WIND_MW[park.index] + 1e-6).all()
+    assert (sold.position_mw <= FORECAST["available:park"].to_numpy()[:12] + 1e-6).all()
+    assert (park.metered_mwh <= WIND_MW.to_numpy()[:12] + 1e-6).all()
     lacking_mwh = sold.position_mw - park.metered_mwh
     assert lacking_mwh.max() > 100
     expected_eur = sold.position_mw * sold.price_eur_per_mwh - lacking_mwh * park.lmp_eur_per_mwh
     assert list((park.paid_micro + sold.amount_micro) / 1e6) == pytest.approx(list(expected_eur), abs=0.01)
-    demand_mw = FORECAST.filter(like="demand").sum(axis=1)[park.index]
+    demand_mw = FORECAST.filter(like="demand").sum(axis=1).iloc[:12]
     assert list(by_interval(bills, "metered_mwh").filter(like="unit-").sum(axis=1)) == pytest.approx(list(demand_mw))
 
 
