@@ -24,7 +24,7 @@ ENVIRONMENT = {
     "RAY_worker_niceness": "0",
     "RAY_health_check_initial_delay_ms": "0",
     "RAY_health_check_period_ms": "1000",
-    "RAY_health_check_timeout_ms": "4000",
+    "RAY_health_check_timeout_ms": "30000",
     "RAY_health_check_failure_threshold": "5",
 }
 
@@ -50,7 +50,11 @@ class RayNodes:
             f"--temp-dir={self._folder}",
         )
         self._nodes = [self._start(*head)]
-        wait(self._answers, "the head of the Ray cluster")
+        try:
+            wait(self._answers, "the head of the Ray cluster")
+        except BaseException:
+            self.close()
+            raise
 
     @property
     def head(self) -> int:
