@@ -12,6 +12,7 @@ from __future__ import annotations
 import gc
 import json
 import os
+import re
 import signal
 from pathlib import Path
 
@@ -39,6 +40,7 @@ os.environ["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "0"
 # At Python's 700 new objects between two collections, the collector takes a seventh of the time.
 gc.set_threshold(50_000)
 
+_ALL_SLOW = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.slow\b", re.MULTILINE)
 _PASSED = "gridaccord/passed"
 """Under this key, pytest's cache lists the tests that have passed in the last run."""
 _GROUPS = "groups.json"
@@ -70,6 +72,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--all-seeds", action="store_true", help="run every seed, instead of this commit's sample")
     parser.addoption("--rest", action="store_true", help="leave out the tests that have passed in the last run")
     parser.addoption("--complete", action="store_true", help="fail if a test is skipped, or a function is left out")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Spare the quick tests the import of files whose tests are all slow."""
+    if config.getoption("markexpr") == "not slow" and collection_path.match("test_*.py"):
+        return bool(_ALL_SLOW.search(collection_path.read_text(encoding="utf-8"))) or None
+    return None
 
 
 @pytest.hookimpl(tryfirst=True)

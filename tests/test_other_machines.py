@@ -99,6 +99,7 @@ def test_a_user_and_the_product_share_the_solver(study, expected):
 # Old libraries.
 
 
+@pytest.mark.slow
 def test_an_old_sqlite_is_named_and_no_ledger_is_blamed(tmp_path, monkeypatch):
     run = unpack(FORMAT_4, tmp_path) / "run"
     (home,) = consortium(tmp_path, ["alpha"])
@@ -181,6 +182,7 @@ def test_nodes_use_no_folder_but_their_own_and_no_web_proxy(tmp_path, monkeypatc
     assert (elsewhere.stat().st_mtime, was_called()) == (0, False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("variable", "is_used"), [("https_proxy", False), ("grpc_proxy", True)])
 def test_a_client_uses_only_a_proxy_that_is_meant_for_grpc(tmp_path, monkeypatch, proxy, variable, is_used):
     home, (address, was_called) = Home(*consortium(tmp_path, ["alpha"])), proxy
@@ -246,6 +248,7 @@ def test_a_file_that_hides_a_package_is_named(tmp_path, file):
     assert (command.returncode, command.stderr) == (1, f"error: {problem}\n")
 
 
+@pytest.mark.slow
 def test_a_folder_of_data_may_have_the_name_of_a_package(tmp_path):
     (tmp_path / "topology").mkdir()
     assert python("-c", "import gridaccord, topology.errors", folder=tmp_path).returncode == 0

@@ -98,17 +98,20 @@ def foreign(node: ast.AST, own: set[str]) -> list[str]:
     return found
 
 
+@pytest.mark.slow
 def test_no_module_reads_private_state_of_others() -> None:
     found = {path.relative_to(ROOT).as_posix(): foreign(parsed(path), STANDARD_LIBRARY) for path in MODULES}
     assert not {path: uses for path, uses in found.items() if uses}
 
 
+@pytest.mark.slow
 def test_commands_of_operators_load_no_solver() -> None:
     commands = ("member", "tls", "pay", "bills", "contract", "origin", "prove", "audit")
     loaded = modules_after_import(*(COMMANDS[name][1] for name in commands))
     assert not loaded & {"networkx", "scipy"}, "each command then needs a second more to start"
 
 
+@pytest.mark.slow
 def test_processes_of_a_run_load_no_graphs_and_no_optimizers() -> None:
     loaded = modules_after_import("actors.cluster.validator_host", "actors.cluster.region_actor")
     assert not loaded & {"networkx", "scipy.optimize"}, "each of ten processes then needs half a second more to start"

@@ -22,6 +22,7 @@ def test_the_error_for_an_unknown_case_names_it() -> None:
         chosen_cases("7_nowhere", quick=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["5_pjm", "14_ieee", "5_pjm__api", "24_ieee_rts", "1803_snem__api"])
 def test_clearing_reproduces_the_published_optimum(name: str) -> None:
     row = compare(baselines()[name])

@@ -75,6 +75,7 @@ def test_every_block_has_a_known_language(page: str) -> None:
     assert set(fences[::2]) <= {"sh", "python", "yaml", "text", "toml", "matlab", "{toctree}"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", of("yaml"))
 def test_yaml_is_read_by_what_reads_such_files(block: Block, tmp_path: Path) -> None:
     file, problems = tmp_path / "file.yaml", []

@@ -6,6 +6,8 @@ import csv
 import re
 from pathlib import Path
 
+import pytest
+
 from docs.generators import keys
 from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from gridaccord.scenario.scenario import Fault, FaultKind
@@ -31,6 +33,7 @@ def names(text: str) -> set[str]:
     return set(re.findall(r"`([^`]+)`", text))
 
 
+@pytest.mark.slow
 def test_every_key_has_a_meaning() -> None:
     assert keys.undocumented() == [], "write a docstring below the field"
 

@@ -128,6 +128,7 @@ def test_the_glossary_has_the_words_of_the_field() -> None:
     assert [word for word in FIELD_WORDS if not re.search(rf"\b{word}\b", text)] == []
 
 
+@pytest.mark.slow
 def test_pages_that_the_code_names_exist() -> None:
     files = [path for folder in CODE for path in (ROOT / folder).rglob("*.*") if path.suffix in (".py", ".proto")]
     files += [*(ROOT / "examples").rglob("*.yaml"), *(ROOT / "examples").rglob("*.ipynb"), ROOT / "cluster.yaml"]

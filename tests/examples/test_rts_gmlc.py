@@ -34,6 +34,7 @@ def rows(folder: Path, table: str) -> list[dict[str, str]]:
         return list(csv.DictReader(file))
 
 
+@pytest.mark.slow
 @proves("rts_gmlc/convert.py")
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_the_converter_writes_the_example_byte_for_byte(scenario: str, tmp_path: Path) -> None:
@@ -80,6 +81,7 @@ def test_must_take_power_is_available() -> None:
         assert all(0 <= mw <= value["available", *key] for key, mw in must_take.items())
 
 
+@pytest.mark.slow
 def test_only_tie_lines_are_derated(tmp_path: Path) -> None:
     assert convert(tmp_path / "published", "2020-07-06").returncode == 0
     published, derated = tmp_path / "published", EXAMPLE / "2020-07-06-ties-0.4"
@@ -92,6 +94,7 @@ def test_only_tie_lines_are_derated(tmp_path: Path) -> None:
     assert any("synthetic" in row["value"] for row in rows(derated, "system"))
 
 
+@pytest.mark.slow
 def test_an_unknown_instance_is_refused_with_a_list_of_known_ones(tmp_path: Path) -> None:
     result = convert(tmp_path / "case", "2020-02-30")
     assert result.returncode != 0

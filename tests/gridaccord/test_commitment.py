@@ -49,6 +49,7 @@ def rows(file):
     return list(csv.DictReader(file.read_text().splitlines()))
 
 
+@pytest.mark.slow
 def test_regions_commit_a_unit_behind_a_full_line_and_cover_its_loss(tmp_path):
     found = run("couple", case_folder(tmp_path / "case"), "--output", tmp_path / "out")["scenarios"][0]
     assert found["production_cost"] == pytest.approx(COST)
@@ -78,6 +79,7 @@ def test_a_store_and_a_link_replace_the_start(tmp_path):
     assert found["production_cost"] == pytest.approx(10 * sum(DEMAND_MW) + 90 * 6, rel=1e-4)
 
 
+@pytest.mark.slow
 def test_a_day_without_enough_power_is_cleared_with_a_warning(tmp_path):
     units = FILES["units.csv"].replace("0,100", "0,30")
     found = run("couple", case_folder(tmp_path, {"units.csv": units}))["scenarios"][0]
@@ -86,6 +88,7 @@ def test_a_day_without_enough_power_is_cleared_with_a_warning(tmp_path):
     assert "the plan misses demand, a limit or the reserve by up to 10.00" in found["warnings"][0]
 
 
+@pytest.mark.slow
 def test_a_minimum_time_lasts_into_the_next_day(tmp_path):
     times = [f"2030-01-{1 + hour // 24:02}T{hour % 24:02}:00:00+00:00" for hour in range(0, 48, 6)]
     demand = "".join(f"{at},{190 if place == 3 else 60}\n" for place, at in enumerate(times))

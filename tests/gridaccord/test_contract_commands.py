@@ -90,6 +90,7 @@ def test_each_template_is_a_contract(template: str) -> None:
     assert one.terms().baseline_days == TEMPLATES[template].baseline_days
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("template", ["forward", "transmission_right"])
 def test_a_trial_plots_each_payment(small_run: Path, tmp_path: Path, template: str) -> None:
     terms, plot = tmp_path / "terms.yaml", tmp_path / "plot.svg"

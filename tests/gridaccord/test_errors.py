@@ -122,6 +122,7 @@ BAD = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("arguments", "named"), BAD, ids=[make.__name__.strip("_") for make, _ in BAD])
 def test_bad_input_is_one_line_that_names_file_and_remedy(
     arguments: Callable[[Path], list[str | Path]], named: list[str], tmp_path: Path

@@ -47,17 +47,20 @@ def low_at_midnight():
     return case_of(units, [90] * 23 + [20] + [90] * 12, rules=[rules])
 
 
+@pytest.mark.slow
 def test_a_unit_ramps_down_for_an_outage_at_midnight():
     result = simulated(midnight_outage())
     assert result.dispatch["coal"].iloc[21:25].tolist() == pytest.approx([100, 80, 40, 0], abs=0.01)
     assert result.totals["production_cost"] == pytest.approx(86_400, abs=0.5)
 
 
+@pytest.mark.slow
 def test_without_a_look_ahead_the_outage_cuts_the_unit_off():
     with pytest.warns(StudyWarning, match="break a ramp or minimum time at once: 1 .unit-coal"):
         assert simulated(midnight_outage(), look_ahead_h=0).totals["production_cost"] == pytest.approx(84_000)
 
 
+@pytest.mark.slow
 def test_a_unit_stays_on_for_the_next_morning_and_the_command_prints_the_bound(tmp_path):
     write_csv_folder(low_at_midnight(), tmp_path)
     (found,) = gridaccord("couple", tmp_path, "--commitment", "--json", "--quiet").json["scenarios"]

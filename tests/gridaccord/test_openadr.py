@@ -96,6 +96,7 @@ def token_of(address: tuple[str, int], client: str = "heat-pumps") -> str:
     return str(reply["access_token"])
 
 
+@pytest.mark.slow
 def test_openadr3_reads_prices_and_reports_usage(address: tuple[str, int], home: Path) -> None:
     api = pytest.importorskip("openadr3.api")
     host, port = address
@@ -128,6 +129,7 @@ def test_openadr3_reads_prices_and_reports_usage(address: tuple[str, int], home:
     assert json.loads(lines[-1]) == sent.json()
 
 
+@pytest.mark.slow
 def test_toadr3_reads_prices_and_reports_usage(address: tuple[str, int]) -> None:
     toadr3 = pytest.importorskip("toadr3")
     url = "http://{}:{}".format(*address)
@@ -357,6 +359,7 @@ def test_an_earlier_consortium_gets_strict_certificates_while_the_server_runs(ho
         assert "tokenURL" in ask_strictly(address, node)
 
 
+@pytest.mark.slow
 def test_tokens_survive_a_restart_unless_the_client_has_changed(home, tmp_path):
     with serving(home, write_clients(tmp_path / "clients.yaml")) as address:
         tokens = [token_of(address, name) for name in ("heat-pumps", "school", "mill")]
@@ -365,6 +368,7 @@ def test_tokens_survive_a_restart_unless_the_client_has_changed(home, tmp_path):
         assert [call(address, "GET", "/programs", token=token)[0] for token in tokens] == [200, 401, 401]
 
 
+@pytest.mark.slow
 def test_a_report_comes_back_as_it_was_sent(home, tmp_path):
     clients = write_clients(tmp_path / "clients.yaml")
     with serving(home, clients) as address:
@@ -415,6 +419,7 @@ def test_a_flag_is_understood_in_any_spelling_or_refused(address):
     assert found["on"][0] == 400
 
 
+@pytest.mark.slow
 def test_behind_a_proxy_the_token_address_has_tls(home, tmp_path):
     def advertised(path="/auth/server", **headers):
         return call(address, "GET", path, **headers)[1]["tokenURL"]

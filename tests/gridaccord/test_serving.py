@@ -6,6 +6,7 @@ from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from threading import Thread
 
+import pytest
 from starlette.responses import Response
 from starlette.routing import request_response
 
@@ -62,6 +63,7 @@ def test_a_connection_too_many_is_closed():
         assert second.recv(1) == b""
 
 
+@pytest.mark.slow
 def test_stalled_clients_are_dropped_but_slow_work_is_not():
     with serving(client_s=1) as address:
         stalled = {sent: socket.create_connection(address, 20) for sent in (b"", b"GET / HT", UNFINISHED)}

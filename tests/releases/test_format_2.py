@@ -31,6 +31,7 @@ def test_the_audit_says_what_it_checked(format_2):
     assert "does not execute" in report["scope"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "statement"),
     [
@@ -90,6 +91,7 @@ def test_commands_for_nodes_point_to_migrate(format_2):
     assert "gridaccord migrate" in gridaccord("submit", "consortium/alpha", "transfer", "{}").err
 
 
+@pytest.mark.slow
 def test_migration_keeps_all_money_and_leaves_the_original(format_2):
     before = contents("consortium")
     chains = gridaccord("migrate", "consortium", "-o", "new", "--json").json["chains"]
@@ -123,6 +125,7 @@ def test_an_undecided_netting_is_paid_on_all_chains_alike(format_2, monkeypatch)
         assert booked == last.opening.open.net("north", "EUR") != 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chain", ["hub", "north"])
 def test_a_stale_ledger_is_not_migrated(format_2, chain):
     shutil.copy(f"run/consortium/alpha/chains/{chain}/ledger.sqlite", f"consortium/alpha/chains/{chain}")

@@ -49,6 +49,7 @@ def test_a_new_field_counts_only_where_it_is_set():
     assert counted_repr((Late(5, added={1: 2}),)) != counted_repr((Late(5),))
 
 
+@pytest.mark.slow
 def test_a_released_run_is_recognized_with_its_fleets(continuable):
     given = read_scenario("inputs/run.yaml")
     assert given.config_hash == read_json("interrupted/manifest.json")["config_hash"]
@@ -63,6 +64,7 @@ def test_a_released_run_is_recognized_with_its_fleets(continuable):
         Fleet.restore(part.fleets[0], decode_genesis(part.genesis), later.getvalue())
 
 
+@pytest.mark.slow
 def test_a_released_sweep_keeps_its_results(each_release):
     sweep, folder = read_sweep(Path("inputs/sweep.yaml")), SweepFolder(Path("sweep"))
     before = contents("sweep")
@@ -75,6 +77,7 @@ def test_a_released_sweep_keeps_its_results(each_release):
     assert read_json("sweep/manifest.json")["state"] == "running"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "kind", "command"),
     [
@@ -107,6 +110,7 @@ def test_a_database_is_stamped_and_a_later_one_refused(kind, tmp_path):
         kind(tmp_path / "file")
 
 
+@pytest.mark.slow
 def test_the_tables_of_a_released_run_open_as_they_are(format_3):
     tables = read_tables("run")
     assert read_tables(folder="run") == read_tables(run="run") == tables

@@ -17,12 +17,14 @@ def problems(release):
     return {line: found for line in lines if (found := problem(line))}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES[1:])
 def test_the_whole_surface_of_a_release_works(release):
     broken = "\n".join(f"{line} {found}" for line, found in problems(release).items())
     assert not broken, f"list moved names in gridaccord_base/moved.py; put new parameters last, with defaults\n{broken}"
 
 
+@pytest.mark.slow
 def test_only_the_listed_parts_of_d7f4712_are_lost():
     """docs/guides/upgrade.md gives the reasons. The list must never grow."""
     listed = (HERE / "d7f4712.lost.txt").read_text(encoding="utf-8").splitlines()

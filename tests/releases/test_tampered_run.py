@@ -2,11 +2,14 @@
 
 import json
 
+import pytest
+
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import RELEASE_0_4
 from tests.releases.test_format_2 import change
 
 
+@pytest.mark.slow
 def test_a_run_with_a_forged_signature_is_not_verified(work_in):
     work_in(RELEASE_0_4)
     ledger = "plain/consortium/alpha/chains/west/ledger.sqlite"

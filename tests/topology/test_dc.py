@@ -148,6 +148,7 @@ def dense_factors(network: DcNetwork) -> FloatArray:
     return np.where(own, flows - at_reference[:, None], 0.0)
 
 
+@pytest.mark.slow
 @given(recipes(most_buses=25))
 @settings(max_examples=40)
 def test_factors_agree_with_the_pseudo_inverse(recipe: Recipe) -> None:

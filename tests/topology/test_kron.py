@@ -40,6 +40,7 @@ def boundary_buses(cut: RegionCut) -> list[int]:
     return [int(bus) for region in cut.regions for bus in region.buses[region.boundary]]
 
 
+@pytest.mark.slow
 @given(recipes())
 @settings(max_examples=40)
 def test_the_reduced_laplacian_is_the_schur_complement(recipe: Recipe) -> None:
@@ -55,6 +56,7 @@ def test_the_reduced_laplacian_is_the_schur_complement(recipe: Recipe) -> None:
         assert reduced.sum(axis=1) == pytest.approx(np.zeros(len(reduced)), abs=10.0)
 
 
+@pytest.mark.slow
 @given(recipes())
 @settings(max_examples=60)
 def test_regions_and_boundary_together_give_the_angles_of_the_whole_network(recipe: Recipe) -> None:
@@ -87,6 +89,7 @@ def test_regions_and_boundary_together_give_the_angles_of_the_whole_network(reci
     assert flow == pytest.approx(network.susceptance_w_per_rad * (network.incidence @ expected), abs=1.0)
 
 
+@pytest.mark.slow
 @given(recipes())
 @settings(max_examples=60)
 def test_published_rows_and_private_parts_give_the_factors_of_the_whole_network(recipe: Recipe) -> None:
@@ -113,6 +116,7 @@ def test_published_rows_and_private_parts_give_the_factors_of_the_whole_network(
             assert found[line][~inside] == pytest.approx(np.zeros(int((~inside).sum())), abs=1e-9)
 
 
+@pytest.mark.slow
 @given(recipes())
 @settings(max_examples=40)
 def test_the_public_components_are_those_of_the_whole_network(recipe: Recipe) -> None:

@@ -40,6 +40,7 @@ def test_slopes_equal_differences_of_solutions(direction):
         assert (slopes.conj() @ change_mva).real == pytest.approx(expected, abs=1e-5 * np.abs(expected).max())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["case24_ieee_rts", "case118_ieee", "case1354_pegase"])
 def test_a_unit_leaves_its_set_point_only_at_the_limit_that_explains_it(name):
     circuit, power_mva, holds, shares = problem(name)

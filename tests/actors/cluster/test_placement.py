@@ -112,6 +112,7 @@ def test_a_spare_machine_goes_to_one_organization():
     assert place_processes(shares["charlie"], [10] * 4, {1: "lost"}) == ["b", "lost", "d", "b"]
 
 
+@pytest.mark.slow
 def test_processes_share_the_ledgers_of_their_organization_and_keep_their_chains_while_one_is_lent(tmp_path):
     scenario = Scenario(name="small", case=scenario_file(tmp_path, intervals=1).with_name("case"))
     folder = prepare(scenario, RunFolder(tmp_path / "run"), resume=False).folder

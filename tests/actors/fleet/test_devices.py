@@ -119,6 +119,7 @@ def test_validators_accept_registers_and_columns() -> None:
     assert max(ratios) > 2 * min(ratios), "households have profiles of their own"
 
 
+@pytest.mark.slow
 @given(st.integers(1, 9), st.integers(0, 10**6), st.integers(0, 10**6), st.sampled_from((900, 3600)))
 @settings(max_examples=20, deadline=None)
 def test_nothing_depends_on_the_number_of_shards(count: int, lying: int, late: int, duration_s: int) -> None:
@@ -147,6 +148,7 @@ def test_another_seed_has_other_keys_and_registers() -> None:
     assert columns(run(made)) != columns(run(other))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lie", LIES)
 def test_a_wrong_reading_is_refused_and_the_others_count(lie: Lie) -> None:
     made = plan(lying=(Lying(200_000, (lie,), from_s=3 * 3600),))
@@ -215,6 +217,7 @@ def test_there_is_no_batch_if_all_readings_are_late() -> None:
     assert batches[-1].size == made.meters * (HOURS + 1)
 
 
+@pytest.mark.slow
 @given(st.integers(0, HOURS), st.integers(0, 10**6), st.sampled_from((900, 3600)))
 @settings(max_examples=15, deadline=None)
 def test_a_restored_fleet_continues_with_the_same_results(done: int, late: int, duration_s: int) -> None:

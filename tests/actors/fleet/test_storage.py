@@ -90,6 +90,7 @@ def best_by_program(store: PlannedStore, forecast: list[int], stored_mwh: float,
     return None if found.fun is None else -float(found.fun)
 
 
+@pytest.mark.slow
 @given(stores(), prices)
 @settings(max_examples=40, deadline=None)
 def test_the_value_of_stored_energy_equals_a_linear_program(store: PlannedStore, forecast: list[int]) -> None:
@@ -112,6 +113,7 @@ def test_the_value_of_stored_energy_equals_a_linear_program(store: PlannedStore,
         )
 
 
+@pytest.mark.slow
 @given(stores(), prices, durations, st.data())
 @settings(max_examples=50, deadline=None)
 def test_a_store_keeps_its_bounds_for_any_dispatch_of_its_offers(

@@ -79,6 +79,7 @@ def with_decision(turn, region, on):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "change", "message"),
     [

@@ -182,11 +182,13 @@ def test_damaged_certificates(data: st.DataObject, certificate: Certificate) -> 
     check_canonical(1, data.draw(mutated(certificate.encode())))
 
 
+@pytest.mark.slow
 @given(st.data(), records())
 def test_damaged_records(data: st.DataObject, record: journal.Record) -> None:
     check_canonical(3, data.draw(mutated(journal.encode_record(record))))
 
 
+@pytest.mark.slow
 @given(st.data(), evidence())
 def test_damaged_evidence(data: st.DataObject, item: Evidence) -> None:
     check_canonical(4, data.draw(mutated(item.encode())))
@@ -250,6 +252,7 @@ def allocated(data: bytes) -> int:
     return peak
 
 
+@pytest.mark.slow
 def test_messages_beyond_the_limit_are_rejected_unread() -> None:
     with pytest.raises(DecodeError, match="more than the limit"):
         messages.decode(bytes([9]) + bytes(messages.MAX_MESSAGE_BYTES))

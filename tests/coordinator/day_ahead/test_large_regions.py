@@ -91,6 +91,7 @@ def test_version_3_neither_builds_nor_accepts_a_long_block(lengths, reason):
         chain.machine.apply(chain.state, Block(replace(block.header, payload_digest=payload_digest(payload)), payload))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "name", "limit", "reason"),
     [

@@ -309,6 +309,7 @@ def test_a_day_is_paid_although_the_chain_skipped_its_last_interval() -> None:
     assert bill(chain, Interval(10_800, 3600), 4 * M)["unit"] == (500 + 360 - 240) * M
 
 
+@pytest.mark.slow
 def test_no_content_and_no_offer_stops_the_chain() -> None:
     chain, maker = planned_region(), Maker(Random(1), (bytes(32),))
     for kind, record in [(MODELS, Models), (PLAN, DayPlan), (RELEASE, Release)] * 40:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -45,6 +46,7 @@ def test_a_month_begins_at_local_midnight() -> None:
     assert [paid(region, hour(number), used) for number in hours] == [0, 8, 16, 0, 1, 3]
 
 
+@pytest.mark.slow
 @settings(max_examples=8, deadline=None)
 @given(
     wrong=st.lists(st.integers(0, 8 * MILLION), min_size=HOURS, max_size=HOURS),

@@ -385,6 +385,7 @@ def test_suspense_is_paid_as_far_as_there_is_room() -> None:
     check_books(books.context.view.tree)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from(RegionState), st.integers(-9, 9)), max_size=8))
 def test_the_stored_sum_of_pending_amounts_matches_the_records(written: list[tuple[RegionState, int]]) -> None:
     books = Ledgers().region_books("A")

@@ -75,6 +75,7 @@ def excess(grid, rows, roof_w, load_w, base_share=0.0):
     return Peer(grid, grid.voltage).excess(ranges, np.random.default_rng(0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, 2, 3, 13, 54, 72, 79])
 def test_no_joint_use_breaks_a_limit_and_the_worst_one_reaches_it(seed):
     (grid, roof_w, load_w), per_mille = random_village(seed), 500 * (seed % 4 // 2)
@@ -170,6 +171,7 @@ def test_sharing_keeps_every_bound_and_gives_nobody_more_than_it_wants():
         assert (given_w <= wanted_w).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("controls", "gain"),
     [

@@ -13,6 +13,8 @@ from tests.coordinator.interval.tree import support
 from tests.coordinator.interval.tree.support import OPENS_S, TreeNet, curves
 from tests.coordinator.market.test_never_refused import lanes
 
+pytestmark = pytest.mark.slow
+
 EXACT, WITH_30_W_OF_OVERLOAD = 17_100_000, 17_097_000
 
 

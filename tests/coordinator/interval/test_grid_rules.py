@@ -93,6 +93,7 @@ def test_the_topology_is_final_once_all_have_committed() -> None:
 HOURS = st.integers(0, 12)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from("abc"), HOURS, HOURS, st.booleans(), st.integers(0, 2)), max_size=12))
 def test_a_change_replaces_its_namesake_only_in_open_intervals(
     announced: list[tuple[str, int, int, bool, int]],

@@ -185,6 +185,7 @@ def test_a_deficit_that_a_late_file_reveals_is_covered_by_its_own_interval() -> 
     assert late.balances() == punctual.balances()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_after_late_files_in_any_order_each_has_paid_for_its_own_energy(seed: int) -> None:
     draw, hours = Random(seed), 5

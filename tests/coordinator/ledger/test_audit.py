@@ -156,6 +156,7 @@ def test_a_change_in_any_column_is_found(good: Chain, tmp_path: Path, table: str
 
 
 # Some certificates may be missing: a later one in the same epoch finalizes the same blocks.
+@pytest.mark.slow
 @pytest.mark.parametrize("table", TABLES)
 def test_a_missing_row_is_found(good: Chain, tmp_path: Path, table: str) -> None:
     for part in range(3):

@@ -74,6 +74,7 @@ def stored(tmp_path: Path) -> StoredReadings:
     return StoredReadings(connection)
 
 
+@pytest.mark.slow
 def test_a_batch_gets_the_verdict_of_its_columns_one_by_one(stored: StoredReadings) -> None:
     draw, waiting, verdicts = random.Random(1), list[MeterBatch](), Counter[bool]()
     for step in range(20, 2500):

@@ -109,6 +109,7 @@ def written_note(text):
     return f"{note.text}\n{''.join(lines)}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("valid", "written_again"),
     [

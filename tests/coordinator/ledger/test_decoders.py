@@ -74,6 +74,7 @@ DECODERS: dict[str, tuple[Callable[[bytes], object], bytes]] = {
 names = pytest.mark.parametrize("name", DECODERS)
 
 
+@pytest.mark.slow
 @names
 @settings(max_examples=60)
 @given(data=st.binary(max_size=300))
@@ -82,6 +83,7 @@ def test_arbitrary_bytes_are_decoded_or_refused(name: str, data: bytes) -> None:
         DECODERS[name][0](data)
 
 
+@pytest.mark.slow
 @names
 @settings(max_examples=60)
 @given(data=st.data())

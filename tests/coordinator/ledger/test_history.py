@@ -68,6 +68,7 @@ def test_inclusion_proofs_hold_for_every_past_size_and_no_other_leaf(size: int, 
         verify_inclusion(root_of(size), size, place, LEAVES[place], [*proof, bytes(32)])
 
 
+@pytest.mark.slow
 @given(st.integers(1, 70), st.data())
 def test_consistency_proofs_hold_and_nothing_else_does(second: int, data: st.DataObject) -> None:
     first = data.draw(st.integers(1, second))

@@ -99,6 +99,7 @@ def test_a_long_journal_is_still_long_after_a_restart(path: Path, monkeypatch: p
         assert journal.needs_rewrite
 
 
+@pytest.mark.slow
 def test_a_torn_end_is_dropped_and_other_damage_is_reported(path: Path) -> None:
     payload = bytes(range(1, 256)) * 6
     with created(path) as journal:
@@ -190,6 +191,7 @@ def append_for_ever(path: Path, report: int) -> None:
         os._exit(1)
 
 
+@pytest.mark.slow
 def test_nothing_accepted_is_lost_when_the_process_is_killed(path: Path) -> None:
     created(path).close()
     count = 0
@@ -266,6 +268,7 @@ class Model(RuleBasedStateMachine):
         self.journal.close()
 
 
+@pytest.mark.slow
 def test_it_behaves_like_a_list_and_a_dictionary(tmp_path: Path) -> None:
     Model.folder = tmp_path
     run_state_machine_as_test(Model)

@@ -39,6 +39,7 @@ def content(chain):
     return chain.content() | {"devices": [{"name": n, **owned, "public_key": public_key(n).hex()} for n in NAMES]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_a_packed_tree_answers_like_a_plain_one(seed):
     rng = random.Random(seed)

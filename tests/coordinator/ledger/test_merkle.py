@@ -99,6 +99,7 @@ def test_a_changed_leaf_is_refused(opening: tuple[list[bytes], list[int]], data:
         verify_opening(root, len(leaves), {**hashes, place: leaf_hash(b"another")}, proof)
 
 
+@pytest.mark.slow
 @given(openings(), st.data())
 def test_a_changed_proof_is_refused(opening: tuple[list[bytes], list[int]], data: st.DataObject) -> None:
     leaves, chosen = opening
@@ -123,6 +124,7 @@ def test_a_changed_proof_is_refused(opening: tuple[list[bytes], list[int]], data
         verify_opening(root, len(leaves), hashes, changed)
 
 
+@pytest.mark.slow
 @given(openings(), st.integers(0, 140))
 def test_another_size_is_refused_or_needs_the_same_hashes(opening: tuple[list[bytes], list[int]], size: int) -> None:
     """Commitments contain the size too. A wrong size passes only if the paths of the leaves stay the same."""
@@ -133,6 +135,7 @@ def test_another_size_is_refused_or_needs_the_same_hashes(opening: tuple[list[by
         verify_opening(root, size, hashes, proof)
 
 
+@pytest.mark.slow
 @given(openings(), st.data())
 def test_a_leaf_at_another_place_is_refused(opening: tuple[list[bytes], list[int]], data: st.DataObject) -> None:
     leaves, chosen = opening

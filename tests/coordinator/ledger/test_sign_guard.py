@@ -198,6 +198,7 @@ def test_a_missing_guard_another_chain_or_key_or_a_second_process_is_refused(pat
             SignGuard(path, chain_id, key)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from([N, Z, F]), st.integers(1, 3), st.sampled_from([b"a", b"b"])), max_size=25))
 def test_signed_votes_never_conflict(votes: list[tuple[VoteKind, int, bytes]]) -> None:
     signed: list[Vote] = []

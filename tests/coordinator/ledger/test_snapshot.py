@@ -54,6 +54,7 @@ def good(tmp_path_factory):
     return chain, folder / "snapshot.sqlite"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("quarters", "first"), [(1, 1), (6, 2), (9, 8), (10, 10)])
 def test_a_snapshot_continues_like_the_whole_ledger(tmp_path, quarters, first):
     chain, path = chain_in(tmp_path), tmp_path / "snapshot.sqlite"
@@ -84,6 +85,7 @@ def changed(value):
     return value + (1 if isinstance(value, int) else "x")
 
 
+@pytest.mark.slow
 def test_the_audit_refuses_a_changed_value_or_a_missing_row_in_any_table(good, tmp_path):
     (chain, intact), path, tried = good, tmp_path / "changed.sqlite", 0
     assert audited(chain, intact).valid

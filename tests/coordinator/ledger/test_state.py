@@ -275,6 +275,7 @@ OPERATIONS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(OPERATIONS)
 def test_no_operations_create_or_destroy_money(operations: list[tuple[str, str, str, int, bytes]]) -> None:
     view = Chain(real=False).state.view
@@ -324,6 +325,7 @@ TRANSFERS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(TRANSFERS, max_size=4))
 def test_blocks_of_transfers_keep_the_books_and_replay_to_the_same_root(
     blocks: list[list[tuple[str, str, int]]],
@@ -377,6 +379,7 @@ def test_reputation_counts_and_frozen_participants_are_refused() -> None:
         chain.machine.check_admissible(frozen, chain.pay("alice", "bob", 1))
 
 
+@pytest.mark.slow
 def test_the_state_does_not_depend_on_the_hash_seed_of_the_process() -> None:
     program = (
         "from tests.coordinator.ledger.support import Chain\n"

@@ -41,6 +41,7 @@ def objects_in(tree: StateTree) -> int:
     return len(found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_every_version_keeps_its_entries_root_and_proofs(tmp_path, seed):
     rng, pages = random.Random(seed), StatePages(tmp_path, [b"bill/", b"absent/"])
@@ -108,6 +109,7 @@ def test_a_damaged_page_is_not_read(tmp_path):
         list(tree.items())
 
 
+@pytest.mark.slow
 def test_a_ledger_holds_few_of_its_dated_entries_in_memory(tmp_path):
     def write_bills(context):
         for number in range(100):

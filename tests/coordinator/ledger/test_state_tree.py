@@ -25,6 +25,7 @@ KEYS = st.one_of(st.binary(max_size=4), st.sampled_from([b"account/" + bytes([n 
 ENTRIES = st.dictionaries(KEYS, st.binary(max_size=6), max_size=40)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(KEYS, st.none() | st.binary(max_size=4)), max_size=60))
 def test_it_is_a_map_whose_root_depends_only_on_its_entries(steps: list[tuple[bytes, bytes | None]]) -> None:
     tree = StateTree()

@@ -166,6 +166,7 @@ def mutated(problem: Problem, clearing: Clearing, change: Change) -> tuple[Probl
             return replace(problem, steps=replace(steps, price_micro_per_mwh=price)), clearing
 
 
+@pytest.mark.slow
 @given(mutants)
 @settings(max_examples=400)
 def test_a_mutant_fails_the_right_check_or_passes_an_exact_one(mutant: Mutant) -> None:
@@ -187,6 +188,7 @@ def test_a_mutant_fails_the_right_check_or_passes_an_exact_one(mutant: Mutant) -
     assert exact_check(problem, clearing, slack_w=1).holds(tolerance)
 
 
+@pytest.mark.slow
 @given(mutants)
 @settings(max_examples=150)
 def test_the_gap_of_an_accepted_mutant_is_a_valid_bound(mutant: Mutant) -> None:
@@ -305,6 +307,7 @@ class TestEveryBindingValueIsChecked:
             error = rejected(problem, replace(clearing, violation_w=added(clearing.violation_w, branch, -1)))
             assert (error.condition, error.element) == ("range", problem.network.branch_labels[branch])
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("seed", SEEDS)
     def test_offers_wrongly_rejected_or_accepted(self, seed: int) -> None:
         problem, clearing = cleared(recipe_of(seed))
@@ -363,6 +366,7 @@ def watts_of(power_mw: float) -> int:
     return round(power_mw * MW)
 
 
+@pytest.mark.slow
 @given(st.sampled_from(SEEDS), st.randoms(use_true_random=False))
 @settings(max_examples=60)
 def test_the_gap_bounds_the_additional_cost_of_a_feasible_clearing(seed: int, random: Random) -> None:

@@ -164,6 +164,7 @@ def check_money(consortium: Consortium) -> None:
     assert abs(settlement.rounding) <= MICRO // 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MARKETS)
 @pytest.mark.parametrize("silent", [0, 2])
 def test_the_others_couple_with_a_silent_region_at_zero_exchange(name: str, silent: int) -> None:
@@ -188,6 +189,7 @@ def test_the_others_couple_with_a_silent_region_at_zero_exchange(name: str, sile
     assert_optimal_with_all_regions(consortium, later, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MARKETS)
 def test_the_others_couple_with_a_silent_region_at_its_last_exchange(name: str) -> None:
     market, silent = MARKETS[name](), 1
@@ -264,6 +266,7 @@ def test_a_fixed_injection_of_the_wrong_size_is_an_error() -> None:
         ExcludedRegion(0, consortium.public, fixed_injection_fine=np.zeros(9, dtype=np.int64))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MARKETS)
 def test_a_region_clears_alone_to_a_certified_optimum(name: str) -> None:
     market = MARKETS[name]()

@@ -55,6 +55,7 @@ def assert_exact_or_out_of_range(left: list[int], right: list[int]) -> None:
     assert values(product) == [a * b for a, b in zip(left, right, strict=True)]
 
 
+@pytest.mark.slow
 @given(products())
 def test_products_equal_those_of_python_integers(pair: tuple[list[int], list[int]]) -> None:
     left, right = pair
@@ -74,6 +75,7 @@ def test_any_factors_give_exact_products_or_an_error(pairs: list[tuple[int, int]
     assert_exact_or_out_of_range([a for a, _ in pairs], [b for _, b in pairs])
 
 
+@pytest.mark.slow
 @given(products(), products())
 def test_sums_and_differences_are_exact(
     first: tuple[list[int], list[int]], second: tuple[list[int], list[int]]
@@ -84,6 +86,7 @@ def test_sums_and_differences_are_exact(
     assert values(a - b) == [x - y for x, y in zip(values(a), values(b), strict=True)]
 
 
+@pytest.mark.slow
 @given(products(), st.data())
 def test_scattered_sums_are_exact_in_any_order(pair: tuple[list[int], list[int]], data: st.DataObject) -> None:
     left, right = pair

@@ -96,6 +96,7 @@ def transformers(regions):
     return with_outages(market, "n-1", groups={f"L{k}": f"T{1 + k // 3}" for k in range(6)})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("regions", ["AAAAA", "ABCAA", "AABAA", "ABBAB"])
 def test_a_transformer_with_three_windings_fails_as_a_whole(regions):
     """Without T1, the third winding of T2 may carry 33 of the 40 MW."""

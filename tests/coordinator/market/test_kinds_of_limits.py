@@ -61,6 +61,7 @@ def check_sums(seed):
     return one.public.sum_price.any()
 
 
+@pytest.mark.slow
 def test_random_sums_give_the_central_optimum_and_its_payments():
     assert [check_sums(seed) for seed in range(2)] == [True, True]
 
@@ -107,6 +108,7 @@ def ring_with_a_sum(**operation):
     return with_sums(operated(ring(), **operation), (weights, -UNLIMITED_W, 70 * MW))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("ways", "operation"), [((flat, tree), {"losses": True}), ((flat,), {"security": "n-1"})])
 def test_sums_combine_with_losses_and_outages(ways, operation):
     market = ring_with_a_sum(**operation)

@@ -157,6 +157,7 @@ def test_steps_in_arrays_equal_those_of_offers():
         assert grid.is_among_narrowest(np.array([power_w, 0]), 5) == has_settled(offer, power_w)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_a_kept_program_finds_the_central_dispatch_with_outages_and_losses(seed, monkeypatch):
     count_as_large(monkeypatch)
@@ -174,6 +175,7 @@ def test_a_kept_program_finds_the_central_dispatch_with_outages_and_losses(seed,
         assert accepted_w == pytest.approx(solve_central(problem).accepted_w, abs=10)
 
 
+@pytest.mark.slow
 def test_refined_offers_do_not_depend_on_earlier_intervals():
     case = random_case(3, quadratic=True, size=20)
     network = secure_network(case)

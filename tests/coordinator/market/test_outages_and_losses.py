@@ -84,6 +84,7 @@ def test_a_private_outage_limits_a_private_line_of_another_region():
     assert {gate.branch for gate in coupled.outcome.public.flowgates} == {"L0", "L5"}
 
 
+@pytest.mark.slow
 @settings(max_examples=15)
 @given(recipes(most_buses=16))
 def test_secure_coupling_equals_an_independent_program(recipe):
@@ -98,6 +99,7 @@ def test_secure_coupling_equals_an_independent_program(recipe):
         market = market.next_interval(number)
 
 
+@pytest.mark.slow
 @settings(max_examples=15)
 @example(
     Recipe(
@@ -255,6 +257,7 @@ def test_the_hub_names_a_region_with_malformed_rows(monkeypatch, change, message
     assert error.value.region == 0
 
 
+@pytest.mark.slow
 def test_other_hub_nodes_follow_and_the_others_stay_secure_without_a_region():
     market = operated(make_market(MESHED), "n-1", losses=True)
     consortium = Consortium(market)

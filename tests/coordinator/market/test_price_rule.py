@@ -46,6 +46,7 @@ def prices(market: Market, number: int, seed: int = 0) -> list[int]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offers", [EQUAL[:5], TIED], ids=["equal", "tied"])
 @pytest.mark.parametrize("number", range(3))
 def test_prices_do_not_depend_on_the_order_of_offers(offers: tuple[Offer, ...], number: int) -> None:
@@ -54,6 +55,7 @@ def test_prices_do_not_depend_on_the_order_of_offers(offers: tuple[Offer, ...], 
         assert prices(boundary_market(offers=order), number) == expected
 
 
+@pytest.mark.slow
 def test_prices_do_not_depend_on_pseudonyms_and_salts() -> None:
     for number in range(4):
         expected = prices(boundary_market(), number)
@@ -61,6 +63,7 @@ def test_prices_do_not_depend_on_pseudonyms_and_salts() -> None:
             assert prices(boundary_market(), number, seed) == pytest.approx(expected, abs=ONE // 16)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", range(4))
 def test_prices_do_not_depend_on_where_the_regions_are_cut(number: int) -> None:
     expected = prices(boundary_market("AAAA"), number)
@@ -74,6 +77,7 @@ def test_the_rule_selects_an_end_of_the_range_of_optimal_prices(number: int) -> 
     assert price in (20 * MICRO * ONE, 30 * MICRO * ONE)
 
 
+@pytest.mark.slow
 def test_the_rule_selects_both_ends_over_many_intervals() -> None:
     assert {prices(boundary_market(), number)[0] // ONE // MICRO for number in range(16)} == {20, 30}
 
@@ -268,6 +272,7 @@ def test_another_displacement_of_a_binding_row_is_rejected() -> None:
             check_price_rule(replace(announced.problem, displacement_w=displaced), announced.result)
 
 
+@pytest.mark.slow
 @given(recipes(gentle=True, most_buses=10), st.integers(1, 2**20))
 @settings(max_examples=25)
 def test_a_unique_energy_price_is_the_only_one_accepted(recipe: Recipe, size: int) -> None:

@@ -116,6 +116,7 @@ def assert_names(error: Exception, sender: int) -> None:
     assert error.region == sender
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize(
     "data", [b"\xff", b"\x08", b"\xff" * 40, bytes(range(256))], ids=["byte", "tag", "ones", "all"]
@@ -280,6 +281,7 @@ SUBMISSION = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SUBMISSION)
 def test_tampered_submissions(name: str) -> None:
     assert_names(error_of(Tamper("Submission", REGION, edited("Submission", SUBMISSION[name]))), REGION)
@@ -378,6 +380,7 @@ RESULT = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RESULT)
 def test_tampered_results(name: str) -> None:
     """Tamper in the last round, because a later result would correct the error."""
@@ -483,6 +486,7 @@ ACCEPTANCE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ACCEPTANCE)
 def test_tampered_acceptances(name: str) -> None:
     """Regression: the error for a huge gap named no region, and a huge objective stopped the hub nodes."""
@@ -548,6 +552,7 @@ def test_a_boundary_state_before_a_result() -> None:
         region.vote(played.sent["BoundaryState", HUB, 1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [0, 1, 3])
 @pytest.mark.parametrize("kind", ["OfferCommitment", "Submission", "BoundaryInjection", "Vote"])
 def test_the_hub_needs_one_message_from_each_region(kind: str, count: int) -> None:

@@ -86,12 +86,14 @@ STACKED = Recipe(
 """Twelve lines in series violate their limits. Negative reactances amplify this to LMPs of 36 line violation prices."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 @pytest.mark.parametrize("share", [1.0, 0.2])
 def test_four_intervals_in_a_row_are_exact(name: str, share: float) -> None:
     check_four_intervals(make_market(FOUND[name]), share)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("share", [1.0, 0.2])
 def test_the_cost_of_violated_lines_in_series_is_exact(share: float) -> None:
     rules = MarketRules(line_violation_micro_per_mwh=20_000 * MICRO)

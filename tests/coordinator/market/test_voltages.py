@@ -219,6 +219,7 @@ def check_random_feeder(seed):
     return bool(limits_of(market.network, clearing))
 
 
+@pytest.mark.slow
 def test_random_feeders_keep_their_limits():
     assert sum(map(check_random_feeder, range(4))) >= 2
 

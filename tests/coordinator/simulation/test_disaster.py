@@ -139,6 +139,7 @@ MUTANTS: dict[str, tuple[Any, str, Any, Callable[[], None], str]] = {
 """Each mutant drops a rule: the module, the function, its replacement, a run that detects it, and its failure."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_a_chain_goes_on_after_disasters(seed: int) -> None:
     outcome = Disaster(seed).run()

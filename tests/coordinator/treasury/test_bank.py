@@ -71,6 +71,7 @@ def to_pay(statement: Statement) -> list[tuple[str, str, int]]:
     return [(transfer.payer, transfer.payee, transfer.amount_micro) for transfer in statement.to_pay]
 
 
+@pytest.mark.slow
 def test_a_region_that_pays_when_warned_imports_ten_times_its_limit(net: Net) -> None:
     for hour in range(30):
         trade(net, -COLLATERAL, COLLATERAL - EUR, 0, link=EUR)

@@ -34,6 +34,8 @@ from tests.releases.stored import MEMBERS, RELEASE_0_4, equip, unpack
 from tests.releases.test_continuing import assert_same, resume, tables
 from tests.support.simulation import simulated
 
+pytestmark = pytest.mark.slow
+
 VERIFY = Path(recovering.__file__).parent.parent / "web/verify.py"
 
 
@@ -99,14 +101,12 @@ def test_restored_members_sign_last_and_each_is_told_what_is_missing(tmp_path):
     assert all(members.has(name, PledgeRecord) and members.has(name, CertificateRecord) for name in "abcd")
 
 
-@pytest.mark.slow
 def test_a_chain_with_a_quorum_is_left_alone(tmp_path):
     members = Members(tmp_path, lost="d")
     assert members.turns("abcdabcd") == ("ready", "abc")
     assert not any(members.has(name, PledgeRecord) for name in "abcd")
 
 
-@pytest.mark.slow
 def test_a_quorum_goes_on_without_a_member_that_has_no_backup(tmp_path):
     members = Members(tmp_path, lost="cd")
     agree([members.homes[name] for name in "abd"], members.shared, "--without", "c")
@@ -152,7 +152,6 @@ def test_verifiers_accept_a_plan_only_from_a_quorum(tmp_path, signers, size, is_
         assert (code == 0) if is_accepted else (code == 1 and re.search("certificate|finality", text)), text
 
 
-@pytest.mark.slow
 def test_members_without_a_quorum_of_keys_can_prove_their_balances(tmp_path):
     home = unpack(RELEASE_0_4, tmp_path) / "interrupted/consortium/alpha"
     equip(home.parent)
@@ -164,7 +163,6 @@ def test_members_without_a_quorum_of_keys_can_prove_their_balances(tmp_path):
 
 
 @pytest.mark.parametrize(("names", "lost", "witnesses"), [("abcd", "bcd", "a"), ("a", "a", "")])
-@pytest.mark.slow
 def test_too_few_intact_members_need_the_consent_of_each(tmp_path, names, lost, witnesses):
     members = Members(tmp_path, lost, names)
     assert members.turns(names * 2) == ("too_few_intact", witnesses)
@@ -172,7 +170,6 @@ def test_too_few_intact_members_need_the_consent_of_each(tmp_path, names, lost, 
     agree(members.homes.values(), members.shared, "--accept-loss")
 
 
-@pytest.mark.slow
 def test_signatures_from_before_a_loss_do_not_let_a_member_vote(tmp_path):
     members = Members(tmp_path, lost="cd")
     agree(members.homes.values(), members.shared)
@@ -181,7 +178,6 @@ def test_signatures_from_before_a_loss_do_not_let_a_member_vote(tmp_path):
     assert not members.has("d", PledgeRecord)
 
 
-@pytest.mark.slow
 def test_a_kill_after_any_write_can_be_repeated(tmp_path, monkeypatch):
     members = Members(tmp_path, lost="cd")
     write = StoppedChain.write
@@ -209,7 +205,6 @@ def test_mistakes_and_unused_files_are_named(tmp_path, monkeypatch):
     assert "x.b.json: is over 3 days old" in gridaccord("recover", home, members.shared).err
 
 
-@pytest.mark.slow
 @simulated()
 def test_a_chain_survives_two_disasters_with_old_backups(tmp_path):
     cluster = Cluster(tmp_path, pace=PACE, epoch_length=12)
@@ -239,7 +234,6 @@ def test_a_chain_survives_two_disasters_with_old_backups(tmp_path):
     assert not any("peer fault" in cluster.log(name) for name in ORGANIZATIONS)
 
 
-@pytest.mark.slow
 def test_a_market_of_release_0_4_goes_on_after_the_loss_of_two_disks(tmp_path, monkeypatch):
     monkeypatch.chdir(unpack(RELEASE_0_4, tmp_path))
     consortium = tmp_path / "interrupted/consortium"

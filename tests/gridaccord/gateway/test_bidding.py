@@ -106,6 +106,7 @@ def check_engine(powers_w, parts=1):
     assert not powers_w[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_right_forecast_gives_the_schedules_and_prices_of_the_study(planned, study, restarts):
     for power_w, price in zip(study.power_w, study.prices, strict=True):

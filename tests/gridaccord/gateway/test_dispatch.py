@@ -111,6 +111,7 @@ def test_a_lost_device_is_set_when_it_is_back(site: Site, monkeypatch: pytest.Mo
     assert site.device.set_w == [POWER_W, 0]
 
 
+@pytest.mark.slow
 def test_the_safe_state_comes_last_if_the_gateway_stops_during_a_write(site, monkeypatch):
     log, write, is_writing = Log(site.log), site.device.write, Event()
     site.control(monkeypatch, 0)

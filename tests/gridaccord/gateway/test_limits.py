@@ -224,6 +224,7 @@ def exports_w(loads_w, suns_w, meter_age_s, inverter_age_s=0, ramp_w_per_s=10_00
 METER_AGES = [lambda _: 0, lambda _: 1, lambda _: 2, lambda _: 5, lambda second: second % 6]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("meter_age_s", METER_AGES)
 def test_the_export_settles_within_a_minute_after_any_loads_and_clouds(meter_age_s):
     for seed in range(100):
@@ -266,6 +267,7 @@ def test_a_subscriber_gets_the_limits_by_mqtt(tmp_path, monkeypatch):
         assert [line for line in subscriber.stdout if line.startswith("{")] == ['{"kw": 7.25}\n', '{"kw": 1.5}\n']
 
 
+@pytest.mark.slow
 def test_openadr_clients_read_limits_without_a_gap(monkeypatch):
     market = Market()
     assert [market.schedule(hour, 1000 * (6 + hour)) for hour in (1, 2, 3, 5)] == [""] * 4

@@ -112,6 +112,7 @@ def test_swapped_files_leave_nothing_behind(pair, options):
     assert_books_add_up(pair)
 
 
+@pytest.mark.slow
 def test_a_corrected_register_names_the_earlier_month_and_a_preview_shows_its_correction(house):
     put(house, M1=registers(("2025-01-01", 1000), ("2025-02-01", 1530)))
     invoice(house, JANUARY)
@@ -195,6 +196,7 @@ def test_a_customer_that_was_invoiced_by_mistake_is_cancelled(house):
     assert [row["customer_owes"] for row in invoice(house, JANUARY).json["credit_notes"]] == [100.80]
 
 
+@pytest.mark.slow
 def test_an_edited_payment_counts_once(house):
     def pay(*rows, month=FEBRUARY):
         (house / "payments.csv").write_text("\n".join(["customer,date,amount,reference", *rows]))
@@ -227,6 +229,7 @@ def test_a_missing_sender_is_named_and_can_be_added(house):
 # Meter data as operators send it.
 
 
+@pytest.mark.slow
 def test_a_missing_import_stops_the_command(pair):
     put(pair, M2_export=hourly(ROOF_EXPORT))
     assert "M2 has values for its export, but none for its import" in refusal(pair, JANUARY)
@@ -366,6 +369,7 @@ def test_an_old_ledger_uses_no_number_again(house, tmp_path):
     assert gridaccord("audit", ledger_path(house), "--quiet").code == 0
 
 
+@pytest.mark.slow
 def test_a_restored_folder_goes_on(house, tmp_path):
     put(house, M1=daily(10, range(59)))
     invoice(house, JANUARY)

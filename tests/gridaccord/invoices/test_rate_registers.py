@@ -26,6 +26,7 @@ def exchange(folder, device, last_kwh):
     succeed("readings", "exchange", folder, device, "--at", "2025-02-15T00:00+01:00", *registers)
 
 
+@pytest.mark.slow
 def test_two_registers_get_the_two_prices(tmp_path):
     write_folder(tmp_path, BY_CLOCK, M1=TWO_REGISTERS)
     ran = invoice(tmp_path, JANUARY)

@@ -34,6 +34,7 @@ def proven(document):
     return verify.verify(verify.proof_in(Path(document["file"]).read_bytes()))
 
 
+@pytest.mark.slow
 def test_components_have_their_own_basis_dates_and_vat(tmp_path):
     home = """
     - {name: Energy, per_kwh: [{price: 0.20}, {from: 2025-01-11, price: 0.30}]}
@@ -158,6 +159,7 @@ def test_hourly_shares_given_as_fractions_are_named(tmp_path):
     assert invoice(tmp_path, JANUARY).json["invoices"][-1]["to_community_kwh"] == 99.2
 
 
+@pytest.mark.slow
 def test_a_late_tariff_leaves_the_prices_of_an_invoiced_month(tmp_path):
     write_folder(tmp_path, "{per_kwh: 0.25}")
     invoice(tmp_path, JANUARY)
@@ -226,6 +228,7 @@ def test_the_advice_on_a_price_in_cents_gives_the_right_invoice(tmp_path):
     assert only_invoice(tmp_path, JANUARY, "--reprice")["total"] == 1116
 
 
+@pytest.mark.slow
 def test_the_advice_on_a_price_file_gives_the_right_invoice(tmp_path):
     def per_mwh(at):
         return -20 if at.hour == 12 else 110

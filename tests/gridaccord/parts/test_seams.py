@@ -43,6 +43,7 @@ def assert_energy_is_kept(result, store="battery-hill", inflow_mw=0):
     assert gained_mwh[1:].tolist() == pytest.approx(listed_mwh[1:].tolist(), abs=1e-4)
 
 
+@pytest.mark.slow
 def test_without_any_state_parts_change_no_result_and_no_warning():
     case = towns(DEMAND_MW * 1.5)
     with pytest.warns(StudyWarning) as of_whole:
@@ -92,6 +93,7 @@ def test_a_part_runs_again_if_the_one_before_leaves_too_little():
     assert result.dispatch["battery-hill"].sum() * STEP_H == pytest.approx(100)
 
 
+@pytest.mark.slow
 def test_lost_energy_is_reported():
     with pytest.warns(StudyWarning, match=r"at 1 of 1 seams between parts, stores lose [\d.]+ MWh"):
         result = ga.Study(towns(), batteries=[BATTERY], part_days=3).simulate({"battery-hill": Hoarder}, workers=1)

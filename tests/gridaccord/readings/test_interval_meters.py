@@ -32,6 +32,7 @@ def table(site, header, cells, *options, code=0):
     return site.run("import", site.folder / "table.csv", "--register", *options, code=code)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("old", [("--old", "2500kWh"), ()])
 def test_an_exchange_leaves_interval_values_alone(site, old):
     hours(site, 1, 2)
@@ -131,6 +132,7 @@ def test_the_folder_remembers_options_and_meters(site):
     assert site.billed_wh() == [2000] * 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_own_key", [True, False])
 def test_meters_that_are_newer_than_the_backup_work_after_a_restore(site, has_own_key):
     if has_own_key:
@@ -147,6 +149,7 @@ def test_meters_that_are_newer_than_the_backup_work_after_a_restore(site, has_ow
     assert site.billed_wh() == [2000] * 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "billed_wh"), [(2, [1000, 1000, 2000, 2000]), (3, [2000] * 4)])
 def test_a_blank_export_cell_leaves_the_import_alone(utility, version, billed_wh):
     site = utility(length_s=3600, offer_w=1000, version=version)

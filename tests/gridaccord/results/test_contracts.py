@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -32,6 +33,7 @@ def test_the_other_reader_knows_every_operator() -> None:
         assert result(formula, {}) == evaluate(formula, {})
 
 
+@pytest.mark.slow
 @settings(max_examples=10, deadline=None)
 @given(st.lists(st.integers(0, 9 * MILLION), min_size=DAYS + 4, max_size=DAYS + 4))
 def test_the_verification_computes_the_same_response(used_wh: list[int]) -> None:

@@ -68,6 +68,7 @@ def priced_rows(day):
     return [row.name for row, price in pairs if price and row.name != "balance"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "keys", "row"),
     [
@@ -85,6 +86,7 @@ def test_honest_results_fit_the_grid(tmp_path, files, keys, row):
     assert compared(network, results(day)) == ({}, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("files", "keys"), [(meshed(ac=110), {"security": "n-1"}), (meshed(ce=50) | HEAT, {})])
 def test_honest_prices_with_losses_fit_the_grid(tmp_path, files, keys):
     network, day = planned(tmp_path, files, losses=True, **keys)
@@ -113,6 +115,7 @@ def limits(**changes):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "keys", "change", "element", "problem"),
     [

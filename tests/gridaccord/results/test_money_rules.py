@@ -55,6 +55,7 @@ def checks_of_a_wrong_run(tmp_path_factory: pytest.TempPathFactory) -> Mapping[s
     return {check.name: check for check in checks.checks}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("formula", "check", "element"),
     [
@@ -90,6 +91,7 @@ def test_the_energy_of_a_resource_equals_that_of_the_validators(
         assert energy_wh(points, power_w, duration_s, distrust) == row.energy_wh
 
 
+@pytest.mark.slow
 @given(
     shown=st.lists(st.none() | st.integers(0, 10**6), min_size=1, max_size=4),
     check_wh=st.dictionaries(st.integers(0, 3), st.integers(0, 10**6), max_size=2),
@@ -161,6 +163,7 @@ def test_metered_exchange_equals_the_amounts_of_the_hub(
     assert tuple(own[name] for name in "ABC") == due
 
 
+@pytest.mark.slow
 @given(recipes(most_buses=12))
 @settings(max_examples=25)
 def test_transfers_between_regions_equal_those_of_the_hub(recipe: Recipe) -> None:

@@ -56,6 +56,7 @@ def sums(table: pa.Table, by: str, value: str) -> dict[object, float]:
     return dict(totals)
 
 
+@pytest.mark.slow
 def test_every_column_says_its_unit_and_meaning(tables: dict[str, pa.Table]) -> None:
     for table in (*TABLES, *PROOFS):
         schema = tables[table.name].schema
@@ -202,6 +203,7 @@ def test_faults_come_from_the_events(tables: dict[str, pa.Table]) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_the_manifest_keeps_what_it_had_and_counts_rows(small_run: Path, tmp_path: Path) -> None:
     run = tmp_path / "run"
     shutil.copytree(small_run, run)
@@ -212,6 +214,7 @@ def test_the_manifest_keeps_what_it_had_and_counts_rows(small_run: Path, tmp_pat
     assert counts["intervals"] == 3
 
 
+@pytest.mark.slow
 def test_an_interrupted_run_has_tables_as_well(tmp_path: Path) -> None:
     maker = RunMaker.of(1)
     offer_all(maker.net, maker.day[0])
@@ -232,6 +235,7 @@ def test_a_folder_without_a_run_is_refused(tmp_path: Path) -> None:
         collect(tmp_path)
 
 
+@pytest.mark.slow
 def test_a_line_that_is_no_event_is_named(small_run: Path, tmp_path: Path) -> None:
     run = tmp_path / "run"
     shutil.copytree(small_run, run)
@@ -246,6 +250,7 @@ def test_the_grid_put_together_again_is_the_one_that_was_cut() -> None:
     assert_same(join(cut.interconnection, cut.regions).network, cut.network)
 
 
+@pytest.mark.slow
 @given(recipes())
 def test_random_grids_are_put_together_again(recipe: Recipe) -> None:
     cut = make_market(recipe).cut()

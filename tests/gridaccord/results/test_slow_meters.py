@@ -26,6 +26,7 @@ def test_a_slow_meter_is_named_with_its_missing_energy() -> None:
     assert [one.missing_share for one in found] == pytest.approx([0.5, 0.5], abs=0.05)
 
 
+@pytest.mark.slow
 def test_most_slow_meters_are_found_and_no_honest_one_is_accused() -> None:
     result = score(Variant(0.03, 0.5, 7), buses=40, seed=1)
     assert result.found >= 0.95 * result.slow > 40

@@ -66,6 +66,7 @@ def test_a_prepared_run_leaves_no_settings_of_devices_in_memory(tmp_path: Path) 
     assert count() <= before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("year", [1985, 2035, 2100])
 def test_chains_accept_readings_of_a_case_that_is_years_away(tmp_path: Path, year: int) -> None:
     """Regression: a case in the future, by the machine's clock, was refused."""

@@ -91,6 +91,7 @@ def test_a_built_in_device_can_be_named_like_an_own_class() -> None:
         own.model_copy(update={"parameters": {}}).planned_for(Measure(ELECTRICITY), WEEK)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("device", EXAMPLE.stores.values(), ids=lambda device: device.resource)
 def test_no_strategy_breaks_the_limits_of_a_store_and_a_snapshot_restores_both(device: Store) -> None:
     code = "class Moody:\n def offer(self, unit): return [step for step in unit.cost if unit.random.random() < 0.5]"

@@ -48,6 +48,7 @@ def february(folder: Path, pages: str) -> list[str]:
     return gridaccord.invoice(folder, "2025-02")["warnings"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("customer", NAMES)
 def test_a_pdf_shows_the_name_and_the_proven_figures(january: Path, customer: str) -> None:
     text = printed(january, customer)

@@ -40,6 +40,7 @@ def collected(folder: Path) -> Counter[str]:
     return sums
 
 
+@pytest.mark.slow
 def test_a_batch_has_valid_files_in_which_names_stay_text(folder: Path) -> None:
     result = gridaccord("send", folder, "--json").json
     debits, transfers = result["bank_files"]

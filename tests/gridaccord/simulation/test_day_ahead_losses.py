@@ -18,6 +18,7 @@ def far_coal(units=COAL, **keys):
     return lossy(two_areas(units, {"demand:south": [200] * 3}), devices={"meters": 6, "flexible_share": 0}, **keys)
 
 
+@pytest.mark.slow
 def test_a_right_forecast_costs_what_one_stage_costs():
     result = far_coal().simulate()
     single = far_coal(day_ahead=False).simulate(coupled=True)
@@ -25,6 +26,7 @@ def test_a_right_forecast_costs_what_one_stage_costs():
     assert result.payments.to_numpy() == pytest.approx(single.payments.to_numpy(), rel=1e-3)
 
 
+@pytest.mark.slow
 def test_a_dearer_unit_sells_ahead_if_it_saves_losses():
     result = far_coal(COAL | {"gas": ("south", 0, 120, 30.5)}).simulate()
     assert result.positions["gas"].tolist() == pytest.approx([120] * 3)

@@ -27,6 +27,7 @@ def test_demand_that_the_plan_cannot_serve_has_no_position():
     assert ["in 2 intervals" in text for text in texts if ASSUMED in text] == [True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("series", "rating_mw", "bought_mw", "price"),
     [

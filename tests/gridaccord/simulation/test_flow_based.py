@@ -83,6 +83,7 @@ def test_without_the_minimum_margin_less_is_traded():
     same([row["redispatch_cost"] for row in rows(study, min_margin=[0, 0.7])], [4400, 14_500])
 
 
+@pytest.mark.slow
 def test_stores_and_plans_see_the_margins_of_each_hour():
     store = ga.Battery(name="b", bus="bay", power_mw=0.001, energy_mwh=0.001)
     setting = ga.Study(ring(), stores=[store], pricing="flow-based").environment().setting
@@ -109,6 +110,7 @@ def test_a_line_that_is_out_or_hardly_loaded_is_not_critical():
     same(result.net_positions["north"], [600, 760, 220])
 
 
+@pytest.mark.slow
 def test_a_zone_on_two_islands_has_one_price():
     """Wind on an island of the north reaches the hill over a link with losses. Only redispatch knows its limit."""
     tables = ring(
@@ -180,6 +182,7 @@ def borders(*given):
     return pd.DataFrame(given, columns=["from_zone", "to_zone", "max_mw"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commitment", [False, True])
 def test_a_border_has_a_capacity_in_each_direction(commitment):
     """The east imports 150 MW from the north, and 50 from the south. The third border keeps its rating."""

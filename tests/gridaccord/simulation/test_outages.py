@@ -24,6 +24,7 @@ def over_midnight(actual):
     return from_hour(22, two_areas(units, {"demand:south": [80] * 5}, actual, rules=GAS_IS_OFF, starts={"gas": 500}))
 
 
+@pytest.mark.slow
 def test_a_unit_stays_on_if_another_fails_at_its_planned_stop():
     forecast = {"demand:south": [160] * 3 + [80] * 5}
     actual = {"unit_in_service:coal": [1] * 3 + [0] * 5}
@@ -41,6 +42,7 @@ def test_a_long_outage_sheds_nothing_and_the_second_day_is_sold_without_the_unit
     assert result.totals[["shed_mwh", "production_cost"]].tolist() == [0, 80 * (4 * 20 + 44 * 40) + 500]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("actual", "coal_mw"),
     [
@@ -56,6 +58,7 @@ def test_a_slow_unit_replaces_what_is_out_and_the_next_plan_knows(actual, coal_m
     assert_columns(result.positions, coal=[80, 80, *[coal_mw] * 3])
 
 
+@pytest.mark.slow
 def test_a_plan_foresees_neither_an_outage_nor_a_return():
     result = simulated(over_midnight({"unit_in_service:coal": [1, 1, 0, 0, 0]}))
     assert_columns(result.positions, coal=[80] * 5)
@@ -64,6 +67,7 @@ def test_a_plan_foresees_neither_an_outage_nor_a_return():
     assert_columns(result.dispatch, coal=[0, 0, 0, 0, 80], gas=[80, 80, 80, 80, 0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hour", [8, 22])
 def test_a_unit_does_not_stop_if_an_outage_needs_it_within_its_minimum_down_time(hour):
     units = PLANTS | {"hydro": ("south", 0, 60, 30)}
@@ -83,6 +87,7 @@ def test_a_unit_ramps_up_in_time_for_a_peak_that_an_outage_leaves_to_it():
     assert_columns(result.prices, south=[20, 20, 20, 40])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("min_down_h", "last_mw"), [(0, 100), (4, 0)])
 def test_a_unit_stops_rather_than_run_below_its_minimum(min_down_h, last_mw):
     units = {"turbine": ("south", 60, 200, 20), "gas": ("south", 0, 200, 50)}
@@ -128,6 +133,7 @@ def test_quarter_hours_make_no_scarcity_where_ramps_can_follow_the_hours(before)
     assert result.forecasts.equals(result.actuals)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minutes", [60, 15])
 def test_a_ramp_that_the_plan_uses_up_does_not_set_the_price_of_lost_load(minutes):
     units = WIND | {"coal": ("north", 0, 200, 20)}
@@ -143,6 +149,7 @@ def at_limits():
     return two_areas(PLANTS, {"demand:south": [100] * 3 + [40] * 3 + [140] * 2}, rules=GAS_IS_OFF)
 
 
+@pytest.mark.slow
 def test_real_time_keeps_the_day_ahead_price_if_no_unit_is_marginal():
     result = simulated(at_limits())
     assert_columns(result.prices, south=result.day_ahead_prices["south"].tolist())
@@ -164,6 +171,7 @@ def test_a_start_or_stop_takes_as_many_short_intervals_as_the_other_ramps_need()
     assert result.profits["gas"].sum() == pytest.approx(0, abs=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize("quick", [True, False])
 def test_a_needless_unit_stops_although_no_ramp_replaces_it_in_one_interval(quick):

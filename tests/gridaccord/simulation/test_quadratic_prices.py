@@ -15,6 +15,7 @@ from topology.grid import UnitRules
 INFLEXIBLE = {"devices": {"flexible_share": 0}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_congested_grids_have_the_prices_of_another_solver(seed):
     case = random_case(seed, quadratic=True)

@@ -129,6 +129,7 @@ def test_a_sweep_takes_numpy_values_and_classes():
     assert table["profit_unit-steam"][0] > table["profit_unit-steam"][1]
 
 
+@pytest.mark.slow
 def test_a_class_of_a_script_gets_the_same_code_in_each_process():
     script = """
 from gridaccord.scenario.packing import packed

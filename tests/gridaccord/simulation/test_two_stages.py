@@ -61,6 +61,7 @@ def test_reserve_is_called_before_demand_is_shed():
     assert result.totals["production_cost"] <= 31970 + 50 * 90 + 15 * 20 + 20 * 50
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("minutes", "coal_mw"), [(60, [50, 70, 90, 70]), (30, [50, 60, 70, 80, 90, 100, 90, 80])], ids=["hours", "halves"]
 )
@@ -101,6 +102,7 @@ def test_a_quick_unit_starts_runs_its_minimum_time_and_is_kept_from_a_loss():
     assert result.payments.to_numpy().sum() == pytest.approx(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rules", "oil_mwh"),
     [
@@ -114,12 +116,14 @@ def test_only_a_quick_unit_that_has_rested_starts_to_save_money(rules, oil_mwh):
     assert calm(rules, oil_cost=900).dispatch["oil"].sum() == oil_mwh
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize(("rules", "shed_mwh"), [({"min_up_h": 4}, 0), ({"min_down_h": 3, "hours_before": 1}, 50)])
 def test_any_unit_that_has_rested_starts_before_demand_is_shed(rules, shed_mwh):
     assert calm(rules).totals["shed_mwh"] == shed_mwh
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("start_cost", "starts"), [(1400, 1), (1600, 0)])
 def test_a_quick_unit_starts_only_if_that_saves_money(start_cost, starts):
     """Its 50 MWh are 1,500 cheaper than oil."""

@@ -120,6 +120,7 @@ def study_of(name):
     return study, study.simulate({"it": strategy} if strategy else {}), uplift, profit
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_consumers_pay_a_unit_for_following_the_market(name):
     _, result, uplift, profit = study_of(name)

@@ -174,6 +174,7 @@ def test_tables_show_what_json_holds() -> None:
         assert text in shown.out
 
 
+@pytest.mark.slow
 def test_progress_goes_to_standard_error_and_quiet_stops_it() -> None:
     command = [sys.executable, "-c", "from gridaccord.cli import main; main()", "clear", str(pglib("5_pjm")), "--json"]
     loud, quiet = (
@@ -196,6 +197,7 @@ def test_validate_counts_what_is_in_a_case() -> None:
     assert "warning: branches with a tap other than 1: 9" in shown.out
 
 
+@pytest.mark.slow
 def test_validate_takes_a_folder_and_a_folder_of_folders() -> None:
     assert gridaccord("validate", JANUARY, "--json").json["intervals"] == 48
     scenarios = gridaccord("validate", JANUARY.parent, "--json").json["scenarios"]

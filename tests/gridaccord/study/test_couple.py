@@ -38,6 +38,7 @@ def test_the_main_scenario_separates_as_an_independent_program_found() -> None:
     assert january["gap_relative_max"] <= 1e-6
 
 
+@pytest.mark.slow
 def test_the_synthetic_scenario_too() -> None:
     july = example()["2020-07-06-ties-0.4"]
     assert july["objective"] == pytest.approx(3_615_018.19, abs=0.05)
@@ -76,6 +77,7 @@ def test_a_line_an_interval_then_the_totals() -> None:
         assert text in ran.out
 
 
+@pytest.mark.slow
 def test_with_json_the_lines_are_progress_and_quiet_stops_them() -> None:
     loud, quiet = (gridaccord("couple", JANUARY, "--hours", "2", "--json", *more) for more in ([], ["--quiet"]))
     assert loud.err.count("\n2020-01-27T") == 2
@@ -189,6 +191,7 @@ def test_the_manifest_says_what_was_run(tmp_path: Path) -> None:
     assert manifest["inputs"] == files
 
 
+@pytest.mark.slow
 def test_results_of_the_same_run_are_the_same(tmp_path: Path) -> None:
     for name in ("first", "second"):
         assert gridaccord("couple", JANUARY, "--hours", "2", "--output", tmp_path / name, "--quiet").code == 0
@@ -205,6 +208,7 @@ def test_results_are_never_overwritten(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
 
 
+@pytest.mark.slow
 def test_each_scenario_has_its_own_folder(tmp_path: Path) -> None:
     assert gridaccord("couple", EXAMPLE, "--hours", "1", "--output", tmp_path / "out", "--quiet").code == 0
     assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["2020-01-27", "2020-07-06-ties-0.4"]

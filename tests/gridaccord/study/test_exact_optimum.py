@@ -9,6 +9,8 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.study.study import Settings, Study
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 
+pytestmark = pytest.mark.slow
+
 
 def random_case(seed, *, couplers=(), scale=1.0, quadratic=False, size=12):
     """Return a meshed grid in three areas. Couplers replace some lines of its spanning tree."""

@@ -50,6 +50,7 @@ def scenario(case, **keys):
     return Scenario(name="day", case=case, load_profile=profile, devices=devices, **keys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", COSTS)
 def test_a_file_and_its_conversion_give_the_right_cost(name, tmp_path):
     case, cost = CASES / f"{name}.m", pytest.approx(COSTS[name], rel=1e-7)
@@ -59,6 +60,7 @@ def test_a_file_and_its_conversion_give_the_right_cost(name, tmp_path):
     assert run_day(scenario(case), Study(), read_case(case)).intervals[0].objective == cost
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "old", "new", "cost"),
     [

@@ -56,6 +56,7 @@ def test_a_roof_that_offers_30_w_too_much_is_curtailed(tmp_path):
     assert sum(found["curtailed_mwh"].values()) == pytest.approx(30e-6)
 
 
+@pytest.mark.slow
 def test_a_store_may_fill_a_line_as_planned(tmp_path):
     """The plan stays 1 kW away from the limit, which costs 70 per MWh in up to four hours."""
     case = written(

@@ -6,6 +6,7 @@ from pathlib import Path
 from random import Random
 
 import numpy as np
+import pytest
 
 from coordinator.market.errors import OfferError
 from gridaccord.scenario.cases import market_intervals
@@ -41,6 +42,7 @@ def is_valid(case, intervals):
     return True
 
 
+@pytest.mark.slow
 def test_the_extreme_intervals_decide():
     verdicts = Counter()
     for seed in range(100):

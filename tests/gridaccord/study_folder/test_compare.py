@@ -129,6 +129,7 @@ def test_a_sweep_stands_for_its_rows() -> None:
     assert gridaccord("report", f"ties/{table['folder'][0]}").code == 0
 
 
+@pytest.mark.slow
 def test_other_loads_and_the_adequacy_of_another_grid_get_warnings():
     two_towns().simulate(output="base", workers=1)
     two_towns(east_mw=(60, 90)).simulate(output="variant", workers=1)

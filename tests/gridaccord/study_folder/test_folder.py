@@ -45,6 +45,7 @@ def test_pandas_sees_a_limit_that_binds_only_in_a_later_part(tmp_path: Path, par
     assert folder.missing() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["tables/flows/0001.parquet", "parts/0001.json"])
 def test_a_damaged_part_is_refused_until_it_is_stored_again(tmp_path: Path, parts: list[Part], file: str) -> None:
     folder = stored(tmp_path, parts)

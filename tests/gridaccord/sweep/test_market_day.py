@@ -37,6 +37,7 @@ def test_every_interval_is_the_central_optimum() -> None:
     assert [one.hours for one in day().intervals] == [1.0] * HOURS
 
 
+@pytest.mark.slow
 def test_without_devices_of_its_own_it_is_what_the_case_is_coupled_to() -> None:
     case = read_case(JANUARY)
     study = CaseStudy(case, Settings(relax_minimum=True))
@@ -51,6 +52,7 @@ def test_without_devices_of_its_own_it_is_what_the_case_is_coupled_to() -> None:
         assert ours.operation.curtailed_mw == pytest.approx(sum(power.mw for power in theirs.curtailed))
 
 
+@pytest.mark.slow
 def test_it_is_the_same_each_time_and_the_seed_does_not_move_batteries() -> None:
     again = run_day(
         Scenario(name="other", case=JANUARY, intervals=HOURS, seed=1, batteries=SITES).model_copy(
@@ -70,6 +72,7 @@ def test_state_of_charge_follows_from_what_batteries_did() -> None:
     assert any(one.operation.charged_mw + one.operation.discharged_mw for one in found.intervals)
 
 
+@pytest.mark.slow
 def test_trade_never_costs_and_weak_ties_do() -> None:
     coupled, weak = day(stored=False), day(Study(tie_line_scale=0.4), stored=False)
     alone = day(Study(exchange=ExchangeKind.NONE), stored=False)

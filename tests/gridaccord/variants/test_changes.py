@@ -28,6 +28,7 @@ def with_series(columns):
     return source
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "expected"),
     [
@@ -80,6 +81,7 @@ def test_a_case_keeps_its_intervals_without_its_last_series():
     assert cost({"remove": "unit", "id": "wind"}, source=source) == 60 * 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("day_ahead", [False, True])
 def test_stores_of_the_case_change_and_go(day_ahead):
     source = with_series({"charge_mw:lake": [8, 8]}) | {"stores": pd.DataFrame([LAKE])}

@@ -105,6 +105,7 @@ def sweep(study):
         raise ga.GridAccordError(error)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [simulate, sweep])
 @pairs(lambda options: not options & ONLY_ON_CHAINS)
 def test_a_study_refuses_a_pair(refusal, options, way):
@@ -112,6 +113,7 @@ def test_a_study_refuses_a_pair(refusal, options, way):
         way(study_with(options))
 
 
+@pytest.mark.slow
 @pairs(lambda options: Option.CHAINS in options or not options & NEVER_ON_CHAINS)
 def test_a_run_refuses_a_pair_before_it_writes(refusal, options, tmp_path):
     with pytest.raises(ga.GridAccordError, match=f"{refusal.reason}; {refusal.remedy}"):
@@ -119,6 +121,7 @@ def test_a_run_refuses_a_pair_before_it_writes(refusal, options, tmp_path):
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.slow
 @pairs(lambda options: options <= FLAGS.keys())
 def test_a_command_refuses_a_pair(refusal, options):
     ran = gridaccord("couple", RING, "--quiet", *(FLAGS[option] for option in options))

@@ -24,6 +24,7 @@ PIECEWISE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tables", "price", "cost", "co2_t"),
     [

@@ -86,6 +86,7 @@ ZONE = market(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commitment", [False, True])
 def test_the_zonal_market_comes_before_redispatch(commitment):
     study = ga.Study(ZONE, commitment=commitment, pricing="zonal")
@@ -132,6 +133,7 @@ BEHIND_LINE = market(
 BATTERY = ga.Battery(name="b", bus="south", power_mw=40, energy_mwh=160, initial=0)
 
 
+@pytest.mark.slow
 def test_a_store_plans_with_the_prices_of_its_bus():
     """PyPSA's optimum is 52,320. Without the battery, the cost is 81,600."""
     study = ga.Study(BEHIND_LINE, stores=[BATTERY])
@@ -151,6 +153,7 @@ def test_a_run_keeps_the_forecast_with_which_it_began(tmp_path):
         prepare(scenario, folder, resume=True)
 
 
+@pytest.mark.slow
 def test_couple_lets_the_stores_of_a_case_bid(tmp_path):
     store = pd.DataFrame({"bus": "south", "max_mwh": 160, "charge_mw": 40, "discharge_mw": 40}, ["lake"])
     folder = folder_of(BEHIND_LINE | {"stores": store}, tmp_path)
@@ -226,6 +229,7 @@ def test_only_the_power_that_a_unit_withdraws_is_demand(sun_mw, exported_mw, tmp
     assert [row["net_cost"], row["foresight_cost"]] == pytest.approx([-160 if sun_mw else 350] * 2)
 
 
+@pytest.mark.slow
 def test_an_environment_begins_at_any_interval_and_can_be_copied():
     study = ga.Study(BEHIND_LINE, stores=[BATTERY])
     environment = study.environment(["gas", "battery-b"], strategies={"coal": Markup(1)})

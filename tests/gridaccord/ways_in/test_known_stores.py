@@ -76,6 +76,7 @@ def test_a_store_with_losses_sets_the_same_price_in_both_stages():
     assert_prices(result, [20, 20, 20 / 0.93 / 0.91, 20 / 0.93 / 0.91])
 
 
+@pytest.mark.slow
 @in_each_mode
 @pytest.mark.parametrize("place", ["case", "scenario"])
 @pytest.mark.parametrize(("min_mw", "cost", "start_cost", "min_up_h"), [(40, 80, 2000, 4), (50, 50, 1000, 1)])
@@ -146,6 +147,7 @@ def test_a_store_may_hold_the_water_of_a_country(lake, cost, keys):
     assert result.stored["storage-s"].tolist() == pytest.approx(left_mwh.tolist(), abs=24 * SLACK_MW)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["full", *LARGE_LAKES])
 def test_couple_finds_the_same_costs(name, tmp_path):
     lake, cost = LARGE_LAKES.get(name, (None, 68_000))
@@ -232,6 +234,7 @@ def test_cars_charge_early_enough_for_the_voltage_limit(tmp_path, keys):
         assert result.voltages["h12"][is_dearer].max() < 0.951, "only a limit that binds has a price"
 
 
+@pytest.mark.slow
 def test_a_reservoir_keeps_its_water_for_peaks_that_daily_means_hide(monkeypatch):
     """Coal could serve each day's mean. The lake has just enough for the peaks of the last ten days."""
     monkeypatch.setattr("actors.look_ahead.outlook._COLUMNS", 0)

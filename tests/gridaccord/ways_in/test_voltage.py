@@ -40,6 +40,7 @@ def test_couple_writes_the_parts_and_reports_a_limit_that_cannot_be_met(tmp_path
     assert float(rows(tmp_path / "out" / "prices.csv")[3]["voltage"]) == pytest.approx(-100_000, rel=1e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("coupled", [False, True])
 def test_a_study_follows_reactive_demand_and_ratings(tmp_path, coupled):
     series = {"demand__far": [0.002] * 3, "demand_mvar__far": [0, 0.004, 0], "rating__3": [0.18, 0.18, 0.01]}
@@ -104,6 +105,7 @@ def test_the_ac_check_of_a_study_finds_what_a_market_without_voltages_causes(tmp
     assert "NOT passed" in gridaccord("clear", case, "--ac").out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{}, {"day_ahead": True}])
 def test_a_study_names_the_interval_that_fails_and_keeps_the_earlier_ones(tmp_path, keys):
     case = saved(tmp_path, **{"available__roof-far": [0, 0.001, 0.04, 0]})
@@ -132,6 +134,7 @@ def controlled_lane():
     return grid
 
 
+@pytest.mark.slow
 def test_results_and_the_ac_check_have_the_taps_and_the_reactive_power(tmp_path):
     case = saved(tmp_path, controlled_lane(), demand__far=[0.002])
     result = ga.Study(case, voltage=True, day_ahead=True).simulate(ac=True)

@@ -36,6 +36,7 @@ def far_pu(power_mw):
     return list(abs(voltage[-1]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["commitment", "day_ahead"])
 def test_a_dear_engine_starts_only_for_the_hour_in_which_the_voltage_needs_it(key):
     case = lane_case(dark_lane(Resource("engine", "far", 0.03, 0.05)), demand__far=[0.01, 0.06, 0.01])

@@ -190,6 +190,7 @@ def assert_blackout(texts, totals, day_ahead=False):
     assert [totals["missing_mwh"], totals["spilled_mwh"]] == pytest.approx([3, 10], abs=1e-4)
 
 
+@pytest.mark.slow
 def test_all_ways_in_memory_give_the_same_warnings(blackout, tmp_path):
     result, texts = simulated(blackout)
     assert_blackout(texts, result.totals)

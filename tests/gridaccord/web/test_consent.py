@@ -119,6 +119,7 @@ def test_the_same_works_on_a_live_consortium(tmp_path: Path) -> None:
             assert "this server cannot record this" in grant(link, "2025-02-15", "2025-02-20").err
 
 
+@pytest.mark.slow
 def test_corrected_readings_come_in_pages_and_add_up(
     street: Path, served: Served, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -129,6 +130,7 @@ def test_corrected_readings_come_in_pages_and_add_up(
     assert energies_kwh(tmp_path)["M3.withdrawn"] == (28 * 24 - 6) * Decimal("0.1") + 6 * 2
 
 
+@pytest.mark.slow
 def test_no_link_opens_the_data_of_another_customer(street: Path, served: Served) -> None:
     former, new = (Visitor(link_on(street, number, served.url)) for number in (OF_C2, OF_C2B))
     assert (min(times := ends_s(former, "M2")), max(times), len(times)) == (FIRST_S, MOVE_S, 14 * 24 + 1)

@@ -47,6 +47,7 @@ def test_all_verifiers_say_what_a_page_proves(invoiced: Path, tmp_path: Path) ->
         assert reason in gridaccord("prove", home, "invoice", "supplier", "C1", number).err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [1, 3, 5])
 def test_a_page_with_any_other_figure_is_refused(invoiced: Path, tmp_path: Path, number: int) -> None:
     page = page_of(invoiced, number).read_text("utf-8")
@@ -103,6 +104,7 @@ def test_bars_are_in_proportion_and_inside_the_chart() -> None:
     assert chart_of([Day()]).days == [[]]
 
 
+@pytest.mark.slow
 def test_every_range_of_leaves_is_proven_and_no_other() -> None:
     for size in range(1, 14):
         leaves = [bytes([number]) for number in range(size)]
@@ -125,6 +127,7 @@ def test_no_name_reaches_the_ledger(invoiced: Path) -> None:
     assert (invoiced / "invoices").stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("encoding", "separator", "end"), [("utf-8", ",", "\n"), ("utf-16", "\t", "\r\n")])
 def test_erasure_leaves_no_name_and_touches_nobody_else(street: Path, encoding: str, separator: str, end: str) -> None:
     def saved(rows: list[list[str]]) -> bytes:

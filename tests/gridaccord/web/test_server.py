@@ -89,6 +89,7 @@ def test_every_alert_has_a_remedy() -> None:
     assert [bool(one["remedy"]) for one in found] == [True] * 5
 
 
+@pytest.mark.slow
 def test_every_block_is_proven_by_the_validators_in_office(histories: Path) -> None:
     trusted = TrustedCheckpoint.read(histories / "4.txt")
     with serving(histories / "true") as served:

@@ -128,6 +128,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", REPORTED)
 def test_an_unknown_record_is_reported(tmp_path, text):
     case = read_case(REPORTED[text](tmp_path))
@@ -135,6 +136,7 @@ def test_an_unknown_record_is_reported(tmp_path, text):
     assert Use.UNUSED in {entry.use for entry in case.account}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", REFUSED)
 def test_an_unknown_record_with_power_is_refused_unless_allowed(tmp_path, text):
     path = REFUSED[text](tmp_path)
@@ -203,6 +205,7 @@ def test_the_circuits_of_a_line_fail_alone(tmp_path):
     assert len(read_case(tmp_path / "net.json", as_before=True).grid.branches) == 1
 
 
+@pytest.mark.slow
 def test_a_pypsa_network_clears_at_its_optimum(tmp_path):
     """The line carries 100 of the 300 MW from coal at 20, and gas at 70 gives the rest."""
     network = network_at()

@@ -98,6 +98,7 @@ def test_slacks_have_the_power_of_rundcpp():
     assert saved_mw == pytest.approx(result_of(path, "res_ext_grid", "p_mw"), abs=1e-3)
 
 
+@pytest.mark.slow
 def test_an_empty_battery_gives_no_more_than_it_takes():
     power_mw = ga.Study(SMALL / "endless_battery.json", voltage=True).simulate().dispatch["storage_0"]
     stored_mwh = -power_mw.cumsum()

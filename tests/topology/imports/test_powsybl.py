@@ -77,6 +77,7 @@ def test_unusable_raw_files_are_refused(read_raw, monkeypatch):
         load_network(b"", ".zip", Path("grid.zip"), "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sample", ["ieee14", "eurostag_tutorial_example1_with_tie_lines_and_areas"])
 def test_cgmes_flows_are_powsybls(tmp_path, sample):
     getattr(pypowsybl.network, f"create_{sample}")().save(tmp_path / "grid.zip", "CGMES")
@@ -106,6 +107,7 @@ def test_a_tie_line_between_380_and_400_kv_is_one_line():
     assert ours == pytest.approx(theirs, abs=1e-2)
 
 
+@pytest.mark.slow
 def test_a_folder_of_packed_profiles(tmp_path):
     pypowsybl.network.create_four_substations_node_breaker_network().save(tmp_path / "grid", "CGMES")
     plain = read_case(tmp_path)

@@ -184,6 +184,7 @@ def test_a_gap_counts_if_it_has_most_of_the_energy_or_of_the_deviation(tmp_path:
     assert not counts(0, -400), "a resource without a meter is billed by its schedule"
 
 
+@pytest.mark.slow
 @given(_SPELLS)
 def test_no_lie_makes_another_region_pay_more_than_it_admits_plus_its_imports(spell: list[tuple[Stake, ...]]) -> None:
     results = matched(spell)

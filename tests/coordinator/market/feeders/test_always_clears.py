@@ -26,6 +26,8 @@ from topology.grid import (
 )
 from topology.units import watts
 
+pytestmark = pytest.mark.slow
+
 CONTROLS = ("range", "voltage", "power", "generator")
 
 
@@ -99,7 +101,6 @@ def test_a_sample_of_feeders_with_batteries():
     assert sum(map(check_feeder, range(4))) >= 2
 
 
-@pytest.mark.slow
 @pytest.mark.sample(1, of="first")
 @pytest.mark.parametrize("first", range(0, 500, 100))
 def test_five_hundred_feeders_with_batteries(first):

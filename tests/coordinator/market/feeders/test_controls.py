@@ -83,6 +83,7 @@ def controlled():
     return market, *alone(market)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [flat, tree])
 def test_regions_find_the_settings_of_one_market(way):
     market, cost, clearing = controlled()
@@ -167,6 +168,7 @@ def test_the_certificate_refuses_each_mutated_setting():
             verify(market.problem(), with_feeder(clearing, settings=settings))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "name", "changes", "problem"),
     [

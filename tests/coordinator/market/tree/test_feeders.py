@@ -192,6 +192,7 @@ def check_losses(seed):
     return outcome.rounds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_random_feeders_give_the_central_optimum(seed):
     check_feeders(seed)

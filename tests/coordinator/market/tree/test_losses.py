@@ -21,6 +21,8 @@ from tests.coordinator.market.tree.test_optimum import random_tree, steps_of
 from tests.support.coupling import couple, interval, open_session
 from tests.support.random_grids import Recipe, make_market
 
+pytestmark = pytest.mark.slow
+
 
 def check_losses(seed):
     random = Random(seed)
@@ -48,7 +50,6 @@ def test_random_markets_with_losses_in_random_trees(seed):
     check_losses(seed)
 
 
-@pytest.mark.slow
 @pytest.mark.sample(5)
 @pytest.mark.parametrize("seed", range(3, 30))
 def test_many_random_markets_with_losses(seed):
@@ -85,7 +86,6 @@ def test_false_messages_about_losses_are_refused(monkeypatch, kind, receiver, ch
         session.couple(interval(), steps_of(market))
 
 
-@pytest.mark.slow
 def test_chains_with_losses_restart_pay_and_go_on_without_a_group():
     market = operated(ring(), losses=True)
     net = TreeNet(market, TREE, restarts=True)

@@ -93,11 +93,13 @@ def check_random_market(seed: int) -> None:
     checked(session, steps_of(market.next_interval(1)), 1, random.choice([0, 3 * MICRO]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_random_markets_in_random_trees(seed: int) -> None:
     check_random_market(seed)
 
 
+@pytest.mark.slow
 def test_a_congested_pglib_case_in_a_deep_tree(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(top, "FEW_STEPS", 5)
     market = load_case("118_ieee__api")

@@ -110,6 +110,7 @@ def test_false_or_incomplete_results_are_refused(lie: str) -> None:
         proven(state, final.block, results)
 
 
+@pytest.mark.slow
 def test_a_source_that_withholds_an_entry_is_replaced(tmp_path: Path) -> None:
     hub = HubWithResults(tmp_path)
 

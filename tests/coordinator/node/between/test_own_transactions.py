@@ -94,6 +94,7 @@ class Forgetful(ChainHost):
         return decode_transaction(encoded).digest(self.genesis.chain_id)
 
 
+@pytest.mark.slow
 def test_an_expired_transaction_is_signed_again(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path, Forgetful) as host:

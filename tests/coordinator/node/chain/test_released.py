@@ -6,6 +6,8 @@ import asyncio
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.node.chain.host import ChainHost
 from tests.coordinator.node.between.test_own_transactions import transfer
@@ -21,6 +23,7 @@ async def until_at_rest(host: ChainHost) -> None:
             await asyncio.wait_for(host.new_block.wait(), _REST_S)
 
 
+@pytest.mark.slow
 def test_a_transaction_that_is_released_does_not_wait_for_the_heartbeat(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path, heartbeat_ms=_HEARTBEAT_MS) as host:

@@ -64,6 +64,7 @@ def contents(folder):
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file() and "sqlite" not in path.name}
 
 
+@pytest.mark.slow
 def test_all_members_derive_the_same_terms_and_get_only_their_own_regions(grown):
     (agreed,) = {write_files(grown, name).terms for name in grown.members}
     assert (agreed.regions, agreed.departed, len(agreed.ties)) == (REGIONS, (), 5)
@@ -96,6 +97,7 @@ def test_a_dry_run_shows_the_terms_and_changes_nothing(grown):
     assert contents(grown.folder) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["delta", NEWCOMER])
 def test_a_kill_after_any_file_can_be_repeated(grown, monkeypatch, name):
     install = folders.install_replacement
@@ -143,6 +145,7 @@ def with_day_ahead(content):
     content["day_ahead"] = {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("market", "change", "line"),
     [
@@ -195,6 +198,7 @@ def test_a_chain_that_has_begun_is_not_replaced(grown):
     assert "genesis.json: the chain has run, and these parts would change this file" in refusal(grown.amend(NEWCOMER))
 
 
+@pytest.mark.slow
 def test_each_command_names_the_other_if_the_parts_are_for_that(grown, tmp_path_factory):
     assert "use `gridaccord amend`" in refusal(grown.assemble(NEWCOMER))
     founding = Founding(tmp_path_factory.mktemp("new")).prepare_all()

@@ -76,6 +76,7 @@ def init(folder, grid, **market):
     return folder / "one"
 
 
+@pytest.mark.slow
 def test_all_members_have_the_same_hub_and_can_register_every_region(assembled):
     homes = {name: Home(assembled.folder / name) for name in MEMBERS}
     (hub,) = {home.genesis("hub") for home in homes.values()}
@@ -136,6 +137,7 @@ def with_strong_lines(grid):
         branch |= {"resistance_pu": 0, "reactance_pu": 1e-4}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "market"),
     [(None, {}), (with_lossy_link, {"losses": True}), (with_double_circuit, {"security": "n-1"})],
@@ -215,6 +217,7 @@ def test_neighbours_may_use_other_ids_and_another_base_power(founding):
     assert founding.fingerprint("beta") == founding.fingerprint("alpha")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "name", "change", "line"),
     [
@@ -335,6 +338,7 @@ def test_both_commands_can_be_repeated(founding, monkeypatch):
     assert {path: path.read_bytes() for path in home.rglob("*") if path.is_file()} == before
 
 
+@pytest.mark.slow
 def test_a_folder_of_init_prepares_with_its_keys_and_secret_and_gains_authorities(tmp_path):
     founding = Founding(init(tmp_path, whole_grid()))
     secrets = founding.secrets()
@@ -357,6 +361,7 @@ def test_a_consortium_without_a_market_needs_no_region_files(founding):
     assert Home(founding.folder / "gamma").genesis("west") == Home(founding.folder / "delta").genesis("west")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("market", "keys", "line"),
     [

@@ -55,6 +55,7 @@ def test_a_node_follows_only_the_hubs_directly_above_its_chains(tmp_path):
     assert [hub_of(homes["alpha"], region).name for region in ("north", "west")] == ["hub", "lowland"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "problem"),
     [

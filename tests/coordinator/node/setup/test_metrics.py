@@ -23,12 +23,14 @@ def port() -> Iterator[int]:
     page.server_close()
 
 
+@pytest.mark.slow
 def test_a_connection_that_sends_nothing_is_closed(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
     monkeypatch.setattr(PageCaller, "timeout", 0.2)
     with socket.create_connection(("127.0.0.1", port), 5.0) as connection:
         assert connection.recv(1) == b"", "the page closes the connection"
 
 
+@pytest.mark.slow
 def test_callers_beyond_the_limit_are_disconnected_at_once(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
     """Regression: callers that sent a byte now and then held all files of the node, which then answered nobody."""
     free = threading.BoundedSemaphore(1)

@@ -87,6 +87,7 @@ def test_a_scheduled_region_wakes_for_its_bills_and_its_next_gate() -> None:
     assert settled(chain.genesis, chain.state, SECOND.start_s - 700).idle_for_s(SECOND.start_s - 700) == 100
 
 
+@pytest.mark.slow
 def test_a_hub_keeps_its_heartbeat_while_it_couples_and_until_the_settlement_is_closed() -> None:
     net, (hour,) = net_of(1)
     offer_all(net, hour)

@@ -79,6 +79,7 @@ def trading_region():
     return region.state.view
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", REGION_STEPS)
 def test_the_last_region_gets_a_block_for_all(steps: dict[Step, HubStep], step: Step) -> None:
     at, rule = steps[step], Lingering(is_hub=True)
@@ -130,6 +131,7 @@ def test_proofs_of_payments_wait_only_while_the_market_clears(steps: dict[Step, 
     assert [at.wait_s(rule, waiting, CLEARING_S + 1) for waiting in ([], proof)] == [None, 0]
 
 
+@pytest.mark.slow
 def test_no_statement_waits_for_a_region_that_was_silent_before() -> None:
     net, day = net_of(2)
     net.silent.add(2)
