@@ -1,8 +1,12 @@
 """The actors of a run, on Ray or in one process: validators, gateways and device fleets.
 
-fleet/    devices of a region: offers, dispatch, readings
+fleet/       devices of a region: offers, dispatch, readings
 look_ahead/  one linear program that plans all stores together
-cluster/  the actors, on Ray or in one process
+cluster/     the actors, on Ray or in one process
+devices/     the actors of devices, each with some fleets
+regions/     the actors of regions, between their devices and their chain
+validators/  the actors of validators, honest or Byzantine
+backends/    start and stop all actors, on Ray or in one process
 """
 
 from gridaccord_base import aliases

@@ -26,8 +26,8 @@ import typer
 from benchmarks.against import checked_out
 from benchmarks.cases import Column, Criterion, conclude, print_table, progress
 from benchmarks.process_clocks import peak_mb
-from gridaccord.adequacy.sampling import assess
 from gridaccord.api.studies import Study
+from gridaccord.studies.adequacy.sampling import assess
 from topology.arrays import FloatArray
 from topology.csv_folder import write_csv_folder
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource

@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from gridaccord.scenario.cases import market_intervals
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from topology.case_files import read_case
 from topology.grid import ELECTRICITY, Case
 from topology.pypsa.reading import pypsa_library

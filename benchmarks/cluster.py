@@ -27,7 +27,8 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.errors import CallFailed
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.home import Home
+from gridaccord_base.settings import read_settings
 from protos.gridaccord.v1 import ledger_pb2, service_pb2
 
 ORGANIZATIONS = ("alpha", "beta", "gamma", "delta")

@@ -26,7 +26,7 @@ import numpy as np
 from benchmarks import central_commitment as central
 from benchmarks.large_commitment import compare_with_pypsa
 from gridaccord.scenario.cases import run_intervals
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from topology.grid import Case, Grid
 
 HOURS = 24

@@ -19,7 +19,7 @@ from typing import Annotated
 
 import typer
 
-from actors.cluster.local_backend import LocalBackend
+from actors.backends.local_backend import LocalBackend
 from benchmarks.cases import Column, Criterion, JsonOption, QuickOption, Row, RowFile, conclude, print_table, progress
 from benchmarks.measured_run import Config
 from coordinator.consensus.certificate import decode_certificate
@@ -31,11 +31,11 @@ from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.api.recent_results import reply_with_results
 from coordinator.node.between.followed_ledger import Claim, FollowedLedger
 from coordinator.node.setup.modules import MODULES
-from gridaccord.runner.driver import Driver
-from gridaccord.runner.events import Events
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
-from gridaccord.scenario.consortium import HUB
+from gridaccord.runs.runner.consortium import HUB
+from gridaccord.runs.runner.driver import Driver
+from gridaccord.runs.runner.events import Events
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
 from protos.gridaccord.v1 import service_pb2 as pb
 
 LedgerOption = Annotated[

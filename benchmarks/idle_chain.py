@@ -17,7 +17,7 @@ import typer
 
 from benchmarks.cases import Column, Criterion, JsonOption, QuickOption, Row, RowFile, conclude, print_table, progress
 from benchmarks.cluster import Cluster
-from coordinator.node.setup.home import Pace
+from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import service_pb2 as pb
 
 DAILY_BYTES_MAX = 8_800_000

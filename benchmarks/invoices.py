@@ -33,7 +33,7 @@ _MOST_OF_FIRST = 1.5
 _WITHOUT_PDF = TARIFFS + "pages: {pdf: false}\n"
 _READ = """
 import sys, pathlib
-from gridaccord.meter_files.reader import read_meter_file
+from gridaccord.inputs.meter_files.reader import read_meter_file
 for path in pathlib.Path(sys.argv[1]).iterdir():
     read_meter_file(path)
 """

@@ -16,7 +16,7 @@ from benchmarks.cases import Column, Criterion, Row, conclude, print_table, prog
 from benchmarks.exact_dispatch import exact_dispatch
 from coordinator.market.offers import MICRO, MarketRules
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from gridaccord_base.errors import GridAccordError
 from topology.case_files import read_case
 from topology.grid import Case

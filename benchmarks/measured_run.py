@@ -22,16 +22,16 @@ from typing import Any
 import ray
 
 import benchmarks
-from actors.cluster.ray_backend import RayBackend
+from actors.backends.ray_backend import RayBackend
 from benchmarks.cases import Row
 from benchmarks.process_clocks import Clocks, Role, clocks, cpu_difference, peak_mb, processes
 from benchmarks.run_parts import RayParts, encoded_bytes, measure_parts, measure_ray
-from coordinator.node.setup.home import Pace
-from gridaccord.results.run_ledgers import chain_files
-from gridaccord.runner.driver import Driver, Run
-from gridaccord.runner.events import Events, Value
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
+from coordinator.settings.chains import Pace
+from gridaccord.ledgers.run_ledgers import chain_files
+from gridaccord.runs.runner.driver import Driver, Run
+from gridaccord.runs.runner.events import Events, Value
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Devices, Market, Scenario
 
 KIND = "run"

@@ -30,13 +30,13 @@ from threadpoolctl import threadpool_limits
 
 from benchmarks.stages import is_met
 from gridaccord import Study
-from gridaccord.parts.inputs import Inputs, SentScenario, sent_case
-from gridaccord.parts.jobs import Job, JobRunner
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.simulation import Simulation
-from gridaccord.study_folder.folder import StudyFolder
-from gridaccord.study_folder.part import Part
-from gridaccord.tasks.pool import TaskPool
+from gridaccord.studies.parts.inputs import Inputs, SentScenario, sent_case
+from gridaccord.studies.parts.jobs import Job, JobRunner
+from gridaccord.studies.study_folder.folder import StudyFolder
+from gridaccord.studies.study_folder.part import Part
+from gridaccord.studies.tasks.pool import TaskPool
 
 START = "2020-10-05T00:00:00Z"
 MOST_DIFFERENCE = 0.005

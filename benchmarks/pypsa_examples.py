@@ -11,7 +11,7 @@ import logging
 from pathlib import Path
 
 from gridaccord.scenario.cases import market_intervals
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from topology.pypsa.reading import case_of_network, load_network
 
 TOLERANCE = 1e-6

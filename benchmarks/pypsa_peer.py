@@ -22,7 +22,7 @@ from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.offers import MICRO, MarketRules, StepTable, build_book, tabulate
 from gridaccord.scenario.cases import interval_demand_w, interval_offers, run_intervals
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from topology.arrays import FloatArray, IntArray
 from topology.case_files import read_case
 from topology.dc import DcNetwork, build_dc_network

@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 
 from benchmarks import central_commitment as central
 from benchmarks.commitment import Found, network_of, staged
-from gridaccord.study.study import Settings
+from gridaccord.studies.clearing.study import Settings
 from topology.case_files import read_case
 from topology.grid import Branch, Bus, Case, Ratings
 from topology.series import Series

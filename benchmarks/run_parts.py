@@ -21,7 +21,7 @@ from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
 from coordinator.ledger.machine.readings import check_signature
 from gridaccord.scenario.cases import run_intervals
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from topology.case_files import read_case
 
 _COLUMNS = 2_000

@@ -23,7 +23,7 @@ import numpy as np
 import typer
 
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from gridaccord_base.errors import GridAccordError
 from topology.case_files import read_case
 from topology.grid import LINK_LOSSES, Case, Grid

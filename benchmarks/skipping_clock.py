@@ -43,7 +43,10 @@ def main() -> None:
         stack.enter_context(patch.multiple("time", time=clock.now_s, time_ns=clock.now_ns))
         if sys.argv[1] == "gateway":
             skipping = SimpleNamespace(monotonic=clock.now_s, sleep=sleep)
-            for module in ("gridaccord.gateway.adapters.mqtt", "gridaccord.gateway.adapters.mqtt_broker"):
+            for module in (
+                "gridaccord.operation.gateway.adapters.mqtt",
+                "gridaccord.operation.gateway.adapters.mqtt_broker",
+            ):
                 stack.enter_context(patch(f"{module}.time", skipping))
         cli.main()
 

@@ -22,8 +22,8 @@ import typer
 
 from benchmarks.cases import Column, Criterion, conclude, print_table, progress
 from benchmarks.process_clocks import peak_mb
-from gridaccord.sweep.combinations import read_sweep
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.studies.sweep.combinations import read_sweep
+from gridaccord.studies.sweep.sweeping import run_combination
 from topology.case_files import read_case
 from topology.series import Series
 

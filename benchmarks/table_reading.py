@@ -23,8 +23,8 @@ import numpy as np
 import typer
 
 from benchmarks.cases import Criterion, conclude
-from gridaccord.meter_files.reader import read_meter_file
-from gridaccord.meter_files.series import MeterFormat
+from gridaccord.inputs.meter_files.reader import read_meter_file
+from gridaccord.inputs.meter_files.series import MeterFormat
 from topology.case_files import read_case
 
 EXAMPLE = Path(__file__).resolve().parents[1] / "examples" / "rts_gmlc" / "2020-01-27"

@@ -35,7 +35,7 @@ from gridaccord.scenario.case_plan import buses_of_resources
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.market import RegionalMarket
-from gridaccord.sweep.exchange import Coupled
+from gridaccord.studies.sweep.exchange import Coupled
 from topology.arrays import FloatArray
 from topology.case_files import read_case
 from topology.dc import build_dc_network

@@ -1,33 +1,21 @@
 """Regions that do not trust each other clear one electricity market.
 
-terminal   the output of all commands
-meter_files/  reads files of meter readings
-series_files/  reads values by time from files as portals export them
-variants/  adds, changes and removes elements of a case
-tasks/     independent tasks on this machine's cores or on a Ray cluster
-scenario/  turns a scenario file into a market and a consortium
-figures/   one set of tables, and one definition of each figure
+terminal     the output of all commands
+locking      locks a results folder for one process
+inputs/      reads meter files and time series, and makes variants of a case
+scenario/    turns a scenario file into a market
+figures/     one set of tables, and one definition of each figure
 simulation/  the market in memory, with pricing rules and for learning agents
-study/     couples the regions of a case, without chains or devices
-runner/    runs a scenario, interval after interval
-study_folder/  keeps the results of a simulation as Parquet, part by part
-adequacy/  how often demand goes unserved, from samples of outages and weather
-results/   tables and checks from the ledgers of a run
-report/    the report of a run, as a web page
-compare/   the results of several runs, side by side
-parts/     runs a study in parts of some days, side by side
-sweep/     runs a scenario with many combinations of parameters
-planning/  plans a day in a consortium
-gateway/   connects meters and devices to a node
-invoices/  turns a folder of customers, tariffs and meter files into invoices
-readings/  imports meter files, and writes the logs of meters
-backup/    backs up and restores the folder of a node
-serving/   serves an application over HTTP, with TLS and limits
-openadr/   serves prices to devices, and receives their usage reports
-web/       serves pages for the public, for customers and for operators
-sending/   writes the e-mails for invoices, and the files for the bank
-api/       the functions that this package exports
-cli/       the command `gridaccord`
+ledgers/     reads the ledgers of runs and nodes, and verifies proof files
+studies/     product: markets in memory, from one hour to sweeps of years
+runs/        product: a scenario on real chains, and its verified results
+operation/   product: plans, meters and devices beside a member's node
+billing/     product: from meter files to invoices, e-mails and bank orders
+report/      the reports of runs and studies as web pages, and their comparison
+backup/      backs up and restores the folder of a node
+web/         serves pages for the public, for customers and for operators
+api/         the functions that this package exports
+cli/         the command `gridaccord`
 """
 
 from importlib import import_module
@@ -81,7 +69,7 @@ __all__ = [
 ]
 
 _HOMES = {
-    "Adequacy": "gridaccord.adequacy.result",
+    "Adequacy": "gridaccord.studies.adequacy.result",
     "Auction": "gridaccord.simulation.pricing",
     "Battery": "gridaccord.scenario.stores",
     "Case": "topology.grid",
@@ -109,11 +97,11 @@ _HOMES = {
     "copy_example": "gridaccord.api.examples",
     "example": "gridaccord.api.studies",
     "invoice": "gridaccord.api.invoicing",
-    "make_sweep": "gridaccord.sweep.combinations",
+    "make_sweep": "gridaccord.studies.sweep.combinations",
     "prove_possession": "coordinator.ledger.formats.envelope",
     "read_case": "gridaccord.api.files",
     "read_scenario": "gridaccord.api.files",
-    "read_study": "gridaccord.study_folder.folder",
+    "read_study": "gridaccord.studies.study_folder.folder",
     "read_tables": "gridaccord.api.files",
     "run": "gridaccord.api.running",
     "send": "gridaccord.api.sending",
@@ -144,7 +132,6 @@ if TYPE_CHECKING:
     from coordinator.ledger.formats.meter_batch import MeterBatch
     from coordinator.node.network.client import Client
     from coordinator.node.setup.home import Home
-    from gridaccord.adequacy.result import Adequacy
     from gridaccord.api.examples import copy_example
     from gridaccord.api.files import read_case, read_scenario, read_tables
     from gridaccord.api.invoicing import invoice
@@ -156,8 +143,9 @@ if TYPE_CHECKING:
     from gridaccord.scenario.stores import Battery, Store
     from gridaccord.simulation.pricing import Auction, FlowBased, Settlement, Zonal
     from gridaccord.simulation.result import StudyResult
-    from gridaccord.study_folder.folder import read_study
-    from gridaccord.sweep.combinations import make_sweep
+    from gridaccord.studies.adequacy.result import Adequacy
+    from gridaccord.studies.study_folder.folder import read_study
+    from gridaccord.studies.sweep.combinations import make_sweep
     from topology.grid import Case
 else:
 

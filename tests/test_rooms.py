@@ -113,7 +113,7 @@ def test_commands_of_operators_load_no_solver() -> None:
 
 @pytest.mark.slow
 def test_processes_of_a_run_load_no_graphs_and_no_optimizers() -> None:
-    loaded = modules_after_import("actors.cluster.validator_host", "actors.cluster.region_actor")
+    loaded = modules_after_import("actors.validators.validator_host", "actors.regions.region_actor")
     assert not loaded & {"networkx", "scipy.optimize"}, "each of ten processes then needs half a second more to start"
 
 

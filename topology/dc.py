@@ -27,8 +27,9 @@ import numpy as np
 import scipy.sparse as sp
 import scipy.sparse.linalg as spl
 
+from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.errors import GridError, suggestion
+from topology.errors import GridError
 from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Interface, Measure, NamedOutage, Ratings
 from topology.grid import Convention as Convention
 from topology.susceptances import Fitted, Line, fit_susceptances

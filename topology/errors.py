@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 
 from gridaccord_base.errors import GridAccordError
-from gridaccord_base.text import nearest as nearest
-from gridaccord_base.text import suggestion as suggestion
 
 _SHOWN_IDS = 5
 

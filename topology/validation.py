@@ -9,7 +9,8 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from topology.errors import GridError, suggestion
+from gridaccord_base.text import suggestion
+from topology.errors import GridError
 from topology.errors import counted as counted
 from topology.grid import (
     ELECTRICITY,

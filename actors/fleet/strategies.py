@@ -57,7 +57,7 @@ from coordinator.commitment.model import SECONDS_PER_HOUR
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules, Step
-from topology.errors import suggestion
+from gridaccord_base.text import suggestion
 from topology.units import W_PER_MW, watts
 
 Steps = Sequence[tuple[float, float]]

@@ -14,8 +14,8 @@ from coordinator.interval.chain.suspension.debts import unpaid_micro
 from coordinator.ledger.machine.accounts import balance
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
-from gridaccord.results.region_history import read_region_history
-from gridaccord.results.run_ledgers import LEDGER, chain_file, read_ledger
+from gridaccord.ledgers.run_ledgers import LEDGER, chain_file, read_ledger
+from gridaccord.runs.results.region_history import read_region_history
 
 _OPENING_EUR = 50_000
 

@@ -19,15 +19,16 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.alerts import Alert, Kind
 from coordinator.node.node import Node
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
 from examples.unattended.physics import Grid
 from examples.unattended.sunspec import DEVICES, Device
-from gridaccord.gateway.adapters.adapter import DeviceError
-from gridaccord.gateway.adapters.modbus import Endpoint
-from gridaccord.gateway.gateway import Gateway
-from gridaccord.gateway.meter_keys import state_folder
-from gridaccord.gateway.settings import GatewaySettings
+from gridaccord.ledgers.meter_keys import state_folder
+from gridaccord.operation.gateway.adapters.adapter import DeviceError
+from gridaccord.operation.gateway.adapters.modbus import Endpoint
+from gridaccord.operation.gateway.gateway import Gateway
+from gridaccord.operation.gateway.settings import GatewaySettings
+from gridaccord_base.settings import read_settings
 
 _LOOK_S = 0.1
 _QUIET_S = 1.2

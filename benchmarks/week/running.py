@@ -23,9 +23,9 @@ from benchmarks.week.processes import Clock, simulated_time
 from coordinator.market.offers import MICRO
 from coordinator.node.api.alerts import Alert
 from coordinator.node.setup.consortium import Consortium, create_consortium
-from coordinator.node.setup.home import read_settings
 from examples.unattended.files import ORGANIZATIONS, REGIONS, copy_settings, write_forecast, write_forecasts
 from examples.unattended.physics import DAY_S, HOUR_S, SOLAR, SQUARE, Grid
+from gridaccord_base.settings import read_settings
 
 _PLAN_LEAD_S = 300
 _LONGEST_WORK_S = 60

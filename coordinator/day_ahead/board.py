@@ -28,8 +28,8 @@ from dataclasses import dataclass, replace
 
 from coordinator.day_ahead.newer_records import refuse_newer_record
 from coordinator.day_ahead.results import RESULT, Result, accept_result
-from coordinator.interval.chain.amending.terms import TERMS_EVENT
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.terms import TERMS_EVENT
 from coordinator.interval.statements.changes import WAIT_MAX_S, MarketTerms
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.topics import Interval

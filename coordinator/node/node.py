@@ -49,18 +49,18 @@ from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
 from coordinator.node.between.following import FollowedChain, connecting
+from coordinator.node.between.forks import Watched, report_forks
 from coordinator.node.between.interregional import Interregional
 from coordinator.node.between.interval_engine import RegionSeat
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions, Transactions
-from coordinator.node.between.watches.forks import Watched, report_forks
-from coordinator.node.between.watches.seats import Seats, check_can_open
+from coordinator.node.between.seats import Seats, check_can_open
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import REPLY_BYTES, STREAM_MESSAGE_BYTES
 from coordinator.node.network.keepalive import KEEPALIVE
 from coordinator.node.network.transport import Transport
 from coordinator.node.parties.service import PartyService
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused, ServiceError
+from coordinator.node.setup.errors import PeerRefused, ServiceError
 from coordinator.node.setup.home import Home, NodeSettings, PeerSettings
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.log import Log
@@ -68,6 +68,7 @@ from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics, metrics_page
 from coordinator.node.setup.pauses import return_free_memory, shorten_pauses
 from coordinator.node.transactions.signatures import RememberedSignatures, RememberingSigner
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _READINGS_VALID_BLOCKS = 64

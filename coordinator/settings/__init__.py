@@ -1,4 +1,5 @@
 """The settings of chains that both scenarios and consortium files have. Reading them loads no node and no chain.
 
 chains         the pace of a chain, and its rules for suspected meters and for connections
+contract_file  contracts in YAML files
 """

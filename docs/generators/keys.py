@@ -18,7 +18,7 @@ from coordinator.node.setup.founding.own_region import RegionFile
 from coordinator.node.setup.home import NodeSettings
 from docs.generators.text import code_list, first_sentence, inline, sentence, table
 from gridaccord.scenario.scenario import MARKET_KEYS, STORE_KEYS, Scenario
-from gridaccord.sweep.combinations import Study, SweepFile
+from gridaccord.studies.sweep.combinations import Study, SweepFile
 
 MEANINGS = {
     "Scenario.name": "The title of the run and of its report.",

@@ -7,8 +7,8 @@ from os import PathLike
 from pathlib import Path
 from shutil import copyfile
 
-from coordinator.node.setup.errors import ConfigurationError
-from topology.errors import suggestion
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 
 FOLDER = "examples"
 

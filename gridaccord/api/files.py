@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from gridaccord.results import tables
-from gridaccord.results.errors import RunError
+from gridaccord.ledgers.errors import RunError
+from gridaccord.runs.results import tables
 from gridaccord.scenario import scenario
 from topology import case_files
 from topology.grid import Case

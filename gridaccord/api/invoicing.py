@@ -17,7 +17,8 @@ from coordinator.economy.supply.module import SKIPPED_MAX
 from coordinator.economy.supply.records import ENERGIES, PERIOD, Invoice, Item, Line, Month, meter_of_part
 from coordinator.economy.terms import PPM
 from coordinator.market.offers import MICRO
-from gridaccord.invoices.ledger import (
+from gridaccord.billing.documents.writing import check_pages, write_documents, write_drafts
+from gridaccord.billing.invoices.ledger import (
     InvoiceError,
     Ledger,
     last_printed,
@@ -26,11 +27,10 @@ from gridaccord.invoices.ledger import (
     preview_ledger,
     use_node,
 )
-from gridaccord.invoices.month import MonthInvoices, Wishes, invoice_month
-from gridaccord.invoices.tariffs import TariffFile, read_tariffs
-from gridaccord.readings.folders import import_meters
-from gridaccord.readings.own_meters import Progress, time_text
-from gridaccord.web.documents.writing import check_pages, write_documents, write_drafts
+from gridaccord.billing.invoices.month import MonthInvoices, Wishes, invoice_month
+from gridaccord.billing.invoices.tariffs import TariffFile, read_tariffs
+from gridaccord.billing.readings.folders import import_meters
+from gridaccord.billing.readings.own_meters import Progress, time_text
 
 
 def invoice(

@@ -15,23 +15,23 @@ from datetime import UTC
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
-from gridaccord.results.errors import RunError
-from gridaccord.results.tables import FOLDER
-from gridaccord.runner.locking import locked_folder
+from gridaccord.ledgers.errors import RunError
+from gridaccord.locking import locked_folder
+from gridaccord.runs.results.tables import FOLDER
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.errors import ConfigurationError
 
 if TYPE_CHECKING:
     import pandas as pd
     import pyarrow as pa
 
-    from actors.cluster.backend import Backend
-    from gridaccord.results.checks.audits import Auditors
-    from gridaccord.results.checks.verdict import Verification
-    from gridaccord.runner.driver import Run
-    from gridaccord.runner.events import Value
-    from gridaccord.runner.run_folder import RunFolder
+    from actors.backends.backend import Backend
+    from gridaccord.runs.results.checks.audits import Auditors
+    from gridaccord.runs.results.checks.verdict import Verification
+    from gridaccord.runs.runner.driver import Run
+    from gridaccord.runs.runner.events import Value
+    from gridaccord.runs.runner.run_folder import RunFolder
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,11 +115,11 @@ def run(
     # These imports take seconds, and an error in the scenario should not wait for them.
     from gridaccord.report.command import REPORT, create_report
     from gridaccord.report.incidents import read_warnings
-    from gridaccord.results.checks.ac import check_ac_inputs
-    from gridaccord.results.checks.audits import Auditors
-    from gridaccord.results.overview import production_totals
-    from gridaccord.runner.first_release import EARLIER, begin_again, is_of_first_release
-    from gridaccord.runner.run_folder import COMPLETE, RunFolder
+    from gridaccord.runs.results.checks.ac import check_ac_inputs
+    from gridaccord.runs.results.checks.audits import Auditors
+    from gridaccord.runs.results.overview import production_totals
+    from gridaccord.runs.runner.first_release import EARLIER, begin_again, is_of_first_release
+    from gridaccord.runs.runner.run_folder import COMPLETE, RunFolder
 
     if ac:
         check_ac_inputs(given.case)
@@ -145,15 +145,15 @@ def run(
 def _run_intervals(
     scenario: Scenario, folder: RunFolder, resume: bool, in_process: bool, listener: RunListener, auditors: Auditors
 ) -> None:
-    from gridaccord.runner.prepare import prepare
+    from gridaccord.runs.runner.prepare import prepare
 
     with ExitStack() as stack:
         if in_process:
-            from actors.cluster.local_backend import LocalBackend
+            from actors.backends.local_backend import LocalBackend
 
             backend: Backend = LocalBackend(folder.logs, scenario.cluster)
         else:
-            from actors.cluster.ray_backend import RayBackend
+            from actors.backends.ray_backend import RayBackend
 
             backend = on_ray = RayBackend(scenario.cluster, folder.logs)
 
@@ -178,9 +178,9 @@ def drive(
     run_in_loop: Callable[[Coroutine[None, None, None]], None],
 ) -> None:
     """Run the remaining intervals in the event loop that `run_in_loop` provides, and write their events."""
-    from gridaccord.results.run_ledgers import chain_files
-    from gridaccord.runner.driver import Driver
-    from gridaccord.runner.events import Events
+    from gridaccord.ledgers.run_ledgers import chain_files
+    from gridaccord.runs.runner.driver import Driver
+    from gridaccord.runs.runner.events import Events
 
     def on_event(kind: str, fields: Mapping[str, Value]) -> None:
         if kind == "chains_ready":

@@ -10,11 +10,11 @@ from typing import Any
 
 from coordinator.market.offers import MICRO
 from gridaccord.api.invoicing import run_to_end
-from gridaccord.invoices.ledger import InvoiceError, ledger_path, open_ledger
-from gridaccord.invoices.payments import record_payments
-from gridaccord.invoices.tariffs import read_tariffs
-from gridaccord.web.documents.outbox import Order
-from gridaccord.web.documents.writing import INSTALL_EXTRA
+from gridaccord.billing.documents.outbox import Order
+from gridaccord.billing.documents.writing import INSTALL_EXTRA
+from gridaccord.billing.invoices.ledger import InvoiceError, ledger_path, open_ledger
+from gridaccord.billing.invoices.payments import record_payments
+from gridaccord.billing.invoices.tariffs import read_tariffs
 
 
 def send(
@@ -35,7 +35,7 @@ def send(
 async def _send(
     folder: Path, since: int | None, whole_balance: bool, cancel: Collection[str], progress: Callable[[str], None]
 ) -> dict[str, Any]:
-    from gridaccord.sending.batch import Sender
+    from gridaccord.billing.sending.batch import Sender
 
     settings = read_tariffs(folder)
     if not ledger_path(folder).exists():

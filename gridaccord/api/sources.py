@@ -10,11 +10,12 @@ from tempfile import TemporaryDirectory
 
 import pandas as pd
 
-from coordinator.node.setup.errors import ConfigurationError
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 from topology.case_files import accepted, read_case
 from topology.csv_folder.commitment import COMMITMENT_LAYOUTS, FOLDER
 from topology.csv_folder.layout import ACTUAL, LAYOUTS, SERIES
-from topology.errors import GridError, suggestion
+from topology.errors import GridError
 from topology.grid import Case
 from topology.pypsa.reading import case_of_network
 

@@ -20,14 +20,10 @@ from pydantic import ValidationError
 
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.tree.layout import Tree
-from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.adequacy.inputs import WeatherSource
-from gridaccord.adequacy.result import Adequacy
 from gridaccord.api.examples import EXAMPLES, example_folder
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
 from gridaccord.api.running import RunListener, RunResult, run
 from gridaccord.api.sources import case_of
-from gridaccord.parts.inputs import Inputs, SentScenario
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.market import MOST_UNDATED_HOURS
 from gridaccord.scenario.packing import plain
@@ -37,13 +33,16 @@ from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule
 from gridaccord.simulation.result import StudyResult, finished
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation, named_strategies
-from gridaccord.study_folder.folder import StudyFolder
+from gridaccord.studies.adequacy.inputs import WeatherSource
+from gridaccord.studies.adequacy.result import Adequacy
+from gridaccord.studies.parts.inputs import Inputs, SentScenario
+from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord_base.combinations import Option, check_combination
-from gridaccord_base.errors import GridAccordError
+from gridaccord_base.errors import ConfigurationError, GridAccordError
 from gridaccord_base.setting_errors import explain
+from gridaccord_base.text import suggestion
 from topology.csv_folder import write_csv_folder
 from topology.csv_folder.layout import ACTUAL
-from topology.errors import suggestion
 from topology.grid import Case
 from topology.series import Actual
 
@@ -166,7 +165,7 @@ class Study:
         interval is cleared. `output` keeps the samples in a folder, where `resume` continues or extends them.
         The samples run on the Ray cluster at `address`, or on this machine. With `workers=1`, they need no Ray.
         """
-        from gridaccord.adequacy.sampling import assess
+        from gridaccord.studies.adequacy.sampling import assess
 
         result = assess(
             self.scenario,
@@ -255,7 +254,7 @@ class Study:
         resume: bool,
     ) -> tuple[StudyResult, list[str]]:
         """Return the result and its warnings."""
-        from gridaccord.parts.jobs import run_study  # Ray takes a second to import.
+        from gridaccord.studies.parts.jobs import run_study  # Ray takes a second to import.
 
         made_from = {} if output is None else inputs.identity(scenario) | self._case_as_read
         with TemporaryDirectory() if output is None else nullcontext(output) as path:

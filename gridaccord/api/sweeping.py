@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.api.files import AnyPath, new_results_folder
-from gridaccord.sweep.combinations import Sweep, read_sweep
-from gridaccord.sweep.sweeping import sweep as sweep_plan
+from gridaccord.studies.sweep.combinations import Sweep, read_sweep
+from gridaccord.studies.sweep.sweeping import sweep as sweep_plan
+from gridaccord_base.errors import ConfigurationError
 
 
 def sweep(

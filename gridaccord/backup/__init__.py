@@ -1,12 +1,10 @@
 """Backs up a node's folder while the node runs, and restores it so that the node cannot vote twice.
 
-folder     the content of a backup, and how to write and check it
-saving     makes a backup
-restoring  restores a node's folder, or one of its ledgers
+folder           the content of a backup, and how to write and check it
+saving           makes a backup
+restoring        restores a node's folder, or one of its ledgers
 invoice_folders  does both for a folder of invoices
-snapshots  makes snapshots for a new member, and checks them
-command    the commands `gridaccord backup` and `restore`
-report_files   the signed files that members exchange after a disaster
-stopped_chain  reads and changes the files of a chain for a recovery
-recovering     the command `gridaccord recover`
+snapshots        makes snapshots for a new member, and checks them
+report_files     the signed files that members exchange after a disaster
+stopped_chain    reads and changes the files of a chain for a recovery
 """

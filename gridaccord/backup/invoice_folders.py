@@ -13,7 +13,7 @@ from coordinator.node.setup.home import Home
 from gridaccord.backup.folder import LEDGER, BackupError, Manifest, is_occupied, new_folder, read_manifest
 from gridaccord.backup.restoring import copy_checked, prepare_node
 from gridaccord.backup.saving import files_below, save_files
-from gridaccord.invoices.ledger import (
+from gridaccord.billing.invoices.ledger import (
     CHAIN,
     ELSEWHERE,
     OWN_LEDGER,
@@ -25,9 +25,9 @@ from gridaccord.invoices.ledger import (
     ledger_path,
     place_of,
 )
-from gridaccord.invoices.tariffs import TARIFFS
-from gridaccord.invoices.validator import forget_unfinished_blocks, has_one_validator
-from gridaccord.results.run_ledgers import open_view
+from gridaccord.billing.invoices.tariffs import TARIFFS
+from gridaccord.billing.invoices.validator import forget_unfinished_blocks, has_one_validator
+from gridaccord.ledgers.run_ledgers import open_view
 
 _REPLACED = f"{OWN_LEDGER}.replaced-"
 _LEFT_OUT = ("drafts/", _REPLACED, f"{OWN_LEDGER}.unfinished")

@@ -21,7 +21,7 @@ from coordinator.ledger.storage.journal_file import JournalFile
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.sign_guard import SignGuard
 from coordinator.ledger.storage.store import Store
-from coordinator.node.setup.home import Home, NodeSettings, read_settings
+from coordinator.node.setup.home import Home, NodeSettings
 from gridaccord.backup.folder import (
     GUARD,
     INDICES,
@@ -37,7 +37,8 @@ from gridaccord.backup.folder import (
     new_folder,
     read_manifest,
 )
-from gridaccord.results.run_ledgers import open_view
+from gridaccord.ledgers.run_ledgers import open_view
+from gridaccord_base.settings import read_settings
 
 
 def restore_node(backup: Path, home: Path) -> Manifest:

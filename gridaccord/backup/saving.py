@@ -29,7 +29,7 @@ from gridaccord.backup.folder import (
     is_occupied,
     new_folder,
 )
-from gridaccord.runner.locking import now_iso
+from gridaccord.locking import now_iso
 
 _LEFT_OUT = (f"{JOURNAL}*", f"{GUARD}*", *INDICES, "batches.sqlite", "*.sqlite[-.]*", f"*{ALERTS_FILE}*", "lost+found")
 

@@ -18,7 +18,7 @@ from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from gridaccord.backup.folder import GUARD, JOURNAL, LEDGER, BackupError, copy_private
-from gridaccord.results.run_ledgers import ChainFile, chain_file, open_view
+from gridaccord.ledgers.run_ledgers import ChainFile, chain_file, open_view
 
 SNAPSHOT = "snapshot.sqlite"
 

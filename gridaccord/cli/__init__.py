@@ -4,17 +4,26 @@ Results go to standard output, progress and errors to standard error. The exit c
 after a wrong option.
 
 audit_progress  shows the progress of an audit
-consortium/  commands that create and operate a consortium
-accounts/    commands for payments, bills and contracts
-proofs/      commands that check a ledger, or prove a fact in it
-adequacy     `gridaccord adequacy`
-consent      `gridaccord consent`
-example      `gridaccord example`
-simulate     `gridaccord simulate-faults`
-plan         `gridaccord plan`
-study        `gridaccord study`
-run          `gridaccord run`
-__main__     `python -m gridaccord.cli`
+consortium/     commands that create and operate a consortium
+accounts/       commands for payments, bills and contracts
+proofs/         commands that check a ledger, or prove a fact in it
+adequacy        `gridaccord adequacy`
+consent         `gridaccord consent`
+example         `gridaccord example`
+simulate        `gridaccord simulate-faults`
+clear           `gridaccord validate`, `clear`, `couple`, `convert`
+plan            `gridaccord plan`
+study           `gridaccord study`
+run             `gridaccord run`
+backup          `gridaccord backup`, `restore`
+recovering      `gridaccord recover`
+compare         `gridaccord compare`
+gateway         `gridaccord gateway`
+openadr         `gridaccord openadr`
+readings        `gridaccord readings`
+sweep           `gridaccord sweep`
+web             `gridaccord web`
+__main__        `python -m gridaccord.cli`
 """
 
 from __future__ import annotations
@@ -46,16 +55,16 @@ CUSTOMERS = "Invoices and customers"
 FOUND = "Found a consortium, and give it new terms"
 COMMANDS = {
     "example": (PLAN, "gridaccord.cli.example"),
-    "validate": (PLAN, "gridaccord.study.command"),
-    "clear": (PLAN, "gridaccord.study.command"),
-    "couple": (PLAN, "gridaccord.study.command"),
-    "convert": (PLAN, "gridaccord.study.command"),
+    "validate": (PLAN, "gridaccord.cli.clear"),
+    "clear": (PLAN, "gridaccord.cli.clear"),
+    "couple": (PLAN, "gridaccord.cli.clear"),
+    "convert": (PLAN, "gridaccord.cli.clear"),
     "adequacy": (PLAN, "gridaccord.cli.adequacy"),
     "run": (PLAN, "gridaccord.cli.run"),
     "report": (PLAN, "gridaccord.report.command"),
     "study": (RESEARCH, "gridaccord.cli.study"),
-    "sweep": (RESEARCH, "gridaccord.sweep.command"),
-    "compare": (RESEARCH, "gridaccord.compare.command"),
+    "sweep": (RESEARCH, "gridaccord.cli.sweep"),
+    "compare": (RESEARCH, "gridaccord.cli.compare"),
     "simulate-faults": (RESEARCH, "gridaccord.cli.simulate"),
     "init": (FOUND, "gridaccord.cli.consortium.creation"),
     "prepare": (FOUND, "gridaccord.cli.consortium.creation"),
@@ -64,17 +73,17 @@ COMMANDS = {
     "serve": (OPERATE, "gridaccord.cli.consortium.serve"),
     "status": (OPERATE, "gridaccord.cli.consortium.serve"),
     "grid": (OPERATE, "gridaccord.cli.consortium.grid"),
-    "web": (OPERATE, "gridaccord.web.command"),
-    "backup": (OPERATE, "gridaccord.backup.command"),
-    "restore": (OPERATE, "gridaccord.backup.command"),
-    "recover": (OPERATE, "gridaccord.backup.recovering"),
+    "web": (OPERATE, "gridaccord.cli.web"),
+    "backup": (OPERATE, "gridaccord.cli.backup"),
+    "restore": (OPERATE, "gridaccord.cli.backup"),
+    "recover": (OPERATE, "gridaccord.cli.recovering"),
     "migrate": (OPERATE, "gridaccord.cli.consortium.migrate"),
     "member": (GOVERN, "gridaccord.cli.consortium.members"),
     "signal": (GOVERN, "gridaccord.cli.consortium.members"),
     "tls": (GOVERN, "gridaccord.cli.consortium.certificates"),
-    "gateway": (DEVICES, "gridaccord.gateway.command"),
-    "readings": (DEVICES, "gridaccord.readings.command"),
-    "openadr": (DEVICES, "gridaccord.openadr.command"),
+    "gateway": (DEVICES, "gridaccord.cli.gateway"),
+    "readings": (DEVICES, "gridaccord.cli.readings"),
+    "openadr": (DEVICES, "gridaccord.cli.openadr"),
     "invoice": (CUSTOMERS, "gridaccord.cli.accounts.invoice"),
     "send": (CUSTOMERS, "gridaccord.cli.accounts.send"),
     "bills": (ACCOUNTS, "gridaccord.cli.accounts.bills"),

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from gridaccord.tasks.options import INTERRUPTED, Address, Workers
+from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
 from gridaccord.terminal import echo
 
 if TYPE_CHECKING:
-    from gridaccord.adequacy.result import Adequacy, Estimate
+    from gridaccord.studies.adequacy.result import Adequacy, Estimate
 
 _TOGETHER = {"lole_h": "LOLE h", "eens_mwh": "EENS MWh"}
 _ALONE = {"alone_lole_h": "LOLE h alone", "alone_eens_mwh": "EENS MWh alone"}
@@ -46,8 +46,8 @@ def adequacy(
     """Draw outages and weather, and estimate the loss of load (LOLE, EENS) with and without neighbours."""
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the samples to continue")
-    from gridaccord.adequacy.sampling import assess
     from gridaccord.api.studies import Study
+    from gridaccord.studies.adequacy.sampling import assess
 
     def say(line: str) -> None:
         if not quiet:

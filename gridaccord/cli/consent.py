@@ -23,14 +23,14 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.machine.meter_log import is_sum
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from gridaccord.billing.documents.links import signer_of, token_of
+from gridaccord.billing.documents.notes import checked_note, new_note
 from gridaccord.cli.consortium.serve import AsJson
 from gridaccord.cli.proofs.audit import CheckpointFile
 from gridaccord.cli.proofs.provable import completed_readings
+from gridaccord.ledgers.verify import time as time_text
 from gridaccord.terminal import echo
-from gridaccord.web.documents.links import signer_of, token_of
-from gridaccord.web.documents.notes import checked_note, new_note
 from gridaccord.web.holders import Series
-from gridaccord.web.verify import time as time_text
 from gridaccord.web.visitor import Eventful, LinkError, Visitor
 from gridaccord_base.text import printable
 

@@ -17,14 +17,14 @@ from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.day_ahead.books import DayPlan, names_of
 from coordinator.node.setup.home import Home
+from gridaccord.cli.clear import Co2Price, LookAhead, PlanGap, PlanNodes
 from gridaccord.cli.consortium.serve import AsJson, HomePath
-from gridaccord.planning.day import Request, Result
-from gridaccord.planning.forecast import Forecast, read_priced_case
-from gridaccord.planning.planner import Planner
+from gridaccord.operation.planning.day import Request, Result
+from gridaccord.operation.planning.forecast import Forecast, read_priced_case
+from gridaccord.operation.planning.planner import Planner
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
-from gridaccord.study.command import Co2Price, LookAhead, PlanGap, PlanNodes
 from gridaccord.terminal import echo
 
 

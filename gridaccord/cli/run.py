@@ -13,15 +13,15 @@ import typer
 
 from gridaccord.api import running
 from gridaccord.api.files import new_results_folder
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario, read_scenario
-from gridaccord.study.day_ahead import COMMITTED
-from gridaccord.study.summary import commitment_note
+from gridaccord.studies.clearing.day_ahead import COMMITTED
+from gridaccord.studies.clearing.summary import commitment_note
 from gridaccord.terminal import echo
 
 if TYPE_CHECKING:
-    from gridaccord.runner.driver import Run
-    from gridaccord.runner.events import Value
+    from gridaccord.runs.runner.driver import Run
+    from gridaccord.runs.runner.events import Value
 
 _INTERRUPTED = 130
 _SMALL_MW = 10

@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from gridaccord.tasks.options import INTERRUPTED, Address, Workers
+from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
 from gridaccord.terminal import echo
 
 _SHOWN = ("total_cost", "net_cost", "production_cost", "consumer_payments", "shed_mwh", "curtailed_mwh", "co2_t")
@@ -35,9 +35,9 @@ def study(
         raise typer.BadParameter("--resume needs --output, the folder of the study to continue")
     from gridaccord.api.files import new_results_folder
     from gridaccord.api.studies import Study
-    from gridaccord.parts.inputs import Inputs, SentScenario
-    from gridaccord.parts.jobs import run_study
-    from gridaccord.study_folder.folder import StudyFolder
+    from gridaccord.studies.parts.inputs import Inputs, SentScenario
+    from gridaccord.studies.parts.jobs import run_study
+    from gridaccord.studies.study_folder.folder import StudyFolder
 
     def say(line: str) -> None:
         if not quiet:

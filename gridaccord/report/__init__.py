@@ -1,18 +1,19 @@
 """`gridaccord report`: the results of a run or a study on one HTML page that needs no network. The browser draws it.
 
-totals   the totals, as the command prints them
-lines    the figures of outages and losses
-figures  the data for the charts, from the tables of a run
-ac       the findings of the AC check
+totals     the totals, as the command prints them
+lines      the figures of outages and losses
+figures    the data for the charts, from the tables of a run
+ac         the findings of the AC check
 day_ahead  the figures of the day-ahead stage
-layout   the positions of buses in a drawing
-network  the data for the drawing of the grid
-feeders  the voltage along each feeder, and who was curtailed
-stores   the level, the spill and the value of energy of each store
+layout     the positions of buses in a drawing
+network    the data for the drawing of the grid
+feeders    the voltage along each feeder, and who was curtailed
+stores     the level, the spill and the value of energy of each store
 incidents  the warnings about the results, from the ledgers
-page     the page with its style, scripts and data
-steps    longer steps for the charts of many intervals
-study    the data for the same page, from the folder of a study
-plot     the payments of contracts as an SVG file
-command  the command `gridaccord report`
+page       the page with its style, scripts and data
+steps      longer steps for the charts of many intervals
+study      the data for the same page, from the folder of a study
+plot       the payments of contracts as an SVG file
+command    the command `gridaccord report`
+compare/   the results of several runs, side by side
 """

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from gridaccord.report.figures import Tables
-from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.runs.results.tables import FOLDER, read_tables
 from topology.ac.check import summary
 
 

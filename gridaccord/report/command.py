@@ -15,6 +15,7 @@ import pyarrow.parquet as pq
 import typer
 
 from actors.fleet.roles import shown_names
+from gridaccord.ledgers.errors import RunError
 from gridaccord.report.ac import ac_summary, read_ac_summary
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
 from gridaccord.report.feeders import feeder_figures
@@ -25,18 +26,17 @@ from gridaccord.report.page import page
 from gridaccord.report.stores import store_figures
 from gridaccord.report.study import study_lines, study_page, study_summary
 from gridaccord.report.totals import total_lines, totals_json
-from gridaccord.results.checks.ac import write_ac_check
-from gridaccord.results.checks.audits import Auditors
-from gridaccord.results.checks.verdict import Verification
-from gridaccord.results.checks.verification import verify_record, write_verification
-from gridaccord.results.collect import MANIFEST, read_run, write_record
-from gridaccord.results.errors import RunError
-from gridaccord.results.interval_outcome import RULES
-from gridaccord.results.overview import run_overview
-from gridaccord.results.production import trusted_market
-from gridaccord.results.tables import FOLDER, read_tables
-from gridaccord.study_folder.folder import StudyFolder
-from gridaccord.study_folder.overview import StoredStudy, studies_of_sweep
+from gridaccord.runs.results.checks.ac import write_ac_check
+from gridaccord.runs.results.checks.audits import Auditors
+from gridaccord.runs.results.checks.verdict import Verification
+from gridaccord.runs.results.checks.verification import verify_record, write_verification
+from gridaccord.runs.results.collect import MANIFEST, read_run, write_record
+from gridaccord.runs.results.interval_outcome import RULES
+from gridaccord.runs.results.overview import run_overview
+from gridaccord.runs.results.production import trusted_market
+from gridaccord.runs.results.tables import FOLDER, read_tables
+from gridaccord.studies.study_folder.folder import StudyFolder
+from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
 from gridaccord.terminal import echo
 from topology.ac.check import summary_lines
 from topology.units import W_PER_MW

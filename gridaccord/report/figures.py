@@ -21,8 +21,8 @@ import pyarrow.compute as pc
 from coordinator.node.setup.members import validator_of
 from gridaccord.report.lines import limit_counts, loss_figures, outage_figures
 from gridaccord.report.totals import page_totals
-from gridaccord.results.overview import overview_of
-from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
+from gridaccord.runs.results.overview import overview_of
+from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
 from topology.grid import ELECTRICITY
 
 Json = dict[str, object]

@@ -18,12 +18,12 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
-from gridaccord.results.checks.verdict import Verification
-from gridaccord.results.collect import RunRecord, complete_manifest
-from gridaccord.results.hub_history import EndedInterval
-from gridaccord.results.interval_outcome import RULES
-from gridaccord.results.production import Costs, known_stores, sites_of, store_steps, true_costs, trusted_market
-from gridaccord.results.tables import FOLDER, WARNINGS, write_tables
+from gridaccord.runs.results.checks.verdict import Verification
+from gridaccord.runs.results.collect import RunRecord, complete_manifest
+from gridaccord.runs.results.hub_history import EndedInterval
+from gridaccord.runs.results.interval_outcome import RULES
+from gridaccord.runs.results.production import Costs, known_stores, sites_of, store_steps, true_costs, trusted_market
+from gridaccord.runs.results.tables import FOLDER, WARNINGS, write_tables
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.book import Book, shed_w

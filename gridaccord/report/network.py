@@ -11,8 +11,8 @@ import pyarrow.compute as pc
 
 from gridaccord.report.figures import Json, Place, Tables
 from gridaccord.report.layout import Coordinates, positions
-from gridaccord.runner.run_folder import RunFolder
-from gridaccord.runner.run_market import stored_case
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_market import stored_case
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord_base.errors import GridAccordError
 from topology.grid import ELECTRICITY

@@ -9,14 +9,14 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from gridaccord.adequacy.folder import adequacy_with_warnings
 from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
 from gridaccord.report.figures import Json
 from gridaccord.report.network import drawing
 from gridaccord.report.page import page
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
 from gridaccord.report.totals import page_totals, total_lines, totals_json
-from gridaccord.study_folder.overview import StoredStudy
+from gridaccord.studies.adequacy.folder import adequacy_with_warnings
+from gridaccord.studies.study_folder.overview import StoredStudy
 from gridaccord_base.errors import GridAccordError
 
 _MOST_DRAWN = 12

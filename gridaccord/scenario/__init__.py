@@ -1,24 +1,20 @@
 """Scenario files, and everything that a run derives from them: the case, its intervals, the fleets, the consortium.
 
-packing     turns the numbers and classes of a Python program into values of a scenario
-clock       the local time of each interval, and the entry that it has in the lists of devices
-parties     the YAML keys for households, communities and events
-stores      the YAML keys for batteries, vehicles, heat pumps and other devices that plan ahead
-scenario    the keys of a scenario file
-groups      the tree of groups that a scenario's regions form
-cases       the intervals of a case, with the demand and the offers in each
-horizon     fits the intervals of a case to devices and to chains, and gives the network of each
-grid_changes  the changes of the grid that regions announce in a run
-saved       the operating point that a file has saved, as a market for the smallest redispatch
-units       the offers of units, with the steps of quadratic costs, and within the price cap
-forecast    the prices that stores can expect
-case_plan   derives each region's devices and their offers from the case
-day_ahead/  the day-ahead stage of a case: its inputs, and its plans
-households  the offers and batteries of households with accounts of their own
-agreements  the contracts of households, communities and events
-consortium  the chains, and the organizations that validate them
+packing        turns the numbers and classes of a Python program into values of a scenario
+clock          the local time of each interval, and the entry that it has in the lists of devices
+parties        the YAML keys for households, communities and events
+stores         the YAML keys for batteries, vehicles, heat pumps and other devices that plan ahead
+scenario       the keys of a scenario file
+cases          the intervals of a case, with the demand and the offers in each
+horizon        fits the intervals of a case to devices and to chains, and gives the network of each
+saved          the operating point that a file has saved, as a market for the smallest redispatch
+units          the offers of units, with the steps of quadratic costs, and within the price cap
+forecast       the prices that stores can expect
+case_plan      derives each region's devices and their offers from the case
+day_ahead/     the day-ahead stage of a case: its inputs, and its plans
+households     the offers and batteries of households with accounts of their own
 market_checks  refuses keys that do not fit the case, and warns of those without effect
 market_model   a market as data: grid, regions, intervals, offers, and what stores expect
 market_stages  plans the days of a market, and relates its forecast to real time
-market      makes the market of a scenario
+market         makes the market of a scenario
 """

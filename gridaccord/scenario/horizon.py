@@ -11,11 +11,11 @@ from datetime import datetime, timedelta
 from itertools import groupby, pairwise
 from math import gcd, isclose
 
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.scenario import Fault, FaultKind
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 from topology.dc import DcNetwork, build_dc_network
-from topology.errors import suggestion
 from topology.grid import Branch, Case, ControllableLink, Grid
 from topology.series import WEIGHT, Key, Series
 from topology.varying import QUANTITIES, of_network, varied_grid

@@ -13,7 +13,6 @@ from actors.fleet.roles import HOUSEHOLD, Identity, Role, unit_identities
 from actors.fleet.storage import check_store
 from coordinator.commitment.model import Effort
 from coordinator.market.offers import MarketRules
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.case_plan import (
     FleetParameters,
     Focus,
@@ -57,6 +56,7 @@ from gridaccord.scenario.scenario import (
 from gridaccord.scenario.stores import Battery, CaseStore, Store, doubts_about, planned_at
 from gridaccord.scenario.units import rules_for
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.errors import ConfigurationError
 from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, market_network
 from topology.case_files import choose_regions

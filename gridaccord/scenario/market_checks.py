@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator, Sequence
 from actors.fleet.plan import MILLION
 from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.market.offers import MICRO, MarketRules
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.case_plan import (
     FleetParameters,
 )
@@ -26,10 +25,11 @@ from gridaccord.scenario.scenario import (
 )
 from gridaccord.scenario.stores import CaseStore, Store
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 from topology.ac.feeders import feeder_warnings
 from topology.csv_folder.layout import BORDERS
 from topology.dc import DcNetwork
-from topology.errors import suggestion
 from topology.grid import Case
 from topology.plausibility import convention_warnings, outage_warnings, voltage_warnings, warnings_with_stores
 from topology.validation import counted

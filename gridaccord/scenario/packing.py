@@ -21,7 +21,7 @@ import cloudpickle
 from pydantic import BaseModel
 
 from actors.fleet.strategies import PACKED
-from topology.errors import suggestion
+from gridaccord_base.text import suggestion
 
 _MAIN = "__main__"
 _OURS = ("actors", "gridaccord")

@@ -12,11 +12,11 @@ import numpy as np
 
 from coordinator.commitment.costs import shares_micro
 from coordinator.market.sites import injection_at_buses
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.combinations import Option, check_combination, refusals
+from gridaccord_base.errors import ConfigurationError
 from topology.arrays import IntArray
 from topology.dc import DcNetwork
 from topology.grid import LINK_LOSSES, Case, CostRow, Grid, Resource

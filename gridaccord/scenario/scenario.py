@@ -32,9 +32,12 @@ from pydantic import AliasChoices, AwareDatetime, BaseModel, Field, JsonValue, P
 from actors.cluster.settings import Cluster
 from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX
 from coordinator.market.tree.layout import Tree
-from coordinator.node.setup.contract_file import ContractTerms
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.settings.chains import Blocks, Micro, OptionalLimits, OutageList, Pace, Seconds, SuspectSettings
+from coordinator.settings.contract_file import ContractTerms
+from gridaccord.inputs.series_files.cases import Period, with_series_files
+from gridaccord.inputs.series_files.keys import SeriesFile
+from gridaccord.inputs.variants.cases import with_changes
+from gridaccord.inputs.variants.keys import Change
 from gridaccord.scenario.parties import Community, Event, HouseholdGroup
 from gridaccord.scenario.stores import (
     Battery,
@@ -48,11 +51,8 @@ from gridaccord.scenario.stores import (
     Vehicle,
     WaterPump,
 )
-from gridaccord.series_files.cases import Period, with_series_files
-from gridaccord.series_files.keys import SeriesFile
-from gridaccord.variants.cases import with_changes
-from gridaccord.variants.keys import Change
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.identities import counted_settings
 from gridaccord_base.settings import File, Name, Strict, read_settings
 from topology.case_files import actual_files, case_files, commitment_files, read_case, regions_file

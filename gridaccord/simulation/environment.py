@@ -19,13 +19,13 @@ from numpy.typing import ArrayLike, NDArray
 from pettingzoo import ParallelEnv
 
 from coordinator.market.offers import MICRO
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import interval_at
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Outcome, Simulation
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 from topology.arrays import IntArray
-from topology.errors import suggestion
 from topology.units import W_PER_MW
 
 MARKET_FEATURES = ("hour_utc", "demand_mw")

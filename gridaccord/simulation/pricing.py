@@ -17,16 +17,16 @@ from numpy.typing import ArrayLike
 
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.sites import values_at_sites
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.scenario import DEFAULT_MIN_MARGIN
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.flow_based import FlowRules
 from gridaccord.simulation.zones import Borders, ZonalMarket, ZonalResult, zonal_grid
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
-from topology.errors import suggestion
 from topology.grid import ELECTRICITY, Grid
 from topology.units import W_PER_MW
 

@@ -11,7 +11,6 @@ from actors.fleet.roles import Role
 from coordinator.commitment.stage import Say, quiet
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import MarketInterval, Row
 from gridaccord.scenario.day_ahead.inputs import committed_units, stores_known_by_id
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
@@ -24,8 +23,9 @@ from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, nodal, pricing_rule, rule_name, unused_inputs
 from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray
-from topology.errors import suggestion
 from topology.grid import LINK_LOSSES, Case
 from topology.varying import Emissions
 

@@ -27,7 +27,6 @@ from coordinator.market.errors import (
 )
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
@@ -45,6 +44,7 @@ from gridaccord.simulation.pricing import Auction, PricingRule, Venue, nodal, se
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.tally import Tally
 from gridaccord.simulation.transfers import loss_refunds_per_h
+from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid

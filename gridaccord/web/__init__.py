@@ -1,7 +1,5 @@
 """Web pages for the public, for customers and for the operator.
 
-verify       checks a proof file. It imports nothing of GridAccord, and visitors download it
-documents/   the pages of invoices, the table for accounting, links, and erasure
 ledgers      finds the ledgers, and opens them briefly while a node writes to them
 flows        the scheduled flows between regions
 market       prices, flows and settlements, for everybody
@@ -12,7 +10,6 @@ visitor      opens a link without a browser
 customers    a customer's own entries and readings
 operators    the health of the nodes, held readings and suspects
 application  the routes, who may use them, and how much work they may cause
-command      `gridaccord web`
 
 Each page has a file `<page>.html` and a script `<page>.js`. `proof.js` checks proofs in the browser, `shell.js` has
 what all pages share, `own.js` signs requests, and `link.js` opens links. The report provides the style and the charts.

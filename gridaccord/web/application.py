@@ -29,7 +29,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import Rejected
 from coordinator.node.network.access import Bucket
 from coordinator.node.setup.errors import PeerRefused
-from gridaccord.serving.limits import Limits
+from gridaccord.operation.serving.limits import Limits
 from gridaccord.web import blocks, operators
 from gridaccord.web.customers import Customers
 from gridaccord.web.holders import Recording
@@ -229,8 +229,9 @@ def _fixed_routes() -> list[Route]:
         page = shell.replace("{{page}}", name).replace("{{main}}", here.joinpath(f"{name}.html").read_text("utf-8"))
         page = page.replace("{{scripts}}", "".join(f'<script src="{one}.js"></script>' for one in (*scripts, name)))
         routes.append(_fixed("/" if name == "market" else f"/{name}", page, "text/html"))
-    own = ("web.css", "verify.py", *(file.name for file in here.iterdir() if file.name.endswith(".js")))
-    for folder, names in ((report, _FROM_REPORT), (here, own)):
+    own = ("web.css", *(file.name for file in here.iterdir() if file.name.endswith(".js")))
+    verifiers = (files("gridaccord.ledgers"), ("verify.py", "proof.js"))
+    for folder, names in ((report, _FROM_REPORT), (here, own), verifiers):
         for name in names:
             routes.append(_fixed(f"/{name}", folder.joinpath(name).read_text("utf-8"), _TYPES[name.partition(".")[2]]))
     return routes

@@ -28,10 +28,10 @@ from coordinator.ledger.machine.meter_log import METER_LOG, MeterLog
 from coordinator.ledger.machine.readings import DURATION_MAX_S
 from coordinator.ledger.verification.proof_file import prove
 from coordinator.node.parties.series import ranges_of
-from gridaccord.invoices.customers import read_addresses
-from gridaccord.invoices.ledger import open_ledger
-from gridaccord.web.documents.notes import checked_note, note_file, store_note
-from gridaccord.web.documents.writing import page_file
+from gridaccord.billing.documents.notes import checked_note, note_file, store_note
+from gridaccord.billing.documents.writing import page_file
+from gridaccord.billing.invoices.customers import read_addresses
+from gridaccord.billing.invoices.ledger import open_ledger
 from gridaccord.web.ledgers import Json, OpenLedger
 from gridaccord.web.tariffs import terms_in_words
 from topology.errors import GridError

@@ -23,10 +23,10 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.database import MIGRATE, REMEDY
 from coordinator.ledger.storage.store import Store, node_reader
 from coordinator.node.setup.home import Home
-from gridaccord.invoices.ledger import ELSEWHERE, is_invoice_folder, ledger_path, supplier_of
-from gridaccord.results.errors import RunError
-from gridaccord.results.run_ledgers import CONSORTIUM, LEDGER, chain_file, reading, stored_view
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.billing.invoices.ledger import ELSEWHERE, is_invoice_folder, ledger_path, supplier_of
+from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, chain_file, reading, stored_view
+from gridaccord.runs.runner.run_folder import RunFolder
 
 Json = dict[str, object]
 _SEARCH_EVERY_S = 5.0

@@ -20,7 +20,7 @@ from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import INTERCONNECTION
 from coordinator.node.setup.interval_files import terms_folder
-from gridaccord.openadr.prices import price_per_mwh
+from gridaccord.operation.openadr.prices import price_per_mwh
 from gridaccord.web.flows import borders
 from gridaccord.web.ledgers import Chain, Folder, Json, OpenLedger
 from topology.region_files import read_interconnection

@@ -10,9 +10,9 @@ from pathlib import Path
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.node.network.client import Client
 from coordinator.node.setup.home import Home
-from gridaccord.gateway.meter_keys import state_folder
-from gridaccord.gateway.store import STORE_FILE, refused_readings
-from gridaccord.runner.run_folder import COMPLETE
+from gridaccord.ledgers.meter_keys import state_folder
+from gridaccord.operation.gateway.store import STORE_FILE, refused_readings
+from gridaccord.runs.runner.run_folder import COMPLETE
 from gridaccord.web.ledgers import Folder, Json
 from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import service_pb2 as pb

@@ -10,7 +10,7 @@ from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.records import FOREVER_S, Item, Supply
 from coordinator.economy.supply.tariffs import MARKET, Component, PriceList, Rate, SharingKey, VatRates
 from coordinator.economy.templates import TEMPLATES
-from gridaccord.web.verify import decimal, money
+from gridaccord.ledgers.verify import decimal, money
 
 _OLD_TARIFF = (
     "billed + withdrawn_wh * (hour >= day_begins && hour < day_ends ? day_price : night_price) / 1000000"

@@ -23,8 +23,8 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.verification.proof_file import ProofFile, decode_proof_file, proven_header
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.requests import Page, sign_request
-from gridaccord.web.documents.links import TOKEN, signer_of
-from gridaccord.web.documents.notes import Note, checked_note
+from gridaccord.billing.documents.links import TOKEN, signer_of
+from gridaccord.billing.documents.notes import Note, checked_note
 from gridaccord.web.holders import Deed, Series
 from gridaccord_base.errors import GridAccordError
 

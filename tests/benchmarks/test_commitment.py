@@ -9,7 +9,7 @@ import pytest
 from benchmarks import central_commitment as central
 from benchmarks.commitment import staged
 from benchmarks.random_commitment import comparisons
-from gridaccord.study.study import Settings
+from gridaccord.studies.clearing.study import Settings
 from topology.case_files import read_case
 
 pytestmark = pytest.mark.slow

@@ -11,8 +11,8 @@ from actors.cluster.machines.homes import elsewhere
 from benchmarks.host_cluster import HEAD, WITHIN_S, WORKERS, host_cluster
 from benchmarks.interruptions import RunProcess, differences
 from benchmarks.lost_hosts import SCENARIO, sweep_rows, write_inputs
-from gridaccord.results.checks.verification import verify
-from tests.gridaccord.parts.support import BATTERY, assert_same, towns
+from gridaccord.runs.results.checks.verification import verify
+from tests.gridaccord.studies.parts.support import BATTERY, assert_same, towns
 from tests.support.programs import needs
 from topology.csv_folder import write_csv_folder
 

@@ -11,16 +11,16 @@ import pytest
 from pydantic import BaseModel
 
 from coordinator.node.setup.consortium import Consortium
-from coordinator.node.setup.contract_file import ContractFile
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.own_region import RegionFile
-from coordinator.node.setup.home import read_settings
-from gridaccord.adequacy.inputs import Weather
+from coordinator.settings.contract_file import ContractFile
+from gridaccord.billing.invoices.tariffs import TariffFile
 from gridaccord.cli.consortium.grid_file import ChangeFile
-from gridaccord.gateway.settings import GatewaySettings
-from gridaccord.invoices.tariffs import TariffFile
+from gridaccord.operation.gateway.settings import GatewaySettings
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.sweep.combinations import SweepFile
+from gridaccord.studies.adequacy.inputs import Weather
+from gridaccord.studies.sweep.combinations import SweepFile
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 from tests.docs.pages import PAGES, WALKS, Block, blocks
 from tests.examples.test_every_example import modules
 

@@ -15,11 +15,12 @@ from prometheus_client import generate_latest
 
 from coordinator.node.api.alerts import Kind
 from coordinator.node.setup.consortium import Consortium, create_consortium
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.metrics import NodeMetrics
 from gridaccord.cli.consortium.members import signal
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 from tests.examples.support import proves
 from tests.support.programs import program
 

@@ -14,9 +14,9 @@ from gridaccord.scenario.cases import market_intervals
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import read_scenario
 from gridaccord.scenario.stores import ChpPlant
-from gridaccord.study.study import Settings, Study
-from gridaccord.sweep import combinations
-from gridaccord.sweep.market_day import run_day
+from gridaccord.studies.clearing.study import Settings, Study
+from gridaccord.studies.sweep import combinations
+from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import ROOT
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder

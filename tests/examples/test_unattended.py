@@ -17,11 +17,11 @@ from benchmarks.week.processes import Clock, simulated_time
 from coordinator.day_ahead.books import DayAhead
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.node.setup.consortium import Consortium, create_consortium
-from coordinator.node.setup.home import read_settings
 from examples.unattended import files
 from examples.unattended.files import ORGANIZATIONS, REGIONS
 from examples.unattended.physics import HARBOUR, HYDRO, SQUARE, Grid
-from gridaccord.results.run_ledgers import LEDGER, read_ledger
+from gridaccord.ledgers.run_ledgers import LEDGER, read_ledger
+from gridaccord_base.settings import read_settings
 from tests.docs.pages import PAGES
 from tests.examples.support import proves
 from tests.support.shortcuts import shortcuts

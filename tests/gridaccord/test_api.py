@@ -13,7 +13,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.api.examples import EXAMPLES
-from gridaccord.sweep.combinations import read_sweep
+from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord_base.moved import MODULES
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.test_rooms import MODULES as SOURCES
@@ -41,7 +41,7 @@ def test_every_public_error_has_the_base_class():
 
 
 def test_old_paths_give_the_same_modules():
-    for old, new in {**MODULES, "actors.results.checks.money": "gridaccord.results.checks.money"}.items():
+    for old, new in {**MODULES, "actors.results.checks.money": "gridaccord.runs.results.checks.money"}.items():
         assert import_module(old) is import_module(new)
         assert import_module(new).__spec__.name == new
     assert pickle.loads(b"cactors.scenario.scenario\nScenario\n.") is ga.Scenario

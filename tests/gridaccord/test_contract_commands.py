@@ -17,7 +17,7 @@ from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import Contracts, Terms
 from coordinator.ledger.machine.agreements import Agreement
 from coordinator.ledger.machine.state import PROPOSE
-from coordinator.node.setup.contract_file import ContractFile
+from coordinator.settings.contract_file import ContractFile
 from gridaccord.cli.accounts import contract
 from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
 from tests.coordinator.economy.test_contracts import TARIFF

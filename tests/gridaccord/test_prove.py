@@ -19,10 +19,10 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.verification.proof_file import Shown, decode_proof_file
 from gridaccord.cli.proofs.provable import KINDS, sentence_of
-from gridaccord.results.run_ledgers import chain_files
+from gridaccord.ledgers.run_ledgers import chain_files
 from tests.coordinator.economy.economy_support import Region, hour
 from tests.coordinator.ledger.support import Chain
-from tests.gridaccord.results.run_folders import LOAD, METER
+from tests.gridaccord.runs.results.run_folders import LOAD, METER
 from tests.gridaccord.support import Ran, gridaccord
 from tests.gridaccord.web.street import invoiced_street
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.runner.locking import locked_folder
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.locking import locked_folder
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.release import release
 
 SCENARIO = Scenario(name="day", case=Path("grid"), seed=3)
@@ -78,7 +78,7 @@ def test_a_run_that_ended_before_its_chains_existed_starts_again(tmp_path: Path)
 
 def test_a_folder_that_another_process_writes_to_is_refused(tmp_path: Path) -> None:
     run = new_run(tmp_path)
-    claim = "import sys; from pathlib import Path; from gridaccord.runner.locking import locked_folder\n"
+    claim = "import sys; from pathlib import Path; from gridaccord.locking import locked_folder\n"
     claim += "with locked_folder(Path(sys.argv[1])): print('claimed', flush=True); sys.stdin.read()"
     with subprocess.Popen(
         [sys.executable, "-c", claim, str(run.path)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -104,7 +104,7 @@ def test_each_release_that_works_on_a_run_is_recorded(tmp_path, monkeypatch, sta
     (run.path / "manifest.json").write_text(json.dumps({"gridaccord": "0.1.0", "state": state}))
     if state == "running":
         with monkeypatch.context() as other:
-            other.setattr("gridaccord.runner.run_folder.release", lambda: "0.4.0+other")
+            other.setattr("gridaccord.runs.runner.run_folder.release", lambda: "0.4.0+other")
             run.save_interval(0, {}, {})
     run.complete(SCENARIO)
     assert run.manifest().get("releases") == releases

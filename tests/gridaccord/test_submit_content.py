@@ -8,8 +8,8 @@ import pytest
 
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.topics import Interval
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.cli.consortium.contents import encode_content
+from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import gridaccord
 
 HOUR = {"start_s": 3600, "duration_s": 3600}

@@ -12,12 +12,12 @@ from coordinator.consensus.journal import ERA_VIEWS
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.storage.store import Store
 from gridaccord import read_case
-from gridaccord.results.run_ledgers import read_ledger
-from gridaccord.sweep.columns import row_of
-from gridaccord.sweep.combinations import read_sweep
-from gridaccord.sweep.market_day import run_day
+from gridaccord.ledgers.run_ledgers import read_ledger
+from gridaccord.studies.sweep.columns import row_of
+from gridaccord.studies.sweep.combinations import read_sweep
+from gridaccord.studies.sweep.market_day import run_day
 from gridaccord_base.release import release
-from tests.gridaccord.invoices.support import assert_books_add_up, edit, invoice, totals
+from tests.gridaccord.billing.invoices.support import assert_books_add_up, edit, invoice, totals
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
 from tests.releases.stored import MEMBERS, contents, equip, read_json, restore_keys, simulated_from_now

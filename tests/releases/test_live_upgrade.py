@@ -10,9 +10,9 @@ from benchmarks.processes import ROOT
 from coordinator.economy.contracts import RegionContracts
 from coordinator.ledger.machine.versions import Rule, in_force
 from coordinator.market.offers import MICRO
-from gridaccord.results.checks.contract_rules import settled_intervals
-from gridaccord.results.checks.economy import check_contracts
-from gridaccord.results.checks.verdict import Check
+from gridaccord.runs.results.checks.contract_rules import settled_intervals
+from gridaccord.runs.results.checks.economy import check_contracts
+from gridaccord.runs.results.checks.verdict import Check
 from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, selling, succeed
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import FORMAT_3, FORMAT_4, RELEASE_0_4, RELEASE_0_5

@@ -1,9 +1,9 @@
 """Earlier releases did not trim the names in CSV files. Their runs keep those names, which their ledgers hold."""
 
-from gridaccord.runner.run_folder import RunFolder
-from gridaccord.runner.run_market import stored_market
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_market import stored_market
 from gridaccord.scenario.scenario import read_scenario
-from tests.gridaccord.runner.support import scenario_file
+from tests.gridaccord.runs.runner.support import scenario_file
 from topology.case_files import read_case
 
 

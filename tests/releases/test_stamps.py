@@ -19,12 +19,12 @@ from coordinator.node.between.escrow_index import EscrowIndex
 from coordinator.node.readings.file import BatchFile
 from coordinator.node.transactions.transaction_index import TransactionIndex
 from gridaccord import GridAccordError, read_scenario, read_tables
-from gridaccord.gateway.store import Store
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.operation.gateway.store import Store
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario import scenario
-from gridaccord.sweep.combinations import read_sweep
-from gridaccord.sweep.sweep_folder import SweepFolder
+from gridaccord.studies.sweep.combinations import read_sweep
+from gridaccord.studies.sweep.sweep_folder import SweepFolder
 from gridaccord_base.identities import counted_repr, counted_settings
 from tests.gridaccord.support import gridaccord
 from tests.releases.stored import contents, read_json

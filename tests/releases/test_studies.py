@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from gridaccord import read_study
-from gridaccord.adequacy.folder import read_adequacy
+from gridaccord.studies.adequacy.folder import read_adequacy
 from gridaccord_base.release import release
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys

@@ -9,8 +9,8 @@ from contextlib import AbstractContextManager, nullcontext
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from gridaccord.results.checks import audits
-from gridaccord.runner import audit_worker
+from gridaccord.runs.results.checks import audits
+from gridaccord.runs.runner import audit_worker
 
 
 class _InlineProcess(nullcontext):

@@ -16,10 +16,10 @@ from math import ceil
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from actors.cluster.node_thread import NodeThread
+from actors.validators.node_thread import NodeThread
 from benchmarks.week.network import Network
 from benchmarks.week.processes import Clock, Process, simulated_time
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_folder import RunFolder
 from tests.support.shortcuts import shortcuts
 
 _LONGEST_S = 1200
@@ -53,8 +53,8 @@ def simulated_nodes(folder: RunFolder) -> Iterator[Callable[[Coroutine], None]]:
         shortcuts(),
         simulated_time(clock) as loop,
         Network().installed(),
-        patch("actors.cluster.local_backend.NodeThread", _NodeTask),
-        patch("gridaccord.runner.events.datetime", dates),
+        patch("actors.backends.local_backend.NodeThread", _NodeTask),
+        patch("gridaccord.runs.runner.events.datetime", dates),
     ):
         yield partial(_run_driver, loop)
 

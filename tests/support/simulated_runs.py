@@ -17,7 +17,7 @@ def simulated_runs() -> AbstractContextManager[object]:
 
 def _drive_simulated(prepared, backend, listener, auditors, run_in_loop) -> None:
     # These imports take seconds, and most tests make no run.
-    from actors.cluster.local_backend import LocalBackend
+    from actors.backends.local_backend import LocalBackend
     from tests.support.simulated_backend import simulated_nodes
 
     if not isinstance(backend, LocalBackend):

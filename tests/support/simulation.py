@@ -32,8 +32,8 @@ from benchmarks.processes import SERVE, Forked
 from benchmarks.week.network import Network
 from benchmarks.week.processes import PROCESS, Clock, Process, simulated_time
 from coordinator.node.node import serve_folder
-from coordinator.node.setup.home import read_settings
 from coordinator.node.setup.log import Log
+from gridaccord_base.settings import read_settings
 from tests.support.shortcuts import shortcuts
 
 START_S = 1_735_689_600
@@ -232,7 +232,7 @@ async def serve(home: str, force_rejoin: bool = False) -> None:
 
 
 def _gateway(file: Path, log: Path) -> Program:
-    from gridaccord.gateway import command
+    from gridaccord.cli import gateway as command
 
     settings = read_settings(file, command.GatewaySettings)
     command.plan(settings, file.parent, is_start=True)

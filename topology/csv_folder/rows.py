@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
+from gridaccord_base.text import nearest
 from topology.account import Account, Entry, Known, Use, reported
 from topology.csv_folder.layout import (
     LAYOUTS,
@@ -20,7 +21,7 @@ from topology.csv_folder.layout import (
     UNLIMITED,
     Layout,
 )
-from topology.errors import GridError, nearest
+from topology.errors import GridError
 from topology.grid import (
     Case,
     Measure,

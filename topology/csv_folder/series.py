@@ -14,6 +14,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from gridaccord_base.text import suggestion
 from topology.arrays import FloatArray
 from topology.csv_folder.layout import (
     ACTUAL,
@@ -21,7 +22,7 @@ from topology.csv_folder.layout import (
     SERIES,
 )
 from topology.csv_folder.rows import Folder, csv_files, quantity
-from topology.errors import counted, suggestion
+from topology.errors import counted
 from topology.grid import (
     Case,
     Grid,

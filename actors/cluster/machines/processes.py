@@ -24,9 +24,9 @@ from actors.cluster.machines.load import chain_groups
 from actors.cluster.machines.ports import free_ports
 from actors.cluster.settings import Cluster
 from coordinator.interval.chain.hub_books import NAME as HUB
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import INTERCONNECTION, Home, NodeSettings, is_address
 from coordinator.node.setup.members import write_settings
+from gridaccord_base.errors import ConfigurationError
 
 ProcessId = tuple[str, int]
 """An organization, and the number of one of its processes."""

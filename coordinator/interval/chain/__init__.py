@@ -19,7 +19,7 @@ region_outages  outages that the owners of breakers announce on the region's cha
 region_grids    changes that the operator announces for the region's grid
 region/         a region's transactions: offers, schedules, bills
 suspension/     settles the energy that flowed while not all regions were coupled
-amending/       new terms for a running market
 tree/           the steps of an interval on the hubs of a tree of groups
+terms           the hub's change that lets regions join or leave, and changes the tie-lines
 hub             the hub's transactions, and the rules that run at the end of each block
 """

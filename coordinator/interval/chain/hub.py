@@ -25,7 +25,6 @@ from dataclasses import dataclass, replace
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.chains import Chains
 from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments, hub_totals
-from coordinator.interval.chain.amending.terms import TERMS, change_terms
 from coordinator.interval.chain.hub_agreement import END_EVENT as END_EVENT
 from coordinator.interval.chain.hub_agreement import (
     check_agreement,
@@ -39,6 +38,7 @@ from coordinator.interval.chain.hub_genesis import initialize
 from coordinator.interval.chain.hub_grids import Stated
 from coordinator.interval.chain.hub_state import FOLLOWING, MEMBERS_TO_BEGIN, Running, Session
 from coordinator.interval.chain.suspension import accounts as suspension
+from coordinator.interval.chain.terms import TERMS, change_terms
 from coordinator.interval.chain.tree import steps as in_tree
 from coordinator.interval.statements.changes import CouplingChange, changed
 from coordinator.interval.statements.decisions import (

@@ -15,6 +15,7 @@ import numpy as np
 from coordinator.interval.party.changed_public import are_valid, ends_of_links, ends_of_ties
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits
 from coordinator.market.coupling.wire import integers
+from gridaccord_base.text import suggestion
 from topology.ac.feeder_flow import ONE_PU
 from topology.ac.feeder_state import PLAUSIBLE_PU
 from topology.dc import (
@@ -26,7 +27,7 @@ from topology.dc import (
     Feeder,
     Security,
 )
-from topology.errors import GridError, suggestion
+from topology.errors import GridError
 from topology.grid import ELECTRICITY
 from topology.region_files import MOST_ELEMENTS, encode_region
 from topology.regions import Interconnection, RegionGrid

@@ -21,7 +21,7 @@ import numpy as np
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_state import FOLLOWING
 from coordinator.interval.party.fallback import stand_in
-from coordinator.interval.party.region_party import UNUSABLE, message_interval
+from coordinator.interval.party.region_party import UNUSABLE
 from coordinator.interval.statements.decisions import (
     ROUNDED_FLOWS,
     ROUNDING_MAX,
@@ -38,7 +38,7 @@ from coordinator.interval.statements.decisions import (
 )
 from coordinator.interval.statements.positions import Border, Sales, for_positions
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower
-from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.congestion_rent import RegionalTransfer, settle
 from coordinator.market.coupling.excluded_region import ExcludedRegion

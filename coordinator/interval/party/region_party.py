@@ -37,8 +37,7 @@ from coordinator.interval.statements.decisions import (
 )
 from coordinator.interval.statements.schedules import Curve, Schedule
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower, Suspension
-from coordinator.interval.statements.topics import Step, Topic
-from coordinator.interval.statements.topics import message_interval as message_interval
+from coordinator.interval.statements.topics import Step, Topic, message_interval
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork

@@ -16,10 +16,11 @@ from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.wire import from_fine, integers, to_fine
 from coordinator.market.fixed_point import from_fixed, to_fixed
 from gridaccord_base.combinations import Option, refusals
+from gridaccord_base.text import suggestion
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, incidence_matrix
-from topology.errors import GridError, suggestion
+from topology.errors import GridError
 from topology.kron import LaplacianReduction
 from topology.regions import PARTITION_SEED, Interconnection
 

@@ -18,5 +18,6 @@ hub_blocks          hands the final blocks of a hub to an engine
 interval_engine     takes part in the intervals of one hub and its regions
 paying              signs a payment from one region to another
 interregional       starts these services for the node's chains
-watches/            asks other validators about seats and forks
+seats               notes in `node.yaml` that the node has gained or lost a seat
+forks               reports to the hub that a region has two histories
 """

@@ -24,7 +24,8 @@ from coordinator.ledger.formats.state_tree import KEY_MAX, VALUE_MAX
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 from coordinator.ledger.storage.store import Finalized, Store
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.errors import PeerRefused
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 Claim = tuple[Block, Certificate | None] | tuple[Block, Certificate | None, pb.BlockResults]

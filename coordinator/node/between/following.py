@@ -36,7 +36,7 @@ from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client
 from coordinator.node.network.waiting import Notice, first_error, first_of
 from coordinator.node.setup.errors import CallFailed, PeerRefused, ServiceError
-from coordinator.node.setup.home import Pace, PeerSettings
+from coordinator.node.setup.home import PeerSettings
 from coordinator.node.setup.identity import server_name
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics
@@ -44,6 +44,7 @@ from coordinator.node.setup.modules import MODULES
 from coordinator.node.transactions.idleness import Idleness
 from coordinator.node.transactions.outcomes import Outcome, Outcomes
 from coordinator.node.transactions.signatures import RememberedSignatures
+from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _LOOK_S, _SUBMIT_S, _FINAL_S = 1.0, 5.0, 60.0

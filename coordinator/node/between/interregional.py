@@ -36,7 +36,6 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.chain.invoicing import Invoicing
 from coordinator.node.network.transport import Chain
 from coordinator.node.network.waiting import first_error
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.interval_files import (
     PublicFiles,
@@ -49,6 +48,7 @@ from coordinator.node.setup.interval_files import (
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import NodeMetrics
+from gridaccord_base.errors import ConfigurationError
 
 
 class Interregional:

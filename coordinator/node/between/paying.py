@@ -31,9 +31,9 @@ from coordinator.escrow.protocol.types import (
 from coordinator.interval.chain.hub_books import NAME as INTERVAL_HUB
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis, machine_of, start
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _INCLUSION_BLOCKS = 20

@@ -22,11 +22,12 @@ from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.chain.final_chain import FinalChain
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client
-from coordinator.node.setup.errors import ConfigurationError, ServiceError
+from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.founding.outlines import RegionOutline, read_outlines
 from coordinator.node.setup.home import Home, PeerSettings
 from coordinator.node.setup.identity import server_name
 from coordinator.node.setup.log import Log
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _ASK_AGAIN_S = 1.0

@@ -9,9 +9,9 @@ from typing import Protocol
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Finalized, Store
-from coordinator.node.setup.home import Pace
 from coordinator.node.transactions.idleness import Idleness
 from coordinator.node.transactions.outcomes import Outcomes
+from coordinator.settings.chains import Pace
 
 
 class Ledger(Protocol):

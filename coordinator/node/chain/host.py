@@ -81,7 +81,6 @@ from coordinator.node.network.frames import SMALL_BYTES
 from coordinator.node.network.waiting import Notice
 from coordinator.node.readings.batches import Batches
 from coordinator.node.readings.exchange import PostFrame, check_commitment
-from coordinator.node.setup.home import Pace
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics
 from coordinator.node.setup.modules import MODULES
@@ -90,6 +89,7 @@ from coordinator.node.transactions.lingering import Lingering
 from coordinator.node.transactions.mempool import Mempool
 from coordinator.node.transactions.outcomes import Outcomes
 from coordinator.node.transactions.signatures import RememberedSignatures
+from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _INPUTS_PER_TURN = 64

@@ -19,7 +19,7 @@ from cryptography import x509
 from google.protobuf.message import DecodeError
 
 from coordinator.node.network.frames import TRANSACTIONS_BYTES, Assembly
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import (
     Credentials,
@@ -32,6 +32,7 @@ from coordinator.node.setup.identity import (
 )
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import NodeMetrics
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 PEER, LEDGER = "/gridaccord.v1.Peer/", "/gridaccord.v1.Ledger/"

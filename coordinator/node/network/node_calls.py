@@ -29,7 +29,8 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
-from coordinator.node.setup.home import Home, Pace
+from coordinator.node.setup.home import Home
+from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
 from protos.gridaccord.v1 import service_pb2 as pb
 

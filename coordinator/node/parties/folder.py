@@ -15,8 +15,9 @@ from pydantic import Field
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.remote import RemoteRegion
-from coordinator.node.setup.home import Key, Strict, read_settings
+from coordinator.node.setup.home import Key
 from coordinator.node.setup.identity import Credentials
+from gridaccord_base.settings import Strict, read_settings
 
 CARD, KEY, CHECKPOINT = "card.yaml", "keys/participant.key", "checkpoint.txt"
 

@@ -2,21 +2,21 @@
 
 This package also has the log, the metrics and the errors, which all parts of a node share.
 
-errors            the errors of a node
-pauses            keeps garbage collection from stalling a node, and returns free memory
-log               structured logs
-metrics           metrics for Prometheus
-modules           the modules of the state machine
-identity          certificates, each bound to one key and its roles
-home              the folder of a node
-authorities       the certificate authorities that a node trusts, and their revocation lists
-certificates      issues, renews and revokes the certificates in a node's folder
-interval_files    reads the grid files in a node's folder
-contract_file     contracts in YAML files
-roles             the role of a chain: hub, group or region
-interval_genesis  prepares market intervals for a new consortium
-members           the keys of an organization, and how it joins a consortium
-sections/         prepares the day-ahead stage and groups for a new consortium
-founding/         builds a consortium from its terms and from a part for each region
-consortium        creates the folders of all organizations from one file
+errors             the errors of a node
+pauses             keeps garbage collection from stalling a node, and returns free memory
+log                structured logs
+metrics            metrics for Prometheus
+modules            the modules of the state machine
+identity           certificates, each bound to one key and its roles
+home               the folder of a node
+authorities        the certificate authorities that a node trusts, and their revocation lists
+certificates       issues, renews and revokes the certificates in a node's folder
+interval_files     reads the grid files in a node's folder
+roles              the role of a chain: hub, group or region
+interval_genesis   prepares market intervals for a new consortium
+members            the keys of an organization, and how it joins a consortium
+day_ahead_genesis  prepares the day-ahead stage for a new consortium
+tree_genesis       prepares a tree of groups for a new consortium
+founding/          builds a consortium from its terms and from a part for each region
+consortium         creates the folders of all organizations from one file
 """

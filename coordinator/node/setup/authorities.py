@@ -14,9 +14,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from coordinator.ledger.storage.files import replace_file
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.identity import certificate_pem, is_own_authority, pem_blocks, scope_of, signer_of
-from topology.errors import suggestion
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 
 TRUSTED = "tls/authority.pem"
 REVOKED = "tls/revoked.pem"

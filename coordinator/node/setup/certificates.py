@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 from coordinator.ledger.storage.files import replace_file, sync_file
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.authorities import accept_extension, add_revocations, serials_in, trust, trusted_in
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import NODE, Home
 from coordinator.node.setup.identity import (
     Authority,
@@ -47,6 +47,7 @@ from coordinator.node.setup.identity import (
     revocation_number,
     scope_of,
 )
+from gridaccord_base.errors import ConfigurationError
 
 AUTHORITY = "authority"
 AUTHORITY_DAYS = 3650

@@ -43,7 +43,6 @@ from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.authorities import REVOKED, TRUSTED
 from coordinator.node.setup.certificates import AUTHORITY, create_authority, record_issued
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.documents import Charter, Documents
 from coordinator.node.setup.founding.folders import certificate_days, write_home
 from coordinator.node.setup.founding.parts import PrivatePart, public_grid
@@ -54,12 +53,13 @@ from coordinator.node.setup.founding.terms import ConsortiumChain as ConsortiumC
 from coordinator.node.setup.founding.terms import DeviceSettings as DeviceSettings
 from coordinator.node.setup.founding.terms import ParticipantSettings as ParticipantSettings
 from coordinator.node.setup.founding.terms import RegionBooks, check_consortium, shared_terms
-from coordinator.node.setup.home import read_settings
 from coordinator.node.setup.identity import certificate_pem, make_revocations
 from coordinator.node.setup.interval_genesis import CutGrid, cut_grid
 from coordinator.node.setup.members import Member, Organization, certify_member, create_member
 from coordinator.node.setup.roles import members_by_hub
-from coordinator.node.setup.sections.tree import public_tree
+from coordinator.node.setup.tree_genesis import public_tree
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 from topology.grid import Case
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from coordinator.ledger.errors import Refusal
-from gridaccord_base.errors import ConfigurationError as ConfigurationError
 from gridaccord_base.errors import ServiceError as ServiceError
 
 

@@ -31,14 +31,11 @@ from pydantic import (
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis
 from coordinator.ledger.storage.database import MIGRATE, is_format_2, open_database
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.identity import Credentials, read_revocations
-from coordinator.settings.chains import Pace as Pace
+from coordinator.settings.chains import Pace
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import KEY_FORM
-from gridaccord_base.settings import File as File
-from gridaccord_base.settings import Name as Name
-from gridaccord_base.settings import Strict as Strict
-from gridaccord_base.settings import read_settings as read_settings
+from gridaccord_base.settings import Name, Strict, read_settings
 
 INTERCONNECTION, EQUIVALENTS, GRID, SECRET = "interconnection.json", "equivalents", "grid.json", "region.secret"
 """The names of the grid files in a chain's folder. `interval_files` explains which nodes have which files."""

@@ -29,8 +29,8 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import ProtocolError
 from coordinator.market.offers import MarketRules
 from coordinator.market.tree.public import PublicTree
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import EQUIVALENTS, GRID, GROUPS, INTERCONNECTION, LATER_TERMS, SECRET
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.stamps import Format, FormatError
 from topology.errors import GridError
 from topology.region_files import check_same_cut, encode_interconnection, read_interconnection, read_region

@@ -60,8 +60,7 @@ from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.region import recovery, sealing
 from coordinator.interval.chain.region.books import CONNECTION_LIMITS
 from coordinator.interval.connections.limits import check_limitable
-from coordinator.interval.connections.ratings import unit_ratings_w as unit_ratings_w
-from coordinator.interval.connections.ratings import whole_limit_w
+from coordinator.interval.connections.ratings import unit_ratings_w, whole_limit_w
 from coordinator.interval.statements.changes import (
     BILLING_DELAY_MAX_S,
     GATE_CLOSURE_MAX_S,
@@ -73,31 +72,26 @@ from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.market.coupling.public import PublicNetwork, topology_id
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
-from coordinator.node.setup.contract_file import ContractTerms
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET, File, Name, Strict
+from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET
 from coordinator.node.setup.interval_files import SECRET_BYTES
-from coordinator.node.setup.roles import Blocks, Micro, Sections
+from coordinator.node.setup.roles import Sections
 from coordinator.settings.chains import (
-    ConnectionLimits as ConnectionLimits,
+    Blocks,
+    Micro,
+    OptionalLimits,
+    OutageList,
+    Seconds,
+    SuspectSettings,
 )
-from coordinator.settings.chains import (
-    OptionalLimits as OptionalLimits,
-)
-from coordinator.settings.chains import (
-    OutageList as OutageList,
-)
-from coordinator.settings.chains import (
-    Seconds as Seconds,
-)
-from coordinator.settings.chains import (
-    SuspectSettings as SuspectSettings,
-)
+from coordinator.settings.contract_file import ContractTerms
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import File, Name, Strict
+from gridaccord_base.text import suggestion
 from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, market_network
 from topology.case_files import choose_regions, read_case, regions_file
 from topology.dc import Convention
-from topology.errors import GridError, suggestion
+from topology.errors import GridError
 from topology.grid import Case, load_name
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
 from topology.regions import Interconnection, RegionCut, RegionGrid, check_feeders, cut_network

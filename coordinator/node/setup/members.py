@@ -42,15 +42,7 @@ from coordinator.node.setup.certificates import (
     write_private,
 )
 from coordinator.node.setup.errors import PeerRefused
-from coordinator.node.setup.home import (
-    Home,
-    Key,
-    Name,
-    PeerSettings,
-    Strict,
-    is_address,
-    read_settings,
-)
+from coordinator.node.setup.home import Home, Key, PeerSettings, is_address
 from coordinator.node.setup.identity import (
     Authority,
     certificate_pem,
@@ -61,6 +53,7 @@ from coordinator.node.setup.identity import (
     request_certificate,
 )
 from gridaccord_base.setting_errors import PROOF_FORM
+from gridaccord_base.settings import Name, Strict, read_settings
 
 MEMBER = "member.yaml"
 NEXT_KEY = "keys/participant.next.key"

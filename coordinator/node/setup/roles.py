@@ -23,11 +23,10 @@ from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_
 from coordinator.escrow.ledger.region_section import OPENERS_MAX
 from coordinator.escrow.protocol.books import shortest_window_blocks
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Pace, Strict
-from coordinator.settings.chains import Blocks as Blocks
-from coordinator.settings.chains import Micro as Micro
-from topology.errors import suggestion
+from coordinator.settings.chains import Blocks, Micro, Pace
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import Strict
+from gridaccord_base.text import suggestion
 
 ESCROW_MODULES = (ESCROW_HUB.name, ESCROW_REGION.name, ESCROW_GROUP.name)
 _DELAYS_PER_ROUND_TRIP = 12

@@ -29,8 +29,8 @@ from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import BYTES_PER_BLOCK, CURRENT, NEXT, PENDING, committee, protocol
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
-from coordinator.node.setup.home import Pace
 from coordinator.node.transactions.lingering import awaits_schedule
+from coordinator.settings.chains import Pace
 
 STIRRED_BLOCKS = 3
 """After a start or a new connection, the chain makes this many blocks, so that all nodes see who votes."""

@@ -30,7 +30,7 @@ from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.verification.proofs import decode_event_proof
-from coordinator.node.setup.home import Pace
+from coordinator.settings.chains import Pace
 
 LINGER_S = 0.5
 """The longest time for which a transaction waits for others, unless a statement is certain to follow."""

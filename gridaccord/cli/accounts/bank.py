@@ -22,7 +22,7 @@ from coordinator.ledger.machine.accounts import QUORUM, asset_of
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.market.offers import MICRO
 from coordinator.node.network.client import Client
-from coordinator.node.setup.errors import CallFailed, ConfigurationError
+from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.treasury.balances import HUB_ACCOUNT
 from coordinator.treasury.bank import (
@@ -37,8 +37,9 @@ from coordinator.treasury.bank import (
 from gridaccord.cli.accounts.party import OwnFolder, remote_region
 from gridaccord.cli.accounts.statement import CENT_MICRO, Statement, read_statement
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, submit_once
-from gridaccord.results.run_ledgers import ChainFile, chain_files, open_view
+from gridaccord.ledgers.run_ledgers import ChainFile, chain_files, open_view
 from gridaccord.terminal import echo, table_console
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import printable
 from protos.gridaccord.v1 import service_pb2 as pb
 

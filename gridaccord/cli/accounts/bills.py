@@ -24,8 +24,8 @@ from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
 from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
-from gridaccord.results.errors import RunError
-from gridaccord.results.run_ledgers import read_ledger, region_ledgers, scores_of
+from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.run_ledgers import read_ledger, region_ledgers, scores_of
 from gridaccord.terminal import echo, table_console
 
 _W_PER_MW = 1_000_000

@@ -34,9 +34,9 @@ from coordinator.ledger.machine.state import ACCEPT, PROPOSE
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
 from coordinator.node.parties.remote import ALL_INTERVALS
-from coordinator.node.setup.contract_file import ContractFile, ContractTerms
-from coordinator.node.setup.errors import CallFailed, ConfigurationError
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import Home
+from coordinator.settings.contract_file import ContractFile, ContractTerms
 from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import (
     Address,
@@ -48,12 +48,13 @@ from gridaccord.cli.consortium.serve import (
     view_of,
     with_client,
 )
+from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.run_ledgers import region_files
 from gridaccord.report.plot import plot_payments
-from gridaccord.results.errors import RunError
-from gridaccord.results.run_ledgers import region_files
 from gridaccord.terminal import echo, table_console
-from gridaccord_base.text import printable
-from topology.errors import suggestion
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
+from gridaccord_base.text import printable, suggestion
 from topology.units import W_PER_MW
 
 if TYPE_CHECKING:

@@ -12,15 +12,15 @@ from typing import Annotated
 import segno
 import typer
 
-from gridaccord.invoices.customers import CUSTOMERS
-from gridaccord.invoices.ledger import InvoiceError, Ledger, ledger_path, open_ledger
-from gridaccord.invoices.tariffs import read_tariffs
+from gridaccord.billing.documents.erasing import erase_customer, files_of
+from gridaccord.billing.documents.links import Tokens, customer_link
+from gridaccord.billing.documents.writing import TABLE
+from gridaccord.billing.invoices.customers import CUSTOMERS
+from gridaccord.billing.invoices.ledger import InvoiceError, Ledger, ledger_path, open_ledger
+from gridaccord.billing.invoices.tariffs import read_tariffs
+from gridaccord.ledgers.verify import money
 from gridaccord.terminal import echo
-from gridaccord.web.documents.erasing import erase_customer, files_of
-from gridaccord.web.documents.links import Tokens, customer_link
-from gridaccord.web.documents.writing import TABLE
-from gridaccord.web.verify import money
-from topology.errors import suggestion
+from gridaccord_base.text import suggestion
 
 
 def customer() -> None:

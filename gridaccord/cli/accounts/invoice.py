@@ -11,8 +11,8 @@ import typer
 from rich.table import Table
 
 from gridaccord.api import invoicing
+from gridaccord.billing.documents.writing import DRAFTS, INVOICES
 from gridaccord.terminal import echo, table_console
-from gridaccord.web.documents.writing import DRAFTS, INVOICES
 
 _LINES_SHOWN = 20
 

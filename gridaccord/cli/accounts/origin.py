@@ -16,8 +16,8 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import AsJson, HomePath
-from gridaccord.results.errors import RunError
-from gridaccord.results.run_ledgers import LEDGER, read_ledger
+from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.run_ledgers import LEDGER, read_ledger
 from gridaccord.terminal import echo
 
 _WH_PER_MWH = 1_000_000

@@ -21,11 +21,12 @@ from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.parties.excerpts import Excerpt
 from coordinator.node.parties.folder import CARD, KEY, Card, CardNode, open_party
 from coordinator.node.parties.remote import RemoteRegion
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Home, is_address, read_settings
+from coordinator.node.setup.home import Home, is_address
 from coordinator.node.setup.members import write_settings
 from gridaccord.cli.consortium.serve import ChainName, HomePath, view_of
 from gridaccord.terminal import echo
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 

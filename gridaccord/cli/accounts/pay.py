@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from coordinator.node.setup.errors import CallFailed, ConfigurationError
+from coordinator.node.setup.errors import CallFailed
 from gridaccord.cli.consortium.serve import (
     Address,
     AsJson,
@@ -22,6 +22,7 @@ from gridaccord.cli.consortium.serve import (
     with_client,
 )
 from gridaccord.terminal import echo
+from gridaccord_base.errors import ConfigurationError
 
 if TYPE_CHECKING:
     from coordinator.escrow.protocol.types import SettlementId

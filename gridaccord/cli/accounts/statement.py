@@ -23,8 +23,8 @@ from coordinator.treasury.balances import (
     is_hub,
 )
 from coordinator.treasury.bank import GROUP_ACCOUNT, ISSUER, BankPayment, Recorded, recorded_payments
-from gridaccord.results.errors import RunError
-from gridaccord.results.run_ledgers import ChainFile, stored_view
+from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.run_ledgers import ChainFile, stored_view
 
 CENT_MICRO = 10_000
 _Key = TypeVar("_Key", str, tuple[str, str])

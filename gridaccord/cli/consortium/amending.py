@@ -10,8 +10,8 @@ from typing import Annotated
 
 import typer
 
-from coordinator.interval.chain.amending.terms import TERMS
 from coordinator.interval.chain.region.books import NEW_ENDS
+from coordinator.interval.chain.terms import TERMS
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.network.client import Client
@@ -22,7 +22,7 @@ from coordinator.node.setup.founding.running import Views
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import validator_of
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
-from gridaccord.results.run_ledgers import node_views
+from gridaccord.ledgers.run_ledgers import node_views
 from gridaccord.terminal import echo
 from gridaccord_base.text import printable
 from protos.gridaccord.v1 import ledger_pb2 as pb

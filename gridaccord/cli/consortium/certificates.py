@@ -10,12 +10,13 @@ import typer
 
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup import authorities, certificates
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import scope_of
 from coordinator.node.setup.members import Member, certify_member
 from gridaccord.cli.consortium.serve import HomePath
 from gridaccord.terminal import echo
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 
 ConsortiumFolder = Annotated[
     Path,

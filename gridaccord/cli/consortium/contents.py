@@ -25,8 +25,8 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine.state import Change
 from coordinator.market.offers import Step
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.treasury.surplus import Payout
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
 from protos.gridaccord.v1 import ledger_pb2 as pb
 

@@ -23,7 +23,8 @@ KeysFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder tha
 def init(consortium: ConsortiumFile, output: Output) -> None:
     """Create a consortium: a folder with keys, certificates and genesis files for each organization."""
     from coordinator.node.setup.consortium import Consortium, create_consortium
-    from coordinator.node.setup.home import Home, read_settings
+    from coordinator.node.setup.home import Home
+    from gridaccord_base.settings import read_settings
 
     settings = read_settings(consortium, Consortium)
     created = create_consortium(settings, output, datetime.datetime.now(datetime.UTC), consortium.parent)
@@ -54,7 +55,7 @@ def prepare(
     """
     from coordinator.ledger.storage.files import replace_file
     from coordinator.node.setup.founding.exchange import prepare_part
-    from gridaccord.results.run_ledgers import node_views
+    from gridaccord.ledgers.run_ledgers import node_views
 
     prepared = prepare_part(home, terms, regions or (), datetime.datetime.now(datetime.UTC), node_views(home))
     agreed = prepared.terms

@@ -18,15 +18,16 @@ from coordinator.interval.party.changed_grid import ChangedGrid, changed_grid
 from coordinator.interval.party.own_grid import Version, without_secret
 from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChange, Limits, Planned, changes_at
 from coordinator.ledger.machine.versions import Rule
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import GRID, Home, read_settings
+from coordinator.node.setup.home import GRID, Home
 from coordinator.node.setup.interval_files import files_of_region, grid_file, read_terms
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
-from gridaccord.results.run_ledgers import latest_grid_file
+from gridaccord.ledgers.run_ledgers import latest_grid_file
 from gridaccord.terminal import echo
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
+from gridaccord_base.text import suggestion
 from topology.dc import PU_BITS, UNLIMITED_W
-from topology.errors import suggestion
 from topology.region_files import read_region
 from topology.units import RATIO_BITS, W_PER_MW
 

@@ -18,10 +18,10 @@ from coordinator.interval.statements.grids import (
     Limits,
     ReactiveChange,
 )
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Strict
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import Strict
+from gridaccord_base.text import suggestion
 from topology.dc import PU_BITS, UNLIMITED_W, build_dc_network
-from topology.errors import suggestion
 from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid
 from topology.regions import Interconnection
 from topology.units import RATIO_BITS, watts

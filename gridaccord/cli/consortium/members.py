@@ -26,9 +26,9 @@ from coordinator.ledger.machine.versions import in_force
 from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.between.paying import hub_of
 from coordinator.node.network.client import Client
-from coordinator.node.setup.errors import CallFailed, ConfigurationError
+from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.founding.first_files import merge_first_files, write_first_files
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import (
     MEMBER,
     NEXT_KEY,
@@ -56,7 +56,9 @@ from gridaccord.cli.consortium.serve import (
     with_client,
 )
 from gridaccord.terminal import echo
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
+from gridaccord_base.settings import read_settings
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from protos.gridaccord.v1 import service_pb2 as service_pb
 

@@ -23,7 +23,7 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import describe_member
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.consortium.serve import AsJson, Output
-from gridaccord.results.run_ledgers import CONSORTIUM, LEDGER, chain_file
+from gridaccord.ledgers.run_ledgers import CONSORTIUM, LEDGER, chain_file
 from gridaccord.terminal import echo
 
 _GENESIS = "genesis.json"

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.terminal import echo
+from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import printable
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ def status(
     as_json: AsJson = False,
 ) -> None:
     """Show the status of a node: heights, peers, finality latency, debts, free collateral and its own scores."""
-    from gridaccord.results.run_ledgers import scores_of
+    from gridaccord.ledgers.run_ledgers import scores_of
     from protos.gridaccord.v1 import service_pb2 as pb
 
     async def show(client: Client, opened: Home) -> None:
@@ -368,8 +368,8 @@ def check_bus(home: Home, chain: str, bus: str) -> None:
     The chain itself does not know the grid.
     """
     from coordinator.interval.chain.region import RegionIntervals
-    from gridaccord.results.run_ledgers import LEDGER, latest_grid_file
-    from topology.errors import suggestion
+    from gridaccord.ledgers.run_ledgers import LEDGER, latest_grid_file
+    from gridaccord_base.text import suggestion
     from topology.region_files import read_region
 
     path = latest_grid_file(home, chain)
@@ -385,7 +385,7 @@ def check_bus(home: Home, chain: str, bus: str) -> None:
 
 def view_of(home: Home, chain: str) -> View:
     """Return the latest state of a chain, from the node's folder."""
-    from gridaccord.results.run_ledgers import LEDGER, read_ledger
+    from gridaccord.ledgers.run_ledgers import LEDGER, read_ledger
 
     return read_ledger(home.chain_folder(chain) / LEDGER)
 

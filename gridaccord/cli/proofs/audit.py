@@ -22,9 +22,9 @@ from coordinator.ledger.verification.audit import AuditReport, Finding
 from coordinator.ledger.verification.audit import audit as audit_ledger
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.setup.modules import MODULES
+from gridaccord.billing.invoices.auditing import wrong_invoice
 from gridaccord.cli.audit_progress import audit_progress
-from gridaccord.invoices.auditing import wrong_invoice
-from gridaccord.results.run_ledgers import chain_file, is_region
+from gridaccord.ledgers.run_ledgers import chain_file, is_region
 from gridaccord.terminal import echo
 
 LEDGER_FILE = "ledger.sqlite"
@@ -96,9 +96,9 @@ def _other_history(ledger: Path, checkpoint: TrustedCheckpoint) -> Finding | Non
 
 def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:
     """Compare a region's bills with its meter readings, and return the first mismatch."""
-    from gridaccord.results.checks.energy import check_energy
-    from gridaccord.results.checks.verdict import Check
-    from gridaccord.results.region_history import read_region_history
+    from gridaccord.runs.results.checks.energy import check_energy
+    from gridaccord.runs.results.checks.verdict import Check
+    from gridaccord.runs.results.region_history import read_region_history
 
     chain, check = chain_file(ledger), Check("bills", 0.0, "Wh")
     region = read_region_history(chain)

@@ -11,10 +11,10 @@ from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import recertified
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.cli.proofs.provable import read_proofs, sentence_of
-from gridaccord.results.run_ledgers import ChainFile, chain_files
+from gridaccord.ledgers.run_ledgers import ChainFile, chain_files
 from gridaccord.terminal import echo
+from gridaccord_base.errors import ConfigurationError
 
 NodeFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node, also in a run.")]
 

@@ -47,9 +47,9 @@ from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.market.offers import MICRO
 from coordinator.node.parties.excerpts import Excerpt
 from coordinator.node.parties.series import ranges_of
+from gridaccord.billing.documents.proving import invoice_fact
 from gridaccord.cli.accounts.contract import described
-from gridaccord.web import verify
-from gridaccord.web.documents.proving import invoice_fact
+from gridaccord.ledgers import verify
 from gridaccord_base.text import printable
 from protos.gridaccord.v1 import ledger_pb2 as pb
 

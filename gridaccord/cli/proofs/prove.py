@@ -13,15 +13,15 @@ from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import ProofFile
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.remote import ALL_INTERVALS
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.cli.accounts.party import read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.cli.proofs.audit import ChainId, CheckpointFile, read_chain_id
 from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own, read_proofs, sentence_of
 from gridaccord.cli.proofs.short_form import is_short_form, prove_short
-from gridaccord.results.run_ledgers import chain_files
+from gridaccord.ledgers.run_ledgers import chain_files
 from gridaccord.terminal import echo
-from topology.errors import suggestion
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
 
 _FORMS = [f"{name} {' '.join(kind.arguments)}" for name, kind in KINDS.items()]
 

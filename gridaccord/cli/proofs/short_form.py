@@ -19,7 +19,7 @@ from coordinator.node.network.client import Client
 from coordinator.node.setup.home import Home
 from gridaccord.cli.consortium.serve import chain_of, with_client
 from gridaccord.cli.proofs.provable import prove_from
-from gridaccord.results.run_ledgers import chain_files
+from gridaccord.ledgers.run_ledgers import chain_files
 from gridaccord.terminal import echo
 from protos.gridaccord.v1 import service_pb2 as pb
 

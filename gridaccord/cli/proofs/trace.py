@@ -35,9 +35,9 @@ from coordinator.ledger.storage.store import Store
 from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord.cli.consortium.serve import AsJson
 from gridaccord.cli.proofs.provable import decimal, during, money, seconds_of, signed_decimal
-from gridaccord.results.errors import RunError
-from gridaccord.results.ledger_blocks import validator_names
-from gridaccord.results.run_ledgers import LEDGER, ChainFile, chain_file, has_module, region_files
+from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.ledger_blocks import validator_names
+from gridaccord.ledgers.run_ledgers import LEDGER, ChainFile, chain_file, has_module, region_files
 from gridaccord.terminal import echo
 
 _T = TypeVar("_T")

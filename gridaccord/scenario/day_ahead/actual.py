@@ -15,11 +15,11 @@ import numpy as np
 from actors.fleet.plan import drawn
 from coordinator.commitment.check import broken_limits
 from coordinator.commitment.model import Unit, UnitPlan
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, Row, market_intervals
 from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, committed_units
 from gridaccord.scenario.day_ahead.outages import forced_outages, nominal_capacities, renewables
 from gridaccord.scenario.scenario import ForecastErrors, Scenario
+from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray, IntArray
 from topology.errors import GridError
 from topology.grid import Case

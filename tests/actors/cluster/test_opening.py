@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 from ray.exceptions import RayActorError
 
+from actors.backends.ray_backend import RayBackend
 from actors.cluster.machines.machine import MachineLost
-from actors.cluster.ray_backend import RayBackend
 from actors.cluster.settings import Cluster
 
 

@@ -5,19 +5,20 @@ from pathlib import Path
 
 import pytest
 
-from actors.cluster.local_backend import LocalBackend
+from actors.backends.local_backend import LocalBackend
 from actors.cluster.machines import disk, machine
 from actors.cluster.machines.homes import Place, elsewhere, mark_lent, mark_returned
 from actors.cluster.machines.load import balanced, chain_groups, chain_loads, fleet_groups, gateway_groups
 from actors.cluster.machines.placement import choose_hosts, place_processes, share_machines
 from actors.cluster.machines.processes import Division, reunite
 from actors.cluster.settings import Cluster
-from coordinator.node.setup.errors import ConfigurationError, ServiceError
+from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.home import Home
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario
-from tests.gridaccord.runner.support import scenario_file
+from gridaccord_base.errors import ConfigurationError
+from tests.gridaccord.runs.runner.support import scenario_file
 
 
 @pytest.fixture

@@ -12,18 +12,18 @@ from typing import Any
 import pytest
 import ray
 
-from actors.cluster import ray_backend
+from actors.backends import ray_backend
+from actors.backends.ray_backend import RayBackend
 from actors.cluster.connection import confined_to_machine
-from actors.cluster.ray_backend import RayBackend
 from coordinator.node.setup.errors import ServiceError
-from gridaccord.results.run_grid import open_run
-from gridaccord.runner.driver import Driver
-from gridaccord.runner.events import Events, Value
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runs.results.run_grid import open_run
+from gridaccord.runs.runner.driver import Driver
+from gridaccord.runs.runner.events import Events, Value
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Cluster, read_scenario
 from tests.actors.cluster.ray_nodes import ENVIRONMENT, WITHIN_S, ray_nodes
-from tests.gridaccord.runner.support import ORGANIZATIONS, PATIENT, convicted, scenario_file
+from tests.gridaccord.runs.runner.support import ORGANIZATIONS, PATIENT, convicted, scenario_file
 from tests.gridaccord.support import folder_that_hides_modules
 
 pytestmark = pytest.mark.slow

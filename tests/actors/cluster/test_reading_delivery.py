@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from actors.cluster.reading_delivery import ReadingDelivery
+from actors.regions.reading_delivery import ReadingDelivery
 
 
 class Counting(ReadingDelivery):

@@ -9,8 +9,8 @@ from typing import Any, cast
 import pytest
 
 from actors.cluster import restarts
-from actors.cluster.remote_fleet import RemoteFleet
 from actors.cluster.restarts import Forgot
+from actors.devices.remote_fleet import RemoteFleet
 from actors.fleet.orders import DispatchOrder
 from actors.fleet.plan import FleetPlan
 

@@ -3,7 +3,7 @@
 import pytest
 import ray
 
-from actors.cluster.ray_backend import RayBackend
+from actors.backends.ray_backend import RayBackend
 from actors.cluster.settings import Cluster
 
 

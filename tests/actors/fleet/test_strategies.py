@@ -15,8 +15,8 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Step
 from gridaccord.scenario.scenario import read_scenario
-from gridaccord.sweep.combinations import Study
-from gridaccord.sweep.market_day import run_day
+from gridaccord.studies.sweep.combinations import Study
+from gridaccord.studies.sweep.market_day import run_day
 from tests.actors.fleet.support import plan
 from tests.gridaccord.support import ROOT
 from topology.case_files import read_case

@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.planning.forecast import Forecast
+from gridaccord.operation.planning.forecast import Forecast
 from tests.gridaccord.simulation.stages import two_areas
 
 

@@ -22,13 +22,13 @@ from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.view import Records
 from coordinator.node.network.day_ahead_calls import DayAheadRefused
 from coordinator.node.setup import interval_genesis
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.transactions.mempool import Mempool
 from gridaccord import read_scenario
-from gridaccord.runner import day_ahead
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
-from gridaccord.scenario.consortium import with_patience
+from gridaccord.runs.runner import day_ahead
+from gridaccord.runs.runner.consortium import with_patience
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.day_ahead.support import scenario_file
 from tests.coordinator.day_ahead.test_region import STEAM, M, planning_region, register
 from tests.coordinator.interval.interval_chain import IntervalChain

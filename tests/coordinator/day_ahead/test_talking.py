@@ -25,7 +25,7 @@ from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from gridaccord import Study
 from gridaccord.cli.consortium.grid_file import ReactiveEntry
-from gridaccord.runner.day_ahead import make_plans
+from gridaccord.runs.runner.day_ahead import make_plans
 from gridaccord.scenario.day_ahead.look_ahead import looking_ahead
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import read_scenario

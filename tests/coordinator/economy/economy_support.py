@@ -23,11 +23,11 @@ from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import Step as OfferStep
-from gridaccord.results.checks.contract_rules import settled_intervals
-from gridaccord.results.checks.economy import check_certificates, check_contracts, check_deliveries
-from gridaccord.results.checks.verdict import Check
-from gridaccord.results.ledger_blocks import LedgerBlock
-from gridaccord.results.region_history import RegionHistory
+from gridaccord.ledgers.ledger_blocks import LedgerBlock
+from gridaccord.runs.results.checks.contract_rules import settled_intervals
+from gridaccord.runs.results.checks.economy import check_certificates, check_contracts, check_deliveries
+from gridaccord.runs.results.checks.verdict import Check
+from gridaccord.runs.results.region_history import RegionHistory
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_region import region

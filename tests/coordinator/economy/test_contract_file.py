@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.node.setup.contract_file import ContractFile, ContractTerms
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import read_settings
+from coordinator.settings.contract_file import ContractFile, ContractTerms
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 
 TERMS = {
     "name": "tariff",

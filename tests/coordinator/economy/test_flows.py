@@ -13,14 +13,14 @@ from coordinator.economy.terms import Contracts, Offset, Terms
 from coordinator.interval.statements.schedules import Bill, Flows, Metered
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.accounts import balance
-from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.readings.own_meters import OwnMeters
-from gridaccord.results.checks.contract_rules import due_micro, settled_intervals
-from gridaccord.results.region_history import read_region_history
-from gridaccord.results.run_ledgers import chain_file
+from gridaccord.billing.readings.own_meters import OwnMeters
+from gridaccord.ledgers.run_ledgers import chain_file
+from gridaccord.runs.results.checks.contract_rules import due_micro, settled_intervals
+from gridaccord.runs.results.region_history import read_region_history
+from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.economy.economy_support import Region, hour
-from tests.gridaccord.readings import utility
-from tests.gridaccord.readings.utility import START_S, Utility
+from tests.gridaccord.billing.readings import utility
+from tests.gridaccord.billing.readings.utility import START_S, Utility
 
 pytestmark = pytest.mark.slow
 AT_FOUR = (Offset(0, 4 * 3600 - START_S % 86_400),)

@@ -9,8 +9,8 @@ from coordinator.economy.sites import sites_section
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
-from gridaccord.openadr.prices import price_per_mwh
-from gridaccord.results.checks.contract_rules import settled_intervals
+from gridaccord.operation.openadr.prices import price_per_mwh
+from gridaccord.runs.results.checks.contract_rules import settled_intervals
 from tests.coordinator.economy.economy_support import Region, history_of
 from tests.coordinator.economy.test_connections import connect
 from tests.coordinator.economy.test_origin import FIRST, books, claim, transfer

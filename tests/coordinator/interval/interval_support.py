@@ -34,9 +34,9 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from coordinator.node.between.signature_exchange import Author
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.interval_files import files_digest
 from coordinator.treasury.module import TREASURY
+from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.escrow.test_escrow_ledger import proofs_in
 from tests.coordinator.interval.interval_chain import COLLATERAL, CREDIT, QUORUM, IntervalChain, Request
 from tests.coordinator.ledger.support import VALIDATORS, codes

@@ -20,7 +20,7 @@ from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.fixed_point import divide_half_even
 from coordinator.market.offers import build_book, tabulate
-from gridaccord.results.checks.transfer_rules import rounding_micro
+from gridaccord.runs.results.checks.transfer_rules import rounding_micro
 from gridaccord.scenario.cases import interval_demand_w, interval_offers, run_intervals
 from tests.coordinator.interval.interval_chain import COLLATERAL
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, IntervalNet

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.interval.chain.amending.terms import check_terms
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.suspension.accounts import all_accounts
+from coordinator.interval.chain.terms import check_terms
 from coordinator.interval.statements.changes import TieLine
 from coordinator.interval.statements.schedules import Metered
 from coordinator.ledger.errors import Rejected

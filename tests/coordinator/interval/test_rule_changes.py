@@ -16,8 +16,8 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.state import SIGNAL
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.cli.consortium.contents import encode_change
+from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.escrow.test_escrow_ledger import LIMIT, START, EscrowChain, Ledgers
 from tests.coordinator.interval.interval_chain import COLLATERAL, QUORUM
 from tests.coordinator.interval.test_billing import metered_household

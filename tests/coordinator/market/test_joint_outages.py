@@ -15,7 +15,7 @@ from coordinator.market.direct.overloads import Overload, overloads
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.offers import MICRO
 from gridaccord.cli.consortium.grid_file import ChangeFile
-from gridaccord.results.checks.transfer_rules import transfers_micro
+from gridaccord.runs.results.checks.transfer_rules import transfers_micro
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.interval.test_full_lines import flat_net, offer
 from tests.coordinator.market.test_kinds_of_limits import with_sums

@@ -22,9 +22,9 @@ from coordinator.market.offers import MICRO, MarketRules, Offer
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageFactors, OutageLimits
 from coordinator.market.quadratic import QuadraticCost
 from gridaccord.scenario.cases import MarketInterval
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from tests.coordinator.market.test_flowgate_program import congested_program
-from tests.gridaccord.study.test_exact_optimum import random_case
+from tests.gridaccord.studies.clearing.test_exact_optimum import random_case
 from topology.dc import PowerTransferFactors, Security, build_dc_network
 from topology.grid import Branch, Bus, Grid, Ratings
 from topology.screening import sieve

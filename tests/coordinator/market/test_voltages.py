@@ -21,7 +21,7 @@ from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer, Step, StepKind
-from gridaccord.results.checks.transfer_rules import transfers_micro
+from gridaccord.runs.results.checks.transfer_rules import transfers_micro
 from tests.coordinator.market.test_never_refused import alone, flat
 from tests.support.coupling import couple, open_session
 from tests.support.feeders import case33bw, case33bw_day, feeder_market, sunny_lane

@@ -15,10 +15,10 @@ from coordinator.escrow.ledger.chains import Finalization, Fork
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import Finalized, Store
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.consortium.contents import encode_content
+from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, OWNED, Consortium
 from tests.coordinator.node.test_different_seats import succeed
 from tests.gridaccord.support import gridaccord

@@ -10,11 +10,11 @@ import pytest
 
 from benchmarks.cluster import CHAIN, Cluster
 from coordinator.ledger.machine.registry import CURRENT, committee
-from coordinator.node.between.watches.seats import epoch_without_seat, has_caught_up
+from coordinator.node.between.seats import epoch_without_seat, has_caught_up
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import ChainSettings, Home
 from coordinator.node.setup.members import MEMBER, write_settings
-from gridaccord.results.run_ledgers import chain_file
+from gridaccord.ledgers.run_ledgers import chain_file
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.ledger.support import Chain
 from tests.coordinator.node.consortium_harness import HUB, WITHIN_S, Consortium

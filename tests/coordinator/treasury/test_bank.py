@@ -23,9 +23,9 @@ from coordinator.treasury.bank import ISSUER, BankPayment
 from coordinator.treasury.cover import region_covers
 from gridaccord.cli.accounts.bank import _micro, _on_chain
 from gridaccord.cli.accounts.statement import Statement, read_statement
-from gridaccord.results.checks.money import MoneyChecks
-from gridaccord.results.errors import RunError
-from gridaccord.results.hub_history import HubHistory
+from gridaccord.ledgers.errors import RunError
+from gridaccord.runs.results.checks.money import MoneyChecks
+from gridaccord.runs.results.hub_history import HubHistory
 from gridaccord_base.errors import GridAccordError
 from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
 from tests.coordinator.interval.test_interval_claims import net_without, neutral, repay

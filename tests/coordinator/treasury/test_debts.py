@@ -19,9 +19,9 @@ from coordinator.treasury.bank import BANK_PAYMENT, ISSUER, BankPayment
 from coordinator.treasury.cover import account_covers, expected_spending_micro
 from coordinator.treasury.surplus import SURPLUS, Payout, surplus_micro
 from gridaccord.cli.accounts.bills import _rows
-from gridaccord.results.checks.money import MoneyChecks
-from gridaccord.results.ledger_blocks import LedgerBlock
-from gridaccord.results.region_history import RegionHistory
+from gridaccord.ledgers.ledger_blocks import LedgerBlock
+from gridaccord.runs.results.checks.money import MoneyChecks
+from gridaccord.runs.results.region_history import RegionHistory
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain, Request
 from tests.coordinator.interval.test_interval_region import FIRST, PRICE, books, offer, state

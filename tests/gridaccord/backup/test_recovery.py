@@ -24,8 +24,9 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import decode_proof_file
 from coordinator.node.setup.home import Home
-from gridaccord.backup import recovering, report_files
+from gridaccord.backup import report_files
 from gridaccord.backup.stopped_chain import StoppedChain
+from gridaccord.cli import recovering
 from tests.coordinator.ledger.support import VALIDATORS, Chain
 from tests.coordinator.node.test_cluster import PACE, balance, check_audits, pay
 from tests.gridaccord.backup.test_folders import node, refused
@@ -36,7 +37,7 @@ from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
-VERIFY = Path(recovering.__file__).parent.parent / "web/verify.py"
+VERIFY = Path(recovering.__file__).parent.parent / "ledgers/verify.py"
 
 
 def lose_disk(home, backup):

@@ -4,8 +4,8 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.figures.definitions import FIGURES, figure
-from gridaccord.sweep.columns import row_of_totals
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.studies.sweep.columns import row_of_totals
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.support import gridaccord
 
 NO_LINE = "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw"

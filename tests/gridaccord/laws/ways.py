@@ -5,7 +5,7 @@ import pandas as pd
 
 import gridaccord as ga
 from gridaccord.figures.definitions import FIGURES
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.laws.figures import renamed
 from tests.gridaccord.laws.markets import HOURS
 from tests.gridaccord.support import gridaccord

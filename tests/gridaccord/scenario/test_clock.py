@@ -7,8 +7,8 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runner.run_folder import RunFolder
-from gridaccord.runner.run_market import store_market, stored_market
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_market import store_market, stored_market
 from gridaccord.scenario.market import market_of
 from topology.csv_folder import write_csv_folder
 

@@ -6,11 +6,11 @@ import pytest
 
 from actors.fleet.production import unlimited_price
 from coordinator.economy.terms import Terms
-from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.scenario.agreements import contracts_of
+from gridaccord.runs.runner.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario, read_scenario
+from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import ROOT
 from topology.case_files import read_case
 

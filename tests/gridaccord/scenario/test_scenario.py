@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.scenario import Fault, FaultKind, Scenario, faults_at, read_scenario
+from gridaccord_base.errors import ConfigurationError
 from tests.gridaccord.support import two_buses
 
 EXAMPLES = Path(__file__).parents[3] / "examples" / "rts_gmlc"

@@ -9,9 +9,9 @@ import pytest
 import gridaccord as ga
 from gridaccord.scenario.market import market_of
 from gridaccord.simulation.setting import Setting
-from gridaccord.sweep.columns import row_of
-from gridaccord.sweep.combinations import Study
-from gridaccord.sweep.market_day import run_day
+from gridaccord.studies.sweep.columns import row_of
+from gridaccord.studies.sweep.combinations import Study
+from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.simulation.support import TIMES, Markup, frames
 from tests.gridaccord.test_commitment import COST, case_folder
 from topology.grid import CostRow

@@ -3,7 +3,7 @@
 import pytest
 
 import gridaccord as ga
-from gridaccord.results.collect import read_run
+from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.simulation.stages import curved, random_days, two_areas
 
 COAL = {"coal": ("north", 0, 300, 30)}

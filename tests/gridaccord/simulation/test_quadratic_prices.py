@@ -9,7 +9,7 @@ from benchmarks.exact_dispatch import exact_dispatch
 from gridaccord.api.studies import StudyWarning
 from tests.gridaccord.simulation.stages import curved
 from tests.gridaccord.simulation.support import Markup
-from tests.gridaccord.study.test_exact_optimum import random_case
+from tests.gridaccord.studies.clearing.test_exact_optimum import random_case
 from topology.grid import UnitRules
 
 INFLEXIBLE = {"devices": {"flexible_share": 0}}

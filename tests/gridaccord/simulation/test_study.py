@@ -11,8 +11,8 @@ import pytest
 import gridaccord as ga
 from actors.cluster import connection
 from gridaccord.api import studies
-from gridaccord.sweep.columns import table_of
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.studies.sweep.columns import table_of
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import TIMES, Markup, frames
 from tests.gridaccord.support import ROOT
 

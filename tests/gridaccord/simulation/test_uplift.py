@@ -7,9 +7,9 @@ import pytest
 
 import gridaccord as ga
 from coordinator.day_ahead.books import PlanRules
-from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
-from gridaccord.results.collect import read_run
-from tests.gridaccord.runner.support import events, of_kind
+from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
+from gridaccord.runs.results.collect import read_run
+from tests.gridaccord.runs.runner.support import events, of_kind
 from tests.gridaccord.simulation.stages import random_days, series, two_areas
 
 pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")

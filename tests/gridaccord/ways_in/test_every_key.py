@@ -8,13 +8,14 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
-from gridaccord.scenario import consortium
+from gridaccord.cli import clear as command
+from gridaccord.runs.runner import consortium
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import MARKET_KEYS, SETTLEMENT_KEYS, Devices, Market, Scenario
 from gridaccord.simulation import simulation
-from gridaccord.study import command, study
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.studies.clearing import study
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.simulation.test_study import Boiler
 from tests.gridaccord.support import gridaccord, hour

@@ -9,11 +9,11 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
-from gridaccord.runner.run_market import stored_market
-from gridaccord.sweep.columns import row_of_totals, table_of
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_market import stored_market
+from gridaccord.studies.sweep.columns import row_of_totals, table_of
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.support import Markup, frames
 from tests.gridaccord.support import gridaccord, hour, pglib
 from topology.csv_folder import write_csv_folder

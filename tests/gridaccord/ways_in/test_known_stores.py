@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.simulation.setting import Setting
 from tests.gridaccord.simulation.stages import series
 from tests.gridaccord.support import gridaccord

@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.simulation.stages import windy
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.ways_in import ways

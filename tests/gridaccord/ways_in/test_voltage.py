@@ -7,9 +7,9 @@ import pytest
 
 import gridaccord as ga
 from coordinator.market.errors import RoundLimitError
-from gridaccord.runner.prepare import prepare
-from gridaccord.runner.run_folder import RunFolder
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.support import gridaccord, hour, rows
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.csv_folder import write_csv_folder

@@ -14,14 +14,14 @@ from actors.fleet.roles import Identity, Role
 from coordinator.commitment.model import Assets, Output, State, Unit
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules
-from gridaccord.results.checks.verification import verify
+from gridaccord.runs.results.checks.verification import verify
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import IncidentLog, Kind
 from gridaccord.simulation.incidents.monitor import DAY_AHEAD_MARKET, Monitor
 from gridaccord.simulation.incidents.shortfall import Shortfall
-from gridaccord.sweep.sweeping import run_combination, shown_warnings
+from gridaccord.studies.sweep.sweeping import run_combination, shown_warnings
 from tests.gridaccord.simulation.stages import two_areas
 from tests.gridaccord.simulation.support import Markup
 from tests.gridaccord.support import gridaccord

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 import pandas as pd
 
 import gridaccord as ga
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.support import gridaccord, hour
 from tests.gridaccord.ways_in.markets import Found
 

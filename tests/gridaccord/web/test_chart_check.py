@@ -29,7 +29,7 @@ LINE = "document.querySelector('#price svg > path')"
 @pytest.fixture
 def drawn(browser: Browser, tmp_path: Path) -> Browser:
     file = tmp_path / "page.html"
-    file.write_text(filled("gridaccord.compare", "page.html", COMPARISON), encoding="utf-8")
+    file.write_text(filled("gridaccord.report.compare", "page.html", COMPARISON), encoding="utf-8")
     browser.open(file.as_uri())
     return browser
 

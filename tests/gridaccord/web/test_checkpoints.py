@@ -14,7 +14,7 @@ from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.excerpts import join_pages, make_page
 from coordinator.node.parties.folder import open_party
 from coordinator.node.parties.requests import Page
-from gridaccord.web import verify
+from gridaccord.ledgers import verify
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.support import Village, chain_in
 

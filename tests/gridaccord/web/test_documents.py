@@ -12,8 +12,8 @@ import pytest
 from coordinator.economy.supply.records import Day, Item
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.verification.proof_file import Range
-from gridaccord.web import verify
-from gridaccord.web.documents.chart import HEIGHT, chart_of
+from gridaccord.billing.documents.chart import HEIGHT, chart_of
+from gridaccord.ledgers import verify
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.street import MARKUP, MONTH, ODD_ID, page_of
 

@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from coordinator.economy.templates import TEMPLATES
-from gridaccord.web import customers, verify
-from tests.gridaccord.invoices.priced import hours, only_invoice, table, write_folder
+from gridaccord.ledgers import verify
+from gridaccord.web import customers
+from tests.gridaccord.billing.invoices.priced import hours, only_invoice, table, write_folder
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.street import MARKUP, MONTH, link_on, page_of

@@ -16,8 +16,9 @@ import pytest
 from benchmarks.cluster import Cluster
 from coordinator.economy.contracts import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
-from gridaccord.results.tables import FOLDER, read_tables
-from gridaccord.web import blocks, customers, verify
+from gridaccord.ledgers import verify
+from gridaccord.runs.results.tables import FOLDER, read_tables
+from gridaccord.web import blocks, customers
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT
 from tests.gridaccord.support import gridaccord

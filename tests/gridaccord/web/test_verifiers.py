@@ -19,12 +19,12 @@ from coordinator.economy.contracts.books import id_of
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.storage.store import Store
 from gridaccord.cli.proofs.provable import KINDS, prove_from, sentence_of
-from gridaccord.web import verify
+from gridaccord.ledgers import verify
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.test_interval_region import FIRST, state
 from tests.coordinator.interval.test_sealing import OPENING_S, opened, seal, sealing_region
 from tests.coordinator.treasury.support import EUR, stored, with_treasury
-from tests.gridaccord.results.test_voltage_run import OPENS_S, maker
+from tests.gridaccord.runs.results.test_voltage_run import OPENS_S, maker
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_prove import changed, paid, proofs  # noqa: F401
 from tests.gridaccord.ways_in.test_voltage import controlled_lane

@@ -5,7 +5,7 @@ from datetime import datetime
 import pytest
 
 from gridaccord.scenario.cases import market_intervals
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from topology.pypsa.reading import pypsa_library
 
 WITHOUT_ADVICE = pytest.mark.filterwarnings("ignore::FutureWarning", "ignore::DeprecationWarning")

@@ -3,7 +3,7 @@
 import pytest
 
 from gridaccord.scenario.cases import run_intervals
-from gridaccord.study.study import Settings, Study
+from gridaccord.studies.clearing.study import Settings, Study
 from tests.topology.pypsa.support import WITHOUT_ADVICE
 from topology.pypsa.reading import case_of_network, pypsa_library
 

@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from gridaccord.scenario.scenario import Devices, Scenario
-from gridaccord.sweep.combinations import Study
-from gridaccord.sweep.market_day import run_day
+from gridaccord.studies.sweep.combinations import Study
+from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import gridaccord
 from tests.topology.pypsa.support import WITHOUT_ADVICE, cost_of, network_at, optimum
 from topology.case_files import read_case

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from gridaccord.scenario.scenario import Devices, Scenario
-from gridaccord.sweep import combinations
-from gridaccord.sweep.market_day import run_day
+from gridaccord.studies.sweep import combinations
+from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.support import ROOT, hour
 from tests.topology.pypsa.support import HOURS, WITHOUT_ADVICE, cost_of, network_at, optimum
 from topology.case_files import read_case

@@ -19,14 +19,14 @@ from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.chain.tree.books import TreeBooks
 from coordinator.interval.chain.tree.steps import GO_ON, repayment_nonce
 from coordinator.interval.party.region_duty import Drafts
-from coordinator.interval.party.region_party import UNUSABLE, message_interval
+from coordinator.interval.party.region_party import UNUSABLE
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.party.tree.round import GroupKnowledge, Round
 from coordinator.interval.party.tree.rounding import is_same_in_tree
 from coordinator.interval.statements.decisions import Agreed, Blamed, Committed, Computed, Transfer
 from coordinator.interval.statements.groups import LARGER_GROUP, Accepted, Results, Submitted, Watched
 from coordinator.interval.statements.signed import digest_of
-from coordinator.interval.statements.topics import Amount, Step, Topic
+from coordinator.interval.statements.topics import Amount, Step, Topic, message_interval
 from coordinator.ledger.machine.view import View
 from coordinator.market.certificate import gap_micro_per_h
 from coordinator.market.coupling.congestion_rent import SECONDS_PER_HOUR

@@ -13,7 +13,6 @@ from functools import cached_property
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.chain.tree.books import OWN, TreeBooks
-from coordinator.interval.party.region_party import message_interval
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.decisions import Blamed, Committed, Computed, Transfer
 from coordinator.interval.statements.groups import (
@@ -24,7 +23,7 @@ from coordinator.interval.statements.groups import (
     Watched,
     decode_member_message,
 )
-from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.statements.topics import Step, Topic, message_interval
 from coordinator.market.coupling.congestion_rent import InterregionalSettlement
 from coordinator.market.coupling.public import WATCH_MARGIN, objection_margin
 from coordinator.market.coupling.wire import HUB, expect

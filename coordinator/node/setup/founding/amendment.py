@@ -17,7 +17,6 @@ from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.differences import differences
 from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
 from coordinator.node.setup.founding.outlines import RegionOutline
@@ -28,6 +27,7 @@ from coordinator.node.setup.home import GRID, SECRET
 from coordinator.node.setup.interval_files import FIRST_TERMS, files_digest, terms_folder
 from coordinator.node.setup.interval_genesis import PublicMarket
 from coordinator.node.setup.members import Member, validator_of
+from gridaccord_base.errors import ConfigurationError
 from topology.errors import counted
 
 _FOLLOW_THE_TERMS = ("topology", "opens_s", "regions", "ties", "links", "operators", FIRST_TERMS)

@@ -21,14 +21,13 @@ from coordinator.interval.chain.region.books import IN_TREE
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.tree.public import PublicTree
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.differences import canonical
 from coordinator.node.setup.founding.joining import fitted_grid, join_grids
 from coordinator.node.setup.founding.outlines import OUTLINES, RegionOutline, encode_outlines
 from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid
 from coordinator.node.setup.founding.running import Running
 from coordinator.node.setup.founding.terms import Consortium, ConsortiumChain
-from coordinator.node.setup.home import ChainSettings, NodeSettings, Strict
+from coordinator.node.setup.home import ChainSettings, NodeSettings
 from coordinator.node.setup.interval_genesis import OwnMarket, PublicMarket
 from coordinator.node.setup.members import Member, validator_of
 from coordinator.node.setup.modules import MODULES
@@ -41,7 +40,9 @@ from coordinator.node.setup.roles import (
     region_sections,
     windows,
 )
-from coordinator.node.setup.sections.tree import tree_sections
+from coordinator.node.setup.tree_genesis import tree_sections
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import Strict
 
 GENESIS = "genesis.json"
 Amend = Callable[[str, dict[str, Any]], dict[str, Any]]

@@ -37,7 +37,7 @@ from coordinator.ledger.storage.keys import load_key, load_seed
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import ProtocolError
 from coordinator.node.setup.authorities import REVOKED
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.founding.differences import canonical, differences
 from coordinator.node.setup.founding.documents import Charter, Documents
 from coordinator.node.setup.founding.joining import join_grids
@@ -45,13 +45,16 @@ from coordinator.node.setup.founding.own_region import RegionFile, RegionPart, p
 from coordinator.node.setup.founding.parts import Hex, PrivatePart, PublicGrid, departed_grid
 from coordinator.node.setup.founding.running import Running, Views, check_chains, check_market, describe_running
 from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks, check_consortium
-from coordinator.node.setup.home import SECRET, Key, Name, Strict, read_settings
+from coordinator.node.setup.home import SECRET, Key
 from coordinator.node.setup.interval_files import SECRET_BYTES, kept_parts
 from coordinator.node.setup.interval_genesis import OwnMarket, check_named_regions, check_sizes
 from coordinator.node.setup.members import MEMBER, Member, with_authority
 from coordinator.node.setup.roles import ChainRole
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import Name, Strict, read_settings
 from gridaccord_base.stamps import Format, FormatError
-from topology.errors import GridError, suggestion
+from gridaccord_base.text import suggestion
+from topology.errors import GridError
 from topology.region_files import decode_region, encode_region
 
 OWN_PART = "founding/own.part"

@@ -13,7 +13,6 @@ from coordinator.escrow.ledger.handlers import NewRegion
 from coordinator.escrow.ledger.registration import region_section, registration_of
 from coordinator.ledger.storage.files import create_private, replace_file
 from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.outlines import OUTLINES, RegionOutline, encode_outlines, read_outlines
 from coordinator.node.setup.home import (
     EQUIVALENTS,
@@ -26,9 +25,10 @@ from coordinator.node.setup.home import (
     Home,
     NodeSettings,
     PeerSettings,
-    read_settings,
 )
 from coordinator.node.setup.members import MEMBER, Member, certify_self, write_settings
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 
 _Named = TypeVar("_Named", ChainSettings, PeerSettings)
 _GENESIS = "genesis.json"

@@ -13,7 +13,7 @@ from cryptography import x509
 
 from coordinator.ledger.storage.files import install_replacement, write_replacement
 from coordinator.node.setup.authorities import REVOKED, TRUSTED, add_revocations, trust
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.documents import GENESIS, Charter, Documents
 from coordinator.node.setup.founding.outlines import OUTLINES, encode_outlines, read_outlines
@@ -21,6 +21,7 @@ from coordinator.node.setup.home import INTERCONNECTION, Home
 from coordinator.node.setup.interval_files import write_groups
 from coordinator.node.setup.interval_genesis import write_files
 from coordinator.node.setup.members import Member, certify_self, write_settings
+from gridaccord_base.errors import ConfigurationError
 
 _SETTINGS = "node.yaml"
 _LEDGER = "ledger.sqlite"

@@ -13,8 +13,8 @@ from typing import TypeVar
 import numpy as np
 
 from coordinator.market.coupling.wire import integers, parse
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.parts import Joint, Link, PublicGrid, TieLine
+from gridaccord_base.errors import ConfigurationError
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import UNLIMITED_W, FlowSum, JointOutage, Security
 from topology.region_files import check_same_cut

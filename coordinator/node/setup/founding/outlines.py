@@ -15,8 +15,9 @@ from pydantic import Field, ValidationError
 
 from coordinator.escrow.ledger.handlers import NewRegion
 from coordinator.escrow.ledger.registration import Registration
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Key, Strict
+from coordinator.node.setup.home import Key
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import Strict
 from gridaccord_base.stamps import Format, FormatError
 
 OUTLINES = "regions.json"

@@ -19,16 +19,13 @@ from typing import Any
 from pydantic import Field
 
 from coordinator.interval.connections.limits import check_limitable
-from coordinator.node.setup.contract_file import ContractTerms
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.parts import PrivatePart, PublicGrid, public_grid
 from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks
-from coordinator.node.setup.home import ChainName, File
+from coordinator.node.setup.home import ChainName
 from coordinator.node.setup.interval_genesis import (
     Connection,
     ExtraResource,
     IntervalSettings,
-    OutageList,
     PublicMarket,
     check_contracts,
     check_sizes,
@@ -38,11 +35,16 @@ from coordinator.node.setup.interval_genesis import (
     resources_of,
 )
 from coordinator.node.setup.roles import Sections
+from coordinator.settings.chains import OutageList
+from coordinator.settings.contract_file import ContractTerms
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import File
+from gridaccord_base.text import suggestion
 from topology.ac.feeders import market_network
 from topology.case_files import BY_AREA, regions_file
 from topology.composites import BACK
 from topology.dc import DcNetwork
-from topology.errors import counted, suggestion
+from topology.errors import counted
 from topology.grid import Case, Grid
 from topology.regions import cut_network, regions_by_area, regions_from_file
 

@@ -13,8 +13,9 @@ from pydantic import Field
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.merkle import MerkleTree
 from coordinator.node.setup.founding.terms import RegionBooks
-from coordinator.node.setup.home import ChainName, Strict
+from coordinator.node.setup.home import ChainName
 from coordinator.node.setup.interval_genesis import OwnMarket
+from gridaccord_base.settings import Strict
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.dc import FlowSum, JointOutage
 from topology.grid import ELECTRICITY

@@ -20,15 +20,16 @@ from coordinator.ledger.machine.registry import CURRENT, PENDING, committee, par
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.node.setup.authorities import trusted_in
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.parts import Hex
 from coordinator.node.setup.founding.terms import Consortium
-from coordinator.node.setup.home import Home, Strict
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import certificate_pem
 from coordinator.node.setup.interval_files import read_terms, terms_folder
 from coordinator.node.setup.interval_genesis import public_files
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.roles import ChainRole
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import Strict
 
 Views = Mapping[str, View]
 """The latest states of a node's chains, by name."""

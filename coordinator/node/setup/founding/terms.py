@@ -11,12 +11,14 @@ from pydantic import Field
 
 from coordinator.consensus.validators import max_faulty
 from coordinator.node.setup.certificates import AUTHORITY
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import ChainName, File, Key, Name, Pace, Strict
+from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
+from coordinator.node.setup.home import ChainName, Key
 from coordinator.node.setup.interval_genesis import IntervalSettings
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ESCROW_MODULES, ChainRole, ChainSettlement, check_roles
-from coordinator.node.setup.sections.day_ahead import DayAheadSettings
+from coordinator.settings.chains import Pace
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import File, Name, Strict
 
 OWN_MARKET_KEYS = ("grid", "regions", "allow_unread", "split_loads", "resources", "connections", "contracts")
 """The keys of `intervals` that belong to single regions."""

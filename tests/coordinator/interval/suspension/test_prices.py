@@ -12,7 +12,7 @@ from coordinator.interval.statements.changes import CouplingChange
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.market.offers import MICRO, Step
-from gridaccord.results.collect import table_rows
+from gridaccord.runs.results.collect import table_rows
 from tests.coordinator.interval.suspension.valley import LINE_KW, Valley, hour, sells, signal, takes
 
 pytestmark = pytest.mark.slow

@@ -15,8 +15,8 @@ from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Step
 from coordinator.market.offers import MICRO
-from gridaccord.results.checks.verification import verify_record
-from gridaccord.results.collect import table_rows
+from gridaccord.runs.results.checks.verification import verify_record
+from gridaccord.runs.results.collect import table_rows
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal, takes
 
 pytestmark = pytest.mark.slow

@@ -18,7 +18,7 @@ from coordinator.interval.statements.schedules import Metered
 from coordinator.market.offers import MICRO
 from tests.coordinator.interval.interval_chain import COLLATERAL
 from tests.coordinator.interval.suspension.valley import Valley, hour, sells, signal, takes
-from tests.gridaccord.results.run_folders import TIE_METERS
+from tests.gridaccord.runs.results.run_folders import TIE_METERS
 
 _AMOUNTS = st.integers(-(10**12), 10**12)
 _STAKES = st.builds(

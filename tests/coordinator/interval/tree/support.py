@@ -30,7 +30,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.tree.layout import TOP, named
 from coordinator.market.tree.public import PublicTree
-from coordinator.node.setup.sections.tree import tree_sections
+from coordinator.node.setup.tree_genesis import tree_sections
 from tests.coordinator.escrow.test_escrow_ledger import proofs_in
 from tests.coordinator.interval.interval_chain import COLLATERAL, CREDIT, IntervalChain
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES

@@ -28,10 +28,11 @@ from coordinator.node.between.followed_ledger import finalized_run
 from coordinator.node.between.following import FollowedChain, Source
 from coordinator.node.between.own_transactions import ForwardedTransactions
 from coordinator.node.setup.errors import CallFailed
-from coordinator.node.setup.home import Pace, PeerSettings
+from coordinator.node.setup.home import PeerSettings
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics
 from coordinator.node.setup.modules import MODULES
+from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.ledger.support import PARTICIPANTS, VALIDATORS, Chain

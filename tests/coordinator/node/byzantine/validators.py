@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from actors.cluster.equivocator import EquivocatingCore
+from actors.validators.equivocator import EquivocatingCore
 from coordinator.consensus.core.core import Core
 from coordinator.consensus.effects import Broadcast, Effect, Send
 from coordinator.consensus.header import Header

@@ -11,9 +11,9 @@ from pathlib import Path
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis
 from coordinator.node.chain.host import ChainHost
-from coordinator.node.setup.home import Pace
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics
+from coordinator.settings.chains import Pace
 
 VALIDATOR, PARTICIPANT = "alpha-validator", "alpha"
 SIGNER, PARTICIPANT_SIGNER = Ed25519Signer(b"\1" * 32), Ed25519Signer(b"\2" * 32)

@@ -19,7 +19,7 @@ from benchmarks.cluster import Cluster
 from benchmarks.week.network import Network
 from coordinator.escrow.protocol.types import Outcome, SettlementId
 from coordinator.ledger.formats.records import Account
-from gridaccord.results.run_ledgers import chain_file
+from gridaccord.ledgers.run_ledgers import chain_file
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import ASSET, HUB, LIMIT, ORGANIZATIONS, OWNED, REGIONS, Consortium
 from tests.coordinator.node.manifests import bills

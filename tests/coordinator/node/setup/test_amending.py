@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 import pytest
 
 from coordinator.escrow.ledger.registration import registration_of
-from coordinator.interval.chain.amending.terms import check_terms
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.terms import check_terms
 from coordinator.node.setup.founding import folders
 from coordinator.node.setup.founding.amendment import Amendment
 from coordinator.node.setup.founding.exchange import read_parts
@@ -15,7 +15,7 @@ from coordinator.node.setup.founding.outlines import read_outlines
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.interval_files import read_terms
-from gridaccord.results.run_ledgers import node_views
+from gridaccord.ledgers.run_ledgers import node_views
 from tests.coordinator.node.setup.test_founding import refusal
 from tests.coordinator.node.setup.three_regions import (
     ALL_SEATS,

@@ -11,9 +11,10 @@ from coordinator.node.network.access import Trust
 from coordinator.node.setup.certificates import authority_in
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.founding.first_files import write_first_files
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import Role, issue, make_revocations, read_identity, revocation_number
 from coordinator.node.setup.members import Member, add_peer
+from gridaccord_base.settings import read_settings
 from tests.coordinator.node.setup.three_regions import write_yaml
 from tests.gridaccord.support import gridaccord
 

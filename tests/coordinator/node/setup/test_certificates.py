@@ -14,10 +14,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 
 from coordinator.node.setup import certificates
 from coordinator.node.setup.consortium import Consortium, create_consortium
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.errors import PeerRefused
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import ANY_NODE, Identity, read_identity, server_name
 from gridaccord.cli.consortium import certificates as commands
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 LATER = NOW + datetime.timedelta(days=200)

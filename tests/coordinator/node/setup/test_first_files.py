@@ -9,11 +9,12 @@ import pytest
 
 from coordinator.node.between.registering import regions_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding.first_files import merge_first_files, write_first_files
 from coordinator.node.setup.founding.outlines import OUTLINES
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import MEMBER, Member, Organization, create_member
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 
 LATER_FILES = (
     "hub/terms/0a0a/interconnection.json",

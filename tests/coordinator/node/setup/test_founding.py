@@ -11,14 +11,14 @@ import pytest
 
 from coordinator.escrow.ledger.registration import registration_of
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.founding import exchange, folders
 from coordinator.node.setup.founding.documents import Documents
 from coordinator.node.setup.founding.outlines import read_outlines
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.interval_genesis import equivalent_of
-from gridaccord.results.whole_grid import join, numbered_together
+from gridaccord.runs.results.whole_grid import join, numbered_together
+from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.node.setup.three_regions import (
     MEMBERS,
     OWNERS,

@@ -11,12 +11,12 @@ from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.genesis import machine_of, start
 from coordinator.node.between.paying import hub_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
-from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import GROUPS, Home
 from coordinator.node.setup.interval_files import PublicFiles
 from coordinator.node.setup.modules import MODULES
+from gridaccord_base.errors import ConfigurationError
 from tests.coordinator.node.small_market import write_grid
-from tests.gridaccord.runner.support import scenario_file
+from tests.gridaccord.runs.runner.support import scenario_file
 from tests.gridaccord.support import gridaccord
 
 CHAINS = {

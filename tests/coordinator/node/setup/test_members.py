@@ -11,11 +11,13 @@ import pytest
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.certificates import authority_in
 from coordinator.node.setup.consortium import AssetSettings, Consortium, ConsortiumChain, create_consortium
-from coordinator.node.setup.errors import CallFailed, ConfigurationError, PeerRefused
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.errors import CallFailed, PeerRefused
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.members import MEMBER, Member, Organization, certify_member, create_member
 from gridaccord.cli.consortium.members import admit
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 
 NOW = datetime.datetime(2026, 12, 1, tzinfo=datetime.UTC)
 CHAIN = ConsortiumChain(name="hub", assets=(AssetSettings(name="EUR", issuer="alpha"),))

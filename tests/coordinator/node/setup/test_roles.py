@@ -19,9 +19,10 @@ from coordinator.ledger.machine.registry import CURRENT, committee, participant_
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.between.registering import regions_of
 from coordinator.node.setup.consortium import Consortium, create_consortium
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 
 NAMES = ("alpha", "beta", "gamma", "delta")
 NOW = datetime.datetime.now(datetime.UTC)

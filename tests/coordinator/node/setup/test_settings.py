@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from coordinator.node.setup.consortium import Consortium
-from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import read_settings
 from coordinator.node.setup.members import Organization
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import read_settings
 
 LEAST = "name: northern\norganizations: [{name: alpha, address: 'here:7101'}]\n"
 GRID = "chains: [{name: hub}]\nintervals: {grid: 2020-01-27, opens: 2020-01-27T00:00:00Z"

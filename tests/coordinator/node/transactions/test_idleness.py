@@ -13,8 +13,8 @@ from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import BYTES_PER_BLOCK
 from coordinator.ledger.machine.state import SIGNAL, Change, LedgerState
-from coordinator.node.setup.home import Pace
 from coordinator.node.transactions.idleness import STIRRED_BLOCKS, Idleness
+from coordinator.settings.chains import Pace
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.test_interval_region import FIRST, SECOND, region, scheduled_region, state
 from tests.coordinator.interval.test_intervals import net_of, offer_all

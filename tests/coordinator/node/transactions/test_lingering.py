@@ -17,8 +17,8 @@ from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.verification.proofs import decode_event_proof
-from coordinator.node.setup.home import Pace
 from coordinator.node.transactions.lingering import CLEARING_S, FEW_READINGS, LINGER_S, Lingering
+from coordinator.settings.chains import Pace
 from protos.gridaccord.v1.ledger_pb2 import ReadingsCommitment
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
 from tests.coordinator.interval.test_interval_region import SECOND, scheduled_region, state

@@ -4,7 +4,7 @@ import pandas as pd
 import pytest
 
 import gridaccord as ga
-from gridaccord.sweep.sweeping import run_combination
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.ways_in.days.drawing import kind_of, random_days
 from tests.gridaccord.ways_in.days.properties import ALL, OF_ONE_RESULT, SAME_PRICE, SLACK_MW, violations

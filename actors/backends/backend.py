@@ -1,0 +1,38 @@
+"""The interface through which the runner controls validators, gateways and fleets, on Ray or in one process."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Protocol
+
+from actors.regions.part import Part
+from actors.regions.region_gateway import RegionGateway
+
+
+class Backend(Protocol):
+    """Starts and stops the validators of all organizations and the gateways and fleets of all regions."""
+
+    async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
+        """Start everything, and return the gateways by region. `homes` maps each organization to its folder."""
+
+    def first_regions(self) -> list[str]:
+        """Return one region of each process among which an organization has divided its regions."""
+
+    async def kill_validators(self, organization: str) -> None:
+        """Kill the processes with an organization's validators. The backend starts them again."""
+
+    async def turn_byzantine(self, organization: str) -> None:
+        """Make an organization's validators sign contradicting votes (equivocate) from now on, on every chain."""
+
+    async def collude(self, region: str, factor: float) -> None:
+        """Make all validators of a region cheat from now on: with `factor` 0.8, they bill 80% of consumption."""
+
+    async def kill_fleet(self, region: str) -> None:
+        """Kill the process of a region's first fleet. The backend starts it again."""
+
+    async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
+        """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
+
+    async def stop(self) -> None:
+        """Stop everything and close the ledgers."""

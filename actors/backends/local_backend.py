@@ -1,0 +1,101 @@
+"""Runs all nodes, gateways and fleets of a scenario in one process, without Ray.
+
+This is for small runs and for comparisons. It cannot simulate faults that kill a process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from actors.cluster.machines.homes import check_quorum, elsewhere
+from actors.cluster.machines.processes import Division, ProcessId, reunite
+from actors.cluster.settings import Cluster
+from actors.devices.fleet_handle import LocalFleet
+from actors.fleet.fleet import Fleet
+from actors.regions.part import Part
+from actors.regions.region_gateway import RegionGateway
+from actors.validators.node_thread import NodeThread
+from coordinator.ledger.machine.genesis import decode_genesis
+from gridaccord_base.errors import ConfigurationError
+
+_NEEDS_RAY = "this fault needs separate processes; run the scenario on Ray"
+
+
+class LocalBackend:
+    """A `Backend` for this process. Each node has its own thread."""
+
+    def __init__(self, logs: Path, cluster: Cluster | None = None) -> None:
+        """Each organization has one node, unless `cluster.processes` asks for more."""
+        self._logs = logs
+        self._cluster = cluster or Cluster()
+        self._division = Division({}, ())
+        self._nodes: dict[ProcessId, NodeThread] = {}
+        self._gateways: list[RegionGateway] = []
+        self._failures: list[BaseException] = []
+
+    async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
+        """Start the nodes, and create the gateways and fleets. Return the gateways by region."""
+        here = [name for name, home in homes.items() if not elsewhere(home)]
+        check_quorum(homes, here)
+        homes, loads = {name: home.absolute() for name, home in homes.items()}, {one.region: one.load for one in parts}
+        self._division = division = Division.of(homes, loads, 1, self._cluster.processes)
+        division.write(self._cluster, {})
+        for name, number in division.processes:
+            if name in here:
+                log = self._logs / f"{name}.log"
+                self._nodes[name, number] = NodeThread(division.home(name, number), log, self._failures.append)
+        found: dict[str, RegionGateway] = {}
+        for part in (one.within(division) for one in parts):
+            gateway = RegionGateway(part.home, part.region, _fleets(part), part.meter_keys, part.hub_home)
+            self._gateways.append(gateway)
+            found[part.region] = gateway
+        return found
+
+    def first_regions(self) -> list[str]:
+        """Return one region of each node among which an organization has divided its regions."""
+        return self._division.first_regions
+
+    def _nodes_of(self, organization: str) -> list[NodeThread]:
+        return [node for (name, _), node in self._nodes.items() if name == organization]
+
+    async def kill_validators(self, organization: str) -> None:
+        """Raise ConfigurationError, because only Ray can do this."""
+        raise ConfigurationError(f"kill_validators {organization}: {_NEEDS_RAY}")
+
+    async def turn_byzantine(self, organization: str) -> None:
+        """Make an organization's validators sign contradicting votes (equivocate) from now on, on every chain."""
+        for node in self._nodes_of(organization):
+            node.equivocate()
+
+    async def collude(self, region: str, factor: float) -> None:
+        """Make all validators of a region cheat from now on: with `factor` 0.8, they bill 80% of consumption."""
+        for (_, number), node in self._nodes.items():
+            if region in self._division.groups[number]:
+                node.collude(region, factor)
+
+    async def kill_fleet(self, region: str) -> None:
+        """Raise ConfigurationError, because only Ray can do this."""
+        raise ConfigurationError(f"kill_fleet {region}: {_NEEDS_RAY}")
+
+    async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
+        """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
+        for node in self._nodes_of(organization):
+            node.impair(delays_s)
+
+    async def stop(self) -> None:
+        """Stop the gateways, then the nodes. If a node has failed during the run, raise its error."""
+        for gateway in self._gateways:
+            await gateway.close()
+        await asyncio.gather(*(node.close() for node in self._nodes.values()))
+        reunite(self._division.homes)
+        if self._failures:
+            raise self._failures[0]
+
+
+def _fleets(part: Part) -> list[LocalFleet]:
+    genesis = decode_genesis(part.genesis)
+    pairs = zip(part.fleets, part.snapshots, strict=True)
+    made = [(Fleet.restore(plan, genesis, data) if data else Fleet.make(plan, genesis), plan) for plan, data in pairs]
+    return [LocalFleet(fleet, plan) for fleet, plan in made]

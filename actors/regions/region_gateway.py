@@ -1,0 +1,374 @@
+"""Runs an interval in one region: submits offers, closes the gate, dispatches the schedule and delivers readings.
+
+The gateway makes no decisions. Fleets make the offers, a quorum of the region's validators signs the schedule, and
+devices verify it. Every step is safe to repeat, so an interrupted gateway simply starts the interval again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from actors.devices.fleet_handle import FleetHandle
+from actors.fleet.area_price import scheduled_lmp
+from actors.fleet.orders import Reason, Refusal, make_order
+from actors.fleet.roles import registered_identities
+from actors.regions.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
+from coordinator.day_ahead.books import DayPlan, Instruction
+from coordinator.economy.contracts import NAME as CONTRACTS
+from coordinator.economy.contracts import blocks_to_pay
+from coordinator.interval.chain.hub_books import NAME as HUB
+from coordinator.interval.chain.region import DISPATCH_EVENT, GRID_CHANGE, NAME, OUTAGE, TARGET
+from coordinator.interval.chain.region.books import GATES_FOR_READINGS
+from coordinator.interval.chain.region.sealing import OPEN, SEAL
+from coordinator.interval.chain.region_records import read_resources
+from coordinator.interval.conduct.meter_names import INJECTED
+from coordinator.interval.statements.decisions import Agreed, decode_hub_message
+from coordinator.interval.statements.grids import GridChange
+from coordinator.interval.statements.outages import Outage
+from coordinator.interval.statements.schedules import Schedule
+from coordinator.interval.statements.sealed import SealedOffers
+from coordinator.interval.statements.signed import Statement
+from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
+from coordinator.ledger.formats.receipt import Receipt
+from coordinator.market.sites import electric_shares
+from coordinator.node.network.day_ahead_calls import instruct, read_day_ahead, register, set_plan, sign_result
+from coordinator.node.network.node_calls import NodeCalls, event_proof
+from coordinator.node.network.reading_intake import RefusedReading
+from coordinator.node.setup.home import GRID, Home
+from protos.gridaccord.v1 import service_pb2 as pb
+from topology.region_files import read_region
+from topology.regions import link_name, tie_name
+from topology.units import W_PER_MW
+
+_DONE_BEFORE = ("gate_closed", "not_sealed")
+"""Harmless rejections. They occur when a restarted gateway repeats a step that it had already completed."""
+_STANDSTILL_S = 180.0
+"""A run ends with an error if a chain makes no block for this long."""
+_LOOK_S = 0.2
+_REST_S = 20.0
+"""The longest wait for payments between regions. A payment that lacks readings stays open much longer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Phases:
+    """The seconds that each phase of an interval took in this region."""
+
+    offers: float = 0.0
+    coupling: float = 0.0
+    dispatch: float = 0.0
+    readings: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class RegionInterval:
+    """The result of an interval in a region. `rounds` and `attempts` are 0 if the region cleared its own market.
+
+    `lmp` is the demand-weighted average price in money per MWh, or None for a region without resources. `exported_mw`
+    is the scheduled net export. Both refer to electricity only.
+
+    `height` is the height of the block with the schedule. `readings` counts the delivered readings. `not_obeyed` lists
+    the instructions that devices refused. `refused` lists the devices whose readings were left out.
+    """
+
+    region: str
+    rounds: int
+    attempts: int
+    lmp: float | None
+    demand_mw: float
+    exported_mw: float
+    phases: Phases
+    height: int
+    readings: int
+    not_obeyed: tuple[Refusal, ...] = ()
+    refused: tuple[RefusedReading, ...] = ()
+    snapshots: tuple[bytes, ...] = field(default=(), repr=False)
+    undelivered: tuple[bytes, ...] = field(default=(), repr=False)
+    """The encoded batches of readings that still have to be delivered."""
+
+    def after(self, delivered: Delivered) -> RegionInterval:
+        """Return the result after the delivery of its readings."""
+        phases = replace(self.phases, readings=delivered.seconds)
+        return replace(self, phases=phases, readings=delivered.readings, refused=delivered.refused, undelivered=())
+
+    @property
+    def is_coupled(self) -> bool:
+        """True if the region was coupled, and False if it cleared its own market."""
+        return self.rounds > 0
+
+
+@dataclass(frozen=True, slots=True)
+class _SignedSchedule:
+    """A schedule that a quorum has signed, and the proof of its receipt.
+
+    `event` is the index of the dispatch event in the receipt. It is None if no sealed offer was revealed in time.
+    """
+
+    topic: Topic
+    schedule: Schedule
+    proof: pb.ReceiptProof
+    event: int | None
+    height: int
+
+
+def _hub_name(home: Home) -> str:
+    return next(chain.name for chain in home.settings.chains if home.genesis(chain.name).has_module(HUB))
+
+
+class TieFlows:
+    """Reads the scheduled power of a region's tie-lines from the hub. The simulated meters measure this power."""
+
+    def __init__(self, home: Path, region: str) -> None:
+        """Raises ConfigurationError if the organization's folder `home` is not usable."""
+        opened = Home(home)
+        hub = _hub_name(opened)
+        modules: Any = opened.genesis(hub).content["modules"]
+        self._calls = NodeCalls(home, hub, _STANDSTILL_S)
+        self._height = 1
+        self._signs = [(tie["name"], (tie["to"] == region) - (tie["from"] == region)) for tie in modules[HUB]["ties"]]
+        """Each tie-line in genesis order, with a sign: 1 if it ends in this region, -1 if it starts here, else 0."""
+
+    async def close(self) -> None:
+        """Close the connection to the node."""
+        await self._calls.close()
+
+    async def scheduled_w(self, schedule: Topic) -> dict[str, int]:
+        """Return the region's import over each tie-line, or an empty dict if no regions were coupled.
+
+        Power can flow over these lines even if this region cleared its market alone. In that case, return the flows
+        that the other regions agreed on.
+        """
+        is_alone, wanted = schedule.attempt == ALONE, replace(schedule, step=Step.DECISION)
+
+        def is_wanted(topic: Topic) -> bool:
+            return (topic.interval, topic.step) == (wanted.interval, wanted.step) if is_alone else topic == wanted
+
+        until_height = await self._calls.last_height() if is_alone else None
+        async for statement, _, height in self._calls.statements(is_wanted, self._height, until_height):
+            decision, self._height = decode_hub_message(statement.message), height
+            if isinstance(decision, Agreed):
+                pairs = zip(self._signs, decision.ties, strict=True)
+                return {name: sign * tie.power_w for (name, sign), tie in pairs if sign}
+        return {}
+
+
+class RegionGateway:
+    """The gateway of one region. It uses the node and the keys of one organization."""
+
+    def __init__(
+        self,
+        home: Path,
+        region: str,
+        fleets: Sequence[FleetHandle],
+        meter_keys: Mapping[str, bytes],
+        hub_home: Path | None = None,
+    ) -> None:
+        """Raises ConfigurationError if the organization's folder `home` is not usable.
+
+        `hub_home` is the folder of its node with the hub, if that is another node.
+        """
+        self.region, self._hub_home = region, hub_home or home
+        self._calls = NodeCalls(home, region, _STANDSTILL_S)
+        self._fleets = tuple(fleets)
+        self._delivery = ReadingDelivery(home, self._calls, meter_keys)
+        network = read_region(Home(home).chain_folder(region) / GRID).network
+        shares = electric_shares(network)
+        section: Any = self._calls.genesis.content["modules"]
+        resources = dict(read_resources(section[NAME], NAME))
+        self._electric_shares = {name: shares[one.bus] for name, one in resources.items()}
+        self._identities = registered_identities(resources, network.bus_ids)
+        metered = any(tie + INJECTED in meter_keys for tie in self._ties())
+        self._tie_flows = TieFlows(hub_home or home, region) if metered else None
+
+    async def ready(self) -> tuple[str, ...]:
+        """Wait until all chains of the region's node finalize blocks. Return the nodes that are still not connected."""
+        return await self._calls.ready(all_chains=True)
+
+    async def can_overlap(self) -> bool:
+        """Return whether an interval's first bill waits for readings that arrive while the next interval trades."""
+        parameters: Any = self._calls.genesis.content["parameters"]
+        return int(parameters.get(GATES_FOR_READINGS, 1)) > 1
+
+    async def close(self) -> None:
+        """Close the connection to the node."""
+        await self._calls.close()
+        if self._tie_flows is not None:
+            await self._tie_flows.close()
+
+    async def set_plan(self, planned: DayPlan, instructions: tuple[Instruction, ...] = ()) -> None:
+        """Register the resources of a day, and set their plan and instructions. Raises DayAheadRefused, CallFailed."""
+        if (await read_day_ahead(self._calls)).plan(planned.day) != planned:
+            await register(self._calls, planned.day, planned.assets, planned.models.bids, planned.models.holders)
+            await set_plan(self._calls, planned)
+        units = {unit.name for unit in planned.assets.units}
+        if instructions := tuple(
+            order
+            for order in instructions
+            if order.resource in units and planned.day.start_s <= order.start_s < planned.day.end_s
+        ):
+            await instruct(self._calls, instructions, harmless="gate_closed")
+        if planned.priced is not None:
+            hub = NodeCalls(self._hub_home, _hub_name(Home(self._hub_home)), _STANDSTILL_S)
+            try:
+                await sign_result(hub, planned, harmless="gate_closed")
+            finally:
+                await hub.close()
+
+    async def open_ties(self, from_s: int, until_s: int | None, only: str | None) -> None:
+        """Announce an outage of tie-lines. It starts at `from_s` and ends at `until_s`, if that is given.
+
+        `only` is the id of a single tie-line or link, or None for all. Raises IntervalRefused, CallFailed.
+        """
+        ties = [tie for tie in self._ties() if only is None or tie in (tie_name(only), link_name(only))]
+        outages = [Outage(tie, from_s, True) for tie in ties]
+        if until_s is not None:
+            outages += [Outage(tie, until_s, False) for tie in ties]
+        for outage in outages:
+            await self._submit(OUTAGE, outage.encode())
+
+    async def change_grid(self, change: GridChange) -> None:
+        """Announce a change of the region's grid. Raises IntervalRefused, CallFailed."""
+        await self._submit(GRID_CHANGE, change.encode())
+
+    def _ties(self) -> list[str]:
+        """Return the tie-lines and links for which this organization owns the local end."""
+        sections: Any = self._calls.genesis.content["modules"]
+        ties = [*sections[NAME].get("ties", []), *sections[NAME].get("links", [])]
+        return [tie["name"] for tie in ties if tie["owner"] == self._calls.organization]
+
+    async def run_interval(self, interval: Interval, from_height: int) -> RegionInterval:
+        """Run an interval, and return the result. Look for the schedule in the blocks from `from_height` onwards.
+
+        Raises IntervalRefused, CallFailed.
+        """
+        traded = await self.trade(interval, from_height)
+        return traded.after(await self.deliver(traded.undelivered, traded.height))
+
+    async def trade(self, interval: Interval, from_height: int) -> RegionInterval:
+        """Run an interval like `run_interval`, but return its readings instead of delivering them."""
+        marks = [time.monotonic()]
+        await self._submit_offers(interval, from_height)
+        marks.append(time.monotonic())
+        agreed = await self._signed_schedule(interval, from_height)
+        marks.append(time.monotonic())
+        not_obeyed = await self._dispatch(agreed)
+        ties_w = {} if self._tie_flows is None else await self._tie_flows.scheduled_w(agreed.topic)
+        batches = await asyncio.gather(*(fleet.operate(interval, ties_w) for fleet in self._fleets))
+        snapshots = tuple(fleet.snapshot for fleet in self._fleets)
+        marks.append(time.monotonic())
+        is_alone, rows = agreed.topic.attempt == ALONE, agreed.schedule.rows
+        area = scheduled_lmp(rows, self._electric_shares, self._identities)
+        return RegionInterval(
+            region=self.region,
+            rounds=0 if is_alone else agreed.topic.round,
+            attempts=0 if is_alone else agreed.topic.attempt + 1,
+            lmp=area.lmp,
+            demand_mw=area.demand,
+            exported_mw=sum(self._electric_shares.get(row.resource, 1.0) * row.power_w for row in rows) / W_PER_MW,
+            phases=Phases(*(later - earlier for earlier, later in pairwise(marks))),
+            height=agreed.height,
+            readings=0,
+            not_obeyed=not_obeyed,
+            snapshots=snapshots,
+            undelivered=tuple(filter(None, batches)),
+        )
+
+    # Offers.
+
+    async def _submit_offers(self, interval: Interval, from_height: int) -> None:
+        """Seal the offers by publishing their hashes. Then close the gate and publish the offers themselves."""
+        offers = await asyncio.gather(*(fleet.offers(interval) for fleet in self._fleets))
+        opened = [self._calls.with_salt(one) for one in offers]
+        sealed = SealedOffers(interval, tuple(one.hash for one in opened))
+        requests = (SEAL, sealed.encode()), (TARGET, interval.encode())
+        for (kind, _), reply in zip(requests, await self._calls.send_together(requests), strict=True):
+            self._check(kind, reply)
+        await self._first(Step.GATE, interval, from_height)
+        for one in opened:
+            await self._submit(OPEN, one.encode())
+
+    async def _first(self, step: Step, interval: Interval, from_height: int) -> int:
+        """Wait until the chain accepts a statement for this step and interval. Return the height of its block."""
+        async for _, _, height in self._statements(step, interval, from_height):
+            return height
+        raise AssertionError("the stream of blocks never ends")
+
+    async def _submit(self, kind: str, content: bytes) -> None:
+        self._check(kind, await self._calls.send(kind, content))
+
+    def _check(self, kind: str, reply: pb.SubmitReply) -> None:
+        if reply.code and reply.code not in _DONE_BEFORE:
+            raise IntervalRefused(f"region {self.region}: {kind}: {reply.code}: {reply.detail}")
+
+    # Schedule.
+
+    async def _signed_schedule(self, interval: Interval, from_height: int) -> _SignedSchedule:
+        """Wait for the schedule that a quorum of the region's validators has signed."""
+        async for statement, proof, height in self._statements(Step.SCHEDULE, interval, from_height):
+            kinds = [event.kind for event in Receipt.decode(proof.receipt).events]
+            schedule = Schedule.decode(statement.message)
+            event = kinds.index(DISPATCH_EVENT) if schedule.rows else None
+            return _SignedSchedule(statement.topic, schedule, proof, event, height)
+        raise AssertionError("the stream of blocks never ends")
+
+    def _statements(
+        self, step: Step, interval: Interval, from_height: int
+    ) -> AsyncIterator[tuple[Statement, pb.ReceiptProof, int]]:
+        """Yield the accepted statements of a step, each with the proof of its receipt and the height of its block."""
+        return self._calls.statements(lambda topic: (topic.step, topic.interval) == (step, interval), from_height)
+
+    async def _dispatch(self, agreed: _SignedSchedule) -> tuple[Refusal, ...]:
+        """Send the schedule and its proof to all devices. Return the refusals."""
+        if agreed.event is None:
+            names = (name for fleet in self._fleets for name in fleet.resources)
+            return tuple(Refusal(name, Reason.NOT_SCHEDULED, "no sealed offer was revealed in time") for name in names)
+        proof, boundaries = event_proof(agreed.proof, agreed.event), tuple(agreed.proof.finality.boundaries)
+        interval, rows = agreed.topic.interval, agreed.schedule.rows
+        secret = self._calls.genesis.secret
+        orders = [make_order(proof, boundaries, interval, rows, fleet.resources, secret) for fleet in self._fleets]
+        pairs = zip(self._fleets, orders, strict=True)
+        refused = await asyncio.gather(*(fleet.instruct(order) for fleet, order in pairs))
+        return tuple(refusal for of_fleet in refused for refusal in of_fleet)
+
+    async def billed(self, interval: Interval, from_height: int) -> None:
+        """Wait until the region has billed an interval and has made the contract payments for it."""
+        height = await self._first(Step.METERED, interval, from_height)
+        sections: Any = self._calls.genesis.content["modules"]
+        blocks = self._calls.blocks(height)
+        for _ in range(blocks_to_pay(sections[CONTRACTS])):
+            await anext(blocks)
+
+    async def settled(self, interval: Interval) -> None:
+        """Wait until the hubs have ended an interval. Then give the payments between regions some time to arrive."""
+        while min((hub.ended_until_s for hub in _hubs(await self._calls.status())), default=0) < interval.end_s:
+            await asyncio.sleep(_LOOK_S)
+        deadline, transactions, busy_heights = time.monotonic() + _REST_S, -1, dict[str, int]()
+        while time.monotonic() < deadline:
+            status = await self._calls.status()
+            chains, hubs = status.chains, _hubs(status)
+            before, transactions = transactions, sum(chain.transactions for chain in chains)
+            is_undecided = any(one.count for hub in hubs for one in hub.settlements if one.state == "open")
+            if transactions != before or is_undecided or any(chain.in_doubt_total for chain in chains):
+                busy_heights = {hub.name: hub.height for hub in hubs}
+            elif all(hub.height > busy_heights.get(hub.name, 0) for hub in hubs):
+                return
+            await asyncio.sleep(_LOOK_S)
+
+    async def deliver(self, batches: Sequence[bytes], from_height: int, offers_first: bool = False) -> Delivered:
+        """Deliver the readings that `trade` has returned, with the height of its schedule.
+
+        Set `offers_first` if the next interval trades at the same time. Its sealed offers then get the next block, and
+        the readings share a later one with its other steps. Raises IntervalRefused, CallFailed.
+        """
+        if offers_first:
+            await anext(self._calls.blocks(from_height + 1))
+        return await self._delivery.deliver(batches, from_height)
+
+
+def _hubs(status: pb.StatusReply) -> list[pb.ChainStatus]:
+    return [chain for chain in status.chains if chain.regions or chain.ended_until_s]

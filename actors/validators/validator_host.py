@@ -1,0 +1,63 @@
+"""A Ray actor that runs an organization's node. After a restart, the node continues from its files.
+
+Each kind of actor has its own module, so that its process imports only the code that it needs.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Mapping
+from pathlib import Path
+
+import ray
+
+from actors.validators.node_thread import NodeThread
+
+_FAILED, _ORPHANED = 70, 71
+"""Exit codes. 70: the organization's node has failed, and its log says why. 71: the parent process is gone."""
+_CHECK_S = 1.0
+
+
+class ValidatorHost:
+    """Runs an organization's validators of some or all chains. If this process fails, each loses only one validator."""
+
+    def __init__(self, home: str, log: str) -> None:
+        threading.Thread(target=_end_with_parent, args=(os.getppid(),), daemon=True).start()
+        self._node = NodeThread(Path(home), Path(log), lambda _: os._exit(_FAILED))
+
+    def place(self) -> str:
+        """Return the id of the Ray node on which this process runs."""
+        node_id: str = ray.get_runtime_context().get_node_id()
+        return node_id
+
+    def is_serving(self) -> bool:
+        """Return whether the node has opened its ledgers and listens."""
+        return self._node.is_serving
+
+    def equivocate(self) -> None:
+        """Make the validators break the protocol from now on, on every chain."""
+        self._node.equivocate()
+
+    def collude(self, region: str, factor: float) -> None:
+        """Make this node's validator for a region cheat: with `factor` 0.8, it bills 80% of consumption."""
+        self._node.collude(region, factor)
+
+    def impair(self, delays_s: Mapping[str, float]) -> None:
+        """Delay the node's messages to these organizations. An infinite delay cuts the link."""
+        self._node.impair(delays_s)
+
+    def stop(self) -> None:
+        """Stop the node and close its ledgers."""
+        self._node.stop()
+
+
+def _end_with_parent(parent: int) -> None:
+    """Exit when the parent process, the Ray node, is gone.
+
+    Otherwise this process would keep its port occupied, and a resumed run could not listen on that port.
+    """
+    while os.getppid() == parent:
+        time.sleep(_CHECK_S)
+    os._exit(_ORPHANED)

@@ -1,0 +1,121 @@
+"""Contracts as people write them in YAML files.
+
+contracts:
+  - name: tariff of the mill
+    payer: alpha
+    payee: beta
+    resources: [load-mill]
+    begins: 2030-01-01T00:00:00+01:00
+    ends: 2031-01-01T00:00:00+01:00
+    zone: Europe/Rome
+    covers_percent: 100
+    formula: billed + withdrawn_wh * price_per_mwh / 1000000
+    values: {price_per_mwh: 90000000}
+
+`coordinator.economy.terms` lists the facts that a formula can use. `gridaccord contract new` writes common contracts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Annotated
+
+from pydantic import AwareDatetime, Field
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.economy.baseline import DAY_S, SEARCHED_DAYS
+from coordinator.economy.terms import BASELINE_DAYS_MAX, PPM, Terms, offsets_of
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.settings import Strict
+from gridaccord_base.text import suggestion
+
+
+class ContractTerms(Strict):
+    """The terms of one contract in a contract file."""
+
+    name: Annotated[str, Field(min_length=1, max_length=100)]
+    """A human-readable name. Two contracts with the same terms need different names."""
+    payer: str
+    """The participant that pays the result of the formula. If the result is negative, the payee pays instead."""
+    payee: str
+    """The participant on the other side."""
+    resources: Annotated[tuple[str, ...], Field(min_length=1)]
+    """The contract uses the meter of the first resource. The formula can also use sums over all listed resources."""
+    begins: AwareDatetime
+    """The contract applies to market intervals from this time on."""
+    ends: AwareDatetime
+    """The contract no longer applies to intervals that start at this time or later."""
+    zone: str = "UTC"
+    """The time zone of the formula's hours and days, such as Europe/Rome."""
+    formula: str
+    """Computes the payment for each interval, in micro-units. See the page about formulas."""
+    values: dict[str, int] = Field(default_factory=dict)
+    """Named constants for the formula, such as `price_per_mwh`."""
+    covers_percent: Annotated[float, Field(ge=0, le=100)] = 0.0
+    """The share of the meter's energy that the contract covers. A meter's contracts may cover at most 100% in total."""
+    payer_collateral: Annotated[int, Field(ge=0)] = 0
+    """Micro-units that the payer locks up during the contract. They cover payments if the payer's account is empty."""
+    payee_collateral: Annotated[int, Field(ge=0)] = 0
+    """The same for the payee."""
+    notice_days: Annotated[int, Field(ge=0, le=36_500)] = 0
+    """The number of days' notice that a party must give to end the contract early."""
+    baseline_days: Annotated[int, Field(ge=0, le=BASELINE_DAYS_MAX)] = 0
+    """For demand response events: the number of earlier days that are averaged to get `baseline_wh`."""
+    noticed: AwareDatetime | None = None
+    """For demand response events: when the customer is notified. The baseline ignores days after this time."""
+    bus: str = ""
+    """The bus whose price the formula uses as `bus_price`. Default: the bus of the first resource."""
+    from_bus: str = ""
+    """The bus whose price the formula uses as `from_bus_price`. A transmission right goes from this bus to `bus`."""
+    payer_region: str = ""
+    """The region where the payer keeps its money, if the meter is in a different region."""
+    payee_region: str = ""
+    """The same for the payee."""
+    currency: str = ""
+    """The currency of the values, such as EUR. A region with another currency refuses the contract."""
+
+    def check_places(self, buses: Collection[str], regions: Collection[str]) -> None:
+        """Raise ConfigurationError if the contract names an unknown bus or region."""
+        for key, known in (("bus", buses), ("from_bus", buses), ("payer_region", regions), ("payee_region", regions)):
+            name = getattr(self, key)
+            if name and name not in known:
+                problem = "the meter's region has no resource at bus" if known is buses else "there is no region"
+                raise ConfigurationError(f"contract {self.name}: {key}: {problem} {name}{suggestion(name, known)}")
+
+    def terms(self) -> Terms:
+        """Return the terms as the chain stores them. Raises ConfigurationError."""
+        begins, ends = (int(time.timestamp()) for time in (self.begins, self.ends))
+        first = begins - SEARCHED_DAYS * DAY_S if self.baseline_days else begins
+        try:
+            terms = Terms(
+                self.name,
+                self.payer,
+                self.payee,
+                self.resources,
+                begins,
+                ends,
+                " ".join(self.formula.split()),
+                tuple(sorted(self.values.items())),
+                round(self.covers_percent * PPM / 100),
+                offsets_of(self.zone, first, ends) if begins < ends else (),
+                self.payer_collateral,
+                self.payee_collateral,
+                self.notice_days * DAY_S,
+                self.baseline_days,
+                0 if self.noticed is None else int(self.noticed.timestamp()),
+                self.bus,
+                self.from_bus,
+                self.payer_region,
+                self.payee_region,
+                self.currency,
+            )
+            terms.check()
+            return Terms.decode(terms.encode())
+        except (KeyError, ValueError, DecodeError) as error:
+            raise ConfigurationError(f"contract {self.name}: {error}") from None
+
+
+class ContractFile(Strict):
+    """A YAML file with the terms of one or more contracts."""
+
+    contracts: Annotated[tuple[ContractTerms, ...], Field(min_length=1)]

@@ -1,0 +1,111 @@
+"""The batches that `gridaccord send` has written, and their journal, which has no names and no bank accounts.
+
+A batch counts once the journal has it. Only then does its folder get a visible name.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterable
+from datetime import date
+from pathlib import Path
+
+from pydantic import BaseModel, ValidationError
+
+from coordinator.ledger.storage.files import replace_file, sync_folder
+from gridaccord.billing.invoices.ledger import InvoiceError
+from gridaccord_base.stamps import Format
+
+OUTBOX = "outbox"
+JOURNAL = "sent.json"
+_FORMAT = Format("sent")
+
+
+class Order(BaseModel):
+    """A direct debit, or a transfer if `amount` is negative. The amount is in millionths."""
+
+    reference: str
+    customer: str
+    amount: int
+    day: date
+    file: str
+    is_cancelled: bool = False
+
+
+class Batch(BaseModel):
+    """The work of one run. It covers the invoices up to `last_number`. `files` has those that name each customer."""
+
+    number: int
+    last_number: int
+    orders: list[Order]
+    files: dict[str, list[str]]
+
+    @property
+    def name(self) -> str:
+        return f"batch-{self.number:04}"
+
+
+class Journal(BaseModel):
+    batches: list[Batch]
+
+
+class Outbox:
+    """The outbox of a folder. Use it only while the folder's ledger is open, which keeps other commands out."""
+
+    def __init__(self, folder: Path) -> None:
+        """Raises GridAccordError."""
+        self.path = folder / OUTBOX
+        self._file = folder / JOURNAL
+        try:
+            self.batches = Journal(**_FORMAT.read_json(self._file)).batches if self._file.exists() else []
+        except ValidationError:
+            raise InvoiceError(f"{self._file}: is damaged; restore its newest copy, or move it away") from None
+
+    def numbers_on_disk(self) -> list[int]:
+        return [int(path.name[-4:]) for path in self.path.glob("batch-" + "[0-9]" * 4)]
+
+    @property
+    def orders(self) -> list[Order]:
+        return [order for batch in self.batches for order in batch.orders]
+
+    def files_of(self, customer: str) -> list[Path]:
+        """Return the files that name a customer. Those for the bank name others too."""
+        named = {(batch.name, name) for batch in self.batches for name in batch.files.get(customer, ())}
+        known = {batch.name for batch in self.batches}
+        unfinished = {file for file in self.path.glob(".batch-*/*") if file.parent.name[1:] not in known}
+        files = {file for file in self.path.glob("*/*") if (file.parent.name.lstrip("."), file.name) in named}
+        return sorted(files | unfinished)
+
+    def interrupted(self) -> Batch | None:
+        """Return the batch that the journal has, but whose folder is still hidden."""
+        return next((batch for batch in self.batches if (self.path / f".{batch.name}").exists()), None)
+
+    def add(self, batch: Batch, files: Iterable[tuple[str, bytes]]) -> None:
+        hidden = self.path / f".{batch.name}"
+        self.path.mkdir(0o700, exist_ok=True)
+        shutil.rmtree(hidden, ignore_errors=True)
+        hidden.mkdir()
+        for name, content in files:
+            replace_file(hidden / name, content)
+        sync_folder(hidden)
+        self.batches.append(batch)
+        self.save()
+
+    def save(self) -> None:
+        content = _FORMAT.stamped(Journal(batches=self.batches).model_dump(mode="json"))
+        replace_file(self._file, json.dumps(content, indent=1).encode())
+        self._finish()
+
+    def _finish(self) -> None:
+        """Make the folders match the journal. Cancelled files go first, so that none lies beside its successor."""
+        cancelled = {order.file for order in self.orders}
+        cancelled -= {order.file for order in self.orders if not order.is_cancelled}
+        for file in self.path.glob("*/*.xml"):
+            if file.name in cancelled:
+                file.unlink()
+        for hidden in self.path.glob(".batch-*"):
+            if any(batch.name == hidden.name[1:] for batch in self.batches):
+                hidden.rename(self.path / hidden.name[1:])
+            else:
+                shutil.rmtree(hidden)

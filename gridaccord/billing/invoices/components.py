@@ -1,0 +1,397 @@
+"""The prices in `tariffs.yaml`. Each key such as `per_kwh` is a component, and `components` lists named ones."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import date, datetime, time
+from decimal import Decimal
+from itertools import combinations
+from typing import Annotated, Literal, Self, TypeVar
+from zoneinfo import ZoneInfo
+
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
+
+from coordinator.economy.supply.profiles import STEPS_PER_DAY
+from coordinator.economy.supply.rates import clock_times, covers_week
+from coordinator.economy.supply.records import DAY_MINUTES, FOREVER_S, PRICE_MAX, STEP_S, TEXT_BYTES, Item
+from coordinator.economy.supply.tariffs import (
+    COMPONENTS_MAX,
+    EVERY_DAY,
+    IMPORT_ITEMS,
+    KINDS_OF_DAY,
+    MARKET,
+    MONTH_NAMES,
+    NAME_BYTES,
+    RATES_MAX,
+    VAT_RATES_MAX,
+    Component,
+    Rate,
+    Season,
+    VatRate,
+    constant,
+)
+from coordinator.economy.terms import PPM
+from coordinator.market.offers import MICRO
+from gridaccord.inputs.series_files.keys import ColumnFormat
+from gridaccord_base.settings import File, Strict
+from topology.tables.text import cleaned
+
+CLOCK = re.compile(r"(\d\d?):(\d\d)(?::00)?", re.ASCII)
+KEYS = {
+    Item.FROM_GRID: "per_kwh",
+    Item.USED: "per_used_kwh",
+    Item.DAYS: "per_day",
+    Item.MONTHS: "per_month",
+    Item.PEAK: "per_kw",
+    Item.TO_GRID: "feed_in_per_kwh",
+    Item.FROM_COMMUNITY: "buy_per_kwh",
+    Item.TO_COMMUNITY: "sell_per_kwh",
+}
+FILE_KEYS = {"unit", *ColumnFormat.model_fields}
+_FILE = re.compile(r".+\.[A-Za-z]{3,4}")
+_DAY_OF_YEAR = re.compile(rf"(?:([1-9]|[12]\d|3[01]) )?({'|'.join(MONTH_NAMES)})", re.ASCII)
+_Dated = TypeVar("_Dated", Rate, Component)
+
+
+def _minute(text: object) -> int:
+    found = CLOCK.fullmatch(str(text))
+    minute = int(found[1]) * 60 + int(found[2]) if found and int(found[2]) < 60 else -1
+    if not 0 <= minute <= DAY_MINUTES or minute * 60 % STEP_S:
+        raise ValueError(f'{str(text)[:20]!r} is not a quarter of an hour; write it like "07:00" or "22:30"')
+    return minute
+
+
+def _price(value: Decimal) -> Decimal:
+    if abs(value) > PRICE_MAX // MICRO or value * MICRO % 1:
+        raise ValueError(f"{value} is too large or has over six decimals; give it in currency units, such as 0.31")
+    return value
+
+
+def _price_or_source(value: object) -> Decimal | str:
+    text = str(value).strip()
+    if text == "market" or (_FILE.fullmatch(text) and not text.startswith(MARKET)):
+        return text
+    try:
+        return _price(Decimal(text))
+    except ArithmeticError:
+        remedy = "give a number such as 0.31, a file such as prices.csv, or {price: market, plus: 0.02}"
+        raise ValueError(f"{text[:40]!r} is no price; {remedy}") from None
+
+
+def checked_date(text: object) -> date:
+    try:
+        return date.fromisoformat(str(text))
+    except ValueError:
+        raise ValueError(f"{str(text)[:20]!r} is no date; write it like 2030-07-01") from None
+
+
+def _season(text: str) -> Season:
+    ends = [_DAY_OF_YEAR.fullmatch(end.strip()) for end in text.lower().split("-")]
+    first = ends[0]
+    last = ends[-1]
+    if not (first and last and len(ends) <= 2):
+        raise ValueError(f"season: {text[:40]!r} is no season; write it like nov-mar, or 15 jun-14 sep")
+    days = (first[2], int(first[1] or 1)), (last[2], int(last[1] or 31))
+    return Season(*(100 * (MONTH_NAMES.index(month) + 1) + day for month, day in days))
+
+
+def _name(text: str) -> str:
+    text = " ".join(text.split())
+    if not (text.isprintable() and 0 < len(text.encode(errors="replace")) <= NAME_BYTES):
+        raise ValueError(f"{text[:60]!r} cannot be a name; use one line of 1 to {NAME_BYTES} bytes")
+    return text
+
+
+def _percent(value: Decimal) -> Decimal:
+    if 0 < value < 1 or value * PPM / 100 % 1:
+        raise ValueError(f"{value} is no rate of VAT in percent; write 20 for a fifth")
+    return value
+
+
+def _entries(key: str) -> BeforeValidator:
+    """Let a single value, or a single group of keys, stand for a list with one entry."""
+    return BeforeValidator(
+        lambda value: value if isinstance(value, list | None) else [value if isinstance(value, dict) else {key: value}]
+    )
+
+
+def texts(value: object) -> list[str]:
+    return list(map(str, value if isinstance(value, list) else [value]))
+
+
+def _seconds(day: date | None, zone: str, otherwise_s: int) -> int:
+    if day is None:
+        return otherwise_s
+    return min(max(0, int(datetime.combine(day, time(), ZoneInfo(zone)).timestamp())), FOREVER_S)
+
+
+Minute = Annotated[int, BeforeValidator(_minute)]
+Price = Annotated[Decimal, AfterValidator(_price)]
+Date = Annotated[date, BeforeValidator(checked_date)]
+PriceUnit = Literal["per_kwh", "cents_per_kwh", "per_mwh"]
+_Day = Literal["mon", "tue", "wed", "thu", "fri", "sat", "sun", "holiday"]
+_Register = Literal["day", "night", "1", "2", "3", "4", "5", "6", "7", "8", "9"]
+
+
+class VatSettings(Strict):
+    percent: Annotated[Decimal, Field(ge=0, le=100), AfterValidator(_percent)]
+    begins: Annotated[Date | None, Field(alias="from")] = None
+
+
+def vat_rates(settings: Sequence[VatSettings], zone: str) -> tuple[VatRate, ...]:
+    rates = (VatRate(_seconds(vat.begins, zone, 0), int(vat.percent * PPM / 100)) for vat in settings)
+    return tuple(sorted(rates, key=lambda rate: rate.from_s))
+
+
+def _checked_vat(settings: tuple[VatSettings, ...]) -> tuple[VatSettings, ...]:
+    if len({rate.from_s for rate in vat_rates(settings, "UTC")}) < len(settings):
+        raise ValueError("two rates begin at once; give each later one its date as `from`")
+    return settings
+
+
+Vat = Annotated[
+    tuple[VatSettings, ...],
+    Field(min_length=1, max_length=VAT_RATES_MAX),
+    _entries("percent"),
+    AfterValidator(_checked_vat),
+]
+
+
+class _DatedSettings(Strict):
+    """`from` and `until` may stand for these dates, unless they are times of day."""
+
+    valid_from: Date | None = None
+    valid_until: Date | None = None
+
+    @model_validator(mode="before")
+    @classmethod
+    def _take_dates(cls, keys: object) -> object:
+        if not isinstance(keys, dict):
+            return keys
+        renamed = dict(keys)
+        for key in ("from", "until"):
+            if re.search(r"\d{4}[-./]|[-./]\d{4}", str(keys.get(key))) and f"valid_{key}" not in keys:
+                renamed[f"valid_{key}"] = renamed.pop(key)
+        return renamed
+
+    @model_validator(mode="after")
+    def _check_dates(self) -> Self:
+        if self.valid_from and self.valid_until and self.valid_until <= self.valid_from:
+            raise ValueError("`until` is not after `from`; give the first day without this price")
+        return self
+
+    def dated(self, record: _Dated, zone: str) -> _Dated:
+        from_s = _seconds(self.valid_from, zone, 0)
+        return replace(record, from_s=from_s, until_s=_seconds(self.valid_until, zone, FOREVER_S))
+
+
+def _succeeded(records: Sequence[_Dated], kinds: Sequence[object]) -> tuple[_Dated, ...]:
+    """End each record that has no end where the next such record of its kind begins."""
+
+    def end_s(place: int) -> int:
+        starts_s = (
+            other.from_s
+            for kind, other in zip(kinds, records, strict=True)
+            if kind == kinds[place] and other.from_s > records[place].from_s and other.until_s == FOREVER_S
+        )
+        return min(starts_s, default=FOREVER_S)
+
+    return tuple(
+        replace(record, until_s=end_s(place)) if record.until_s == FOREVER_S else record
+        for place, record in enumerate(records)
+    )
+
+
+class RateSettings(ColumnFormat, _DatedSettings):
+    """A price, a file of prices or `market`, and the local times at which it applies."""
+
+    price: Annotated[Decimal | str, BeforeValidator(_price_or_source)]
+    begins: Annotated[Minute | None, Field(alias="from")] = None
+    until: Minute | None = None
+    days: Annotated[tuple[_Day, ...], Field(min_length=1)] = ()
+    season: str = ""
+    registers: Annotated[tuple[_Register, ...], BeforeValidator(texts), Field(alias="register")] = ()
+    plus: Price = Decimal(0)
+    resource: str = ""
+    unit: PriceUnit | None = None
+
+    @model_validator(mode="after")
+    def _check_keys(self) -> Self:
+        if (self.begins is None) != (self.until is None) or (self.begins is not None and self.begins == self.until):
+            raise ValueError("give two different times as `from` and `until`, or neither")
+        of_files = FILE_KEYS & self.model_fields_set
+        if of_files and not self.file:
+            raise ValueError(f"`{min(of_files)}` is for a file of prices; remove it, and give currency units")
+        if self.resource and self.price != "market":
+            raise ValueError("`resource` is for the price `market`; remove it")
+        if not self.series.isprintable() or len(self.series.encode()) > TEXT_BYTES:
+            raise ValueError(f"the names of file and column need one line of at most {TEXT_BYTES} bytes; shorten them")
+        return self
+
+    @property
+    def file(self) -> str:
+        return self.price if isinstance(self.price, str) and self.price != "market" else ""
+
+    @property
+    def series(self) -> str:
+        if self.price == "market":
+            return MARKET + self.resource
+        return f"{self.file} ({self.column})" if self.column else self.file
+
+    def record(self, zone: str) -> Rate:
+        rate = Rate(
+            price=int((self.plus if isinstance(self.price, str) else self.price + self.plus) * MICRO),
+            from_minute=(self.begins or 0) % DAY_MINUTES,
+            until_minute=self.until or DAY_MINUTES,
+            weekdays=sum(1 << KINDS_OF_DAY.index(day) for day in {*self.days}) or EVERY_DAY,
+            season=_season(self.season) if self.season else None,
+            series=self.series,
+            registers=tuple(sorted({*self.registers})),
+        )
+        return self.dated(rate, zone)
+
+
+def _rates(settings: Sequence[RateSettings], zone: str) -> tuple[Rate, ...]:
+    rates = [rate.record(zone) for rate in settings]
+    if not any(rate.days or rate.begins is not None for rate in settings):
+        rates = [replace(rate, weekdays=0) if rate.registers else rate for rate in rates]
+    return _succeeded(rates, [(rate.when, rate.registers) for rate in rates])
+
+
+def _check_rates(item: Item, settings: Sequence[RateSettings]) -> None:
+    key = KEYS[item]
+    rates = _rates(settings, "UTC")
+    if not item.is_energy and any(rate.series or rate.registers for rate in rates):
+        raise ValueError(f"{key}: only a price per kWh can follow a file, the market or a register; give a number")
+    if item in (Item.DAYS, Item.MONTHS) and any(rate.begins is not None for rate in settings):
+        raise ValueError(f"{key}: a price for whole days has no times of day; remove them")
+    if any(rate.weekdays for rate in rates) and not covers_week(rates):
+        raise ValueError(f"{key}: some times have no price; end the list with a price without times")
+    times = clock_times(rates)
+    if not any("holiday" in rate.days for rate in settings):
+        times = times[:, :-STEPS_PER_DAY]
+    for place, rate in enumerate(rates):
+        hiding = [
+            earlier_place
+            for earlier_place, earlier in enumerate(rates[:place])
+            if earlier.season in (None, rate.season) and earlier.from_s <= rate.from_s < rate.until_s <= earlier.until_s
+        ]
+        if not rate.registers and times[hiding][:, times[place]].any(axis=0).all():
+            raise ValueError(f"{key}[{place}]: never applies, because earlier rates cover its times; move it up")
+
+
+Rates = Annotated[tuple[RateSettings, ...], Field(min_length=1, max_length=RATES_MAX), _entries("price")]
+
+
+class _Prices(Strict):
+    """Settings that have some of the `KEYS`."""
+
+    @property
+    def prices(self) -> dict[Item, Rates]:
+        return {item: rates for item, key in KEYS.items() if (rates := getattr(self, key, ()))}
+
+    @model_validator(mode="after")
+    def _check_prices(self) -> Self:
+        for item, rates in self.prices.items():
+            _check_rates(item, rates)
+        return self
+
+
+class _TariffPrices(_Prices):
+    per_kwh: Rates = ()
+    per_used_kwh: Rates = ()
+    per_day: Rates = ()
+    per_month: Rates = ()
+    per_kw: Rates = ()
+    feed_in_per_kwh: Rates = ()
+
+
+class _Named(_Prices, _DatedSettings):
+    name: Annotated[str, AfterValidator(cleaned), AfterValidator(_name)]
+    vat_percent: Vat = ()
+
+    @model_validator(mode="after")
+    def _check_basis(self) -> Self:
+        if len(self.prices) != 1:
+            keys = ", ".join(key for key in KEYS.values() if hasattr(self, key))
+            raise ValueError(f"has {len(self.prices)} prices; give exactly one of {keys}")
+        return self
+
+    def record(self, zone: str) -> Component:
+        ((item, rates),) = self.prices.items()
+        return self.dated(Component(item, _rates(rates, zone), self.name, vat=vat_rates(self.vat_percent, zone)), zone)
+
+
+class TariffComponent(_Named, _TariffPrices):
+    """A named component of a tariff."""
+
+
+class CommunityComponent(_Named):
+    """A further charge or credit for shared energy."""
+
+    buy_per_kwh: Rates = ()
+    sell_per_kwh: Rates = ()
+
+
+class Terms(_Prices):
+    """A tariff or a community."""
+
+    components: tuple[_Named, ...] = ()
+
+    @model_validator(mode="after")
+    def _check_components(self) -> Self:
+        if len(self.components) + len(self.prices) > COMPONENTS_MAX:
+            raise ValueError(f"has over {COMPONENTS_MAX} components; give a price that changes as a list of rates")
+        for first, second in combinations(self.records("UTC"), 2):
+            overlap = first.from_s < second.until_s and second.from_s < first.until_s
+            if overlap and (first.item, first.name) == (second.item, second.name):
+                raise ValueError(f"{first.name!r} would be charged twice; give the two other dates or other names")
+        return self
+
+    def rates(self) -> Iterator[RateSettings]:
+        holders: tuple[_Prices, ...] = (self, *self.components)
+        return (rate for holder in holders for rates in holder.prices.values() for rate in rates)
+
+    def records(self, zone: str) -> tuple[Component, ...]:
+        """Return the components of all times, without their holidays."""
+        unnamed = (Component(item, _rates(rates, zone)) for item, rates in self.prices.items())
+        records = [record for record in unnamed if record not in (constant(Item.DAYS, 0), constant(Item.TO_GRID, 0))]
+        records += [component.record(zone) for component in self.components]
+        return _succeeded(records, [(record.item, record.name) for record in records])
+
+
+class TariffSettings(Terms, _TariffPrices):
+    """A tariff. With `only_shared`, another supplier invoices the power from the grid."""
+
+    components: tuple[TariffComponent, ...] = ()
+    feed_in_vat_percent: Vat = ()
+    only_shared: bool = False
+
+    @model_validator(mode="before")
+    @classmethod
+    def _take_list(cls, value: object) -> object:
+        return {"components": value} if isinstance(value, list) else value
+
+    @model_validator(mode="after")
+    def _check_grid_price(self) -> Self:
+        if self.only_shared == any(record.item in IMPORT_ITEMS for record in self.records("UTC")):
+            raise ValueError("give either per_kwh, or `only_shared: true` if you invoice no power from the grid")
+        return self
+
+
+class CommunitySettings(Terms):
+    """An energy community. `shares` is the file for the key `by_hour`."""
+
+    key: Literal["by_use", "fixed", "by_hour", "by_operator"]
+    buy_per_kwh: Rates
+    sell_per_kwh: Rates
+    components: tuple[CommunityComponent, ...] = ()
+    shares: File | None = None
+
+    @model_validator(mode="after")
+    def _check_shares(self) -> Self:
+        if (self.key == "by_hour") != (self.shares is not None):
+            raise ValueError("the key by_hour needs a file under `shares`, and no other key takes one")
+        return self

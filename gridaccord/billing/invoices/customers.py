@@ -1,0 +1,308 @@
+"""Reads `customers.csv`, which has a row for each contract, and `payments.csv`."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from datetime import date, datetime
+from functools import partial
+from itertools import compress, pairwise
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+from zoneinfo import ZoneInfo
+
+from coordinator.economy.supply.records import FOREVER_S, METER_BYTES, STEP_S, Payment, Supply
+from coordinator.economy.terms import PPM
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.records import checked_name
+from coordinator.market.offers import MICRO
+from gridaccord.billing.invoices.tariffs import NO_TARIFF, TARIFFS, TariffFile, checked_id
+from gridaccord.inputs.meter_files.reader import LARGEST_BYTES
+from gridaccord_base.text import nearest, suggestion
+from topology.errors import GridError
+from topology.tables.numbers import CellError
+from topology.tables.table import Cells, Table, header_with, is_notes, read_table
+from topology.tables.text import Notation
+from topology.tables.times import TimeReader
+
+CUSTOMERS, PAYMENTS = "customers.csv", "payments.csv"
+_CUSTOMER_COLUMNS = ("customer", "meter", "from")
+CONTACT_COLUMNS = ("place", "language", "email", "iban", "mandate", "mandate_date")
+_OPTIONAL_COLUMNS = (
+    "tariff",
+    "name",
+    "address",
+    "community",
+    "until",
+    "share_percent",
+    "operator",
+    "only_exports",
+    *CONTACT_COLUMNS,
+)
+_PAYMENT_COLUMNS = ("customer", "date", "amount", "reference")
+_SYNONYMS = {"to": "until", "end": "until", "share": "share_percent", "share_%": "share_percent"}
+_REFERENCE_BYTES, _AMOUNT_MAX = 140, 10**9
+_T = TypeVar("_T")
+
+
+class Address(NamedTuple):
+    """What an invoice shows of its customer. It never reaches the chain."""
+
+    name: str
+    address: str
+    language: str = ""
+    email: str = ""
+    iban: str = ""
+    mandate: str = ""
+    mandate_date: date | None = None
+    places: tuple[tuple[str, str], ...] = ()
+    """Meters, each with its place of supply."""
+
+
+@dataclass
+class Customers:
+    """The content of `customers.csv`: the contracts of each meter, in the order of time."""
+
+    supplies: dict[str, list[Supply]]
+    addresses: dict[str, Address]
+    warnings: list[str] = field(default_factory=list)
+    listed_from_s: dict[str, int] = field(default_factory=dict)
+    """The time of each customer's first row. A row that ends when it begins counts here, but is no contract."""
+    producers: Collection[str] = ()
+    """The meters that never import."""
+
+
+def read_addresses(folder: Path) -> dict[str, Address]:
+    """Return the name and address of each customer. Raises GridError."""
+    return _addresses(_table(folder / CUSTOMERS, _CUSTOMER_COLUMNS, _OPTIONAL_COLUMNS)[0])
+
+
+def read_customers(folder: Path, tariffs: TariffFile, supplier: str, others: Collection[str] = ()) -> Customers:
+    """Read a folder's `customers.csv`. `others` are the communities of other managers. Raises GridError."""
+    table, warnings = _table(folder / CUSTOMERS, _CUSTOMER_COLUMNS, _OPTIONAL_COLUMNS)
+    if NO_TARIFF not in tariffs.tariffs:
+        table.position("tariff")
+    if not len(table):
+        raise table.error(None, "has no customers", "add a row for each contract")
+    time_s, number = (
+        _times(table, tariffs.time_zone, "from", "until"),
+        table.number_reader(_cells(table, "share_percent")),
+    )
+
+    def share_ppm(text: str) -> int:
+        percent = number(text.removesuffix("%").strip() or "0")
+        if not 0 <= percent <= 100:
+            raise CellError("is no percentage", "give 0 to 100")
+        return round(percent * PPM / 100)
+
+    columns = zip(
+        _column(table, "from", time_s),
+        _column(table, "until", lambda text: time_s(text) if text else FOREVER_S),
+        _column(table, "customer", _id),
+        [supplier] * len(table),
+        _column(table, "operator", lambda text: _name(text or supplier)),
+        _column(table, "tariff", lambda text: _known(tariffs.tariffs, text or NO_TARIFF)),
+        _column(table, "community", lambda text: text and _known([*tariffs.communities, *others], text)),
+        _column(table, "share_percent", share_ppm),
+        strict=True,
+    )
+    supplies, rows_of = [Supply(*cells) for cells in columns], defaultdict[str, list[int]](list)
+    meters = _column(table, "meter", partial(_name, most_bytes=METER_BYTES))
+    for row, meter in enumerate(meters):
+        if supplies[row].until_s > supplies[row].from_s:
+            rows_of[meter].append(row)
+        elif supplies[row].until_s == supplies[row].from_s:
+            warnings.append(f"{CUSTOMERS}: line {table.lines[row]}: `until` equals `from`, so nothing is supplied")
+        else:
+            raise table.error(row, "`until` is not after `from`", "give the first day without supply, or nothing")
+        if not supplies[row].community and not any(tariffs.tariffs[supplies[row].tariff].rates()):
+            raise table.error(row, "has no community, and no tariff with prices", "give one of the two")
+    for meter, rows in rows_of.items():
+        rows.sort(key=lambda row: supplies[row].from_s)
+        for earlier, later in pairwise(rows):
+            if supplies[earlier].until_s > supplies[later].from_s:
+                problem = f"meter {meter} still belongs to the contract in line {table.lines[earlier]}"
+                raise table.error(later, problem, "set `until` there to this row's `from`")
+    warnings += _check_shares(table, supplies, tariffs)
+    return Customers(
+        {meter: [supplies[row] for row in rows] for meter, rows in rows_of.items()},
+        _addresses(table),
+        warnings,
+        {supply.customer: supply.from_s for supply in sorted(supplies, key=lambda supply: -supply.from_s)},
+        set(compress(meters, _column(table, "only_exports", _is_yes))),
+    )
+
+
+def _check_shares(table: Table, supplies: Sequence[Supply], tariffs: TariffFile) -> list[str]:
+    """Raise GridError if a community's fixed shares exceed 100 % at some time. Return warnings."""
+    changes: dict[str, Counter[int]] = {
+        name: Counter() for name, one in tariffs.communities.items() if one.key == "fixed"
+    }
+    warnings: list[str] = []
+    for row, supply in enumerate(supplies):
+        if supply.from_s == supply.until_s:
+            continue
+        if supply.community in changes:
+            changes[supply.community].update({supply.from_s: supply.share_ppm, supply.until_s: -supply.share_ppm})
+        elif supply.share_ppm and supply.community in ("", *tariffs.communities) and not warnings:
+            warnings.append(f"{CUSTOMERS}: line {table.lines[row]}: share_percent is not used without the key `fixed`")
+    for name, by_time in changes.items():
+        total_ppm = most_ppm = 0
+        for at_s in sorted(by_time):
+            total_ppm += by_time[at_s]
+            most_ppm = max(most_ppm, total_ppm)
+        shares = f"the shares of the community {name} add up to {most_ppm * 100 / PPM:g} %"
+        if by_time and not 0 < most_ppm <= PPM + len(supplies):
+            raise table.error(None, shares, "give each member its share_percent, 100 or less in all")
+        if by_time and most_ppm < PPM - PPM // 100:
+            warnings.append(f"{CUSTOMERS}: {shares}; the rest of its exports goes to the grid")
+    return warnings
+
+
+def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> tuple[list[Payment], list[str]]:
+    """Return the payments in a folder's `payments.csv`, if it has one, and warnings. Raises GridError."""
+    if not (folder / PAYMENTS).exists():
+        return [], []
+    table, warnings = _table(folder / PAYMENTS, _PAYMENT_COLUMNS, ("instalment",))
+    number = table.number_reader(_cells(table, "amount"))
+
+    def customer(text: str) -> str:
+        if not is_known(text):
+            raise CellError("is not known", f"give an id from {CUSTOMERS}")
+        return text
+
+    def reference(text: str) -> str:
+        if not (text.isprintable() and 0 < len(text.encode()) <= _REFERENCE_BYTES):
+            raise CellError("is no reference", f"give one line of at most {_REFERENCE_BYTES} bytes")
+        return text
+
+    def amount(text: str) -> int:
+        if not abs(value := number(text)) < _AMOUNT_MAX:
+            raise CellError("is too large", "give the amount in currency units; a refund is negative")
+        return round(value * MICRO)
+
+    readers = {
+        "customer": customer,
+        "reference": reference,
+        "date": _times(table, zone, "date"),
+        "amount": amount,
+        "instalment": _is_yes,
+    }
+    payments = list(map(Payment, *(_column(table, name, read) for name, read in readers.items())))
+    rows: dict[tuple[str, str], int] = {}
+    for row, one in enumerate(payments):
+        if (first := rows.setdefault((one.customer, one.reference), row)) != row:
+            problem = f"{one.customer} has the same reference in line {table.lines[first]}"
+            raise table.error(row, problem, "give each payment its own reference")
+    _check_returned_instalments(table, payments)
+    return payments, warnings
+
+
+def _check_returned_instalments(table: Table, payments: Sequence[Payment]) -> None:
+    """Raise GridError if a row may take back an instalment, which an invoice would still deduct."""
+    first_paid_s = {
+        (payment.customer, payment.amount): payment.paid_s
+        for payment in sorted(payments, key=lambda payment: -payment.paid_s)
+        if payment.is_instalment and payment.amount > 0
+    }
+    for row, (payment, mark) in enumerate(zip(payments, _column(table, "instalment", str), strict=True)):
+        instalment_s = first_paid_s.get((payment.customer, -payment.amount))
+        if not mark and instalment_s is not None and instalment_s <= payment.paid_s:
+            remedy = "if that came back, write yes in the column `instalment`, and otherwise no"
+            raise table.error(row, f"pays back the amount of an instalment of {payment.customer}", remedy)
+
+
+def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) -> tuple[Table, list[str]]:
+    """Read a table, and warn of unused columns. Raises GridError if one may be a misspelt column."""
+    if path.is_file() and path.stat().st_size > LARGEST_BYTES:
+        raise GridError(str(path), "", f"is larger than {LARGEST_BYTES // 10**6} MB", "check that it is the right file")
+    table = read_table(path, header_with([*required, *optional]), Notation())
+    absent = [name for name in (*required, *optional) if table.find(name) is None and name not in CONTACT_COLUMNS]
+    unused = [key for key in table.keys if key not in (*required, *optional) and not is_notes(key)]
+    for key in unused:
+        if meant := nearest(_SYNONYMS.get(key, key), absent, 0.75):
+            raise table.error(None, f"column {key!r} is not known", f"name it {meant!r}, or `note` if it is for people")
+    for name in required:
+        table.position(name)
+    return table, [*table.warnings, *(f"{path.name}: column {key!r} is not used" for key in unused)]
+
+
+def _column(table: Table, name: str, read: Callable[[str], _T]) -> list[_T]:
+    """Return a column's values. An absent column is like a blank one."""
+    position = table.find(name)
+    if position is None:
+        return [read("")] * len(table)
+    cells = table.cells(position)
+    values = table.converted(cells, read)
+    return [values[code] for code in cells.codes[:, 0].tolist()]
+
+
+def _addresses(table: Table) -> dict[str, Address]:
+    """Return what each customer's latest rows state. Details for e-mails and the bank are checked at their use."""
+    names = ("name", "address", *CONTACT_COLUMNS)
+    columns = {name: _column(table, name, lambda text: text.replace("\xa0", " ")) for name in names}
+    customers = _column(table, "customer", _id)
+    meters = _column(table, "meter", str)
+    starts_s = _column(table, "from", _times(table, "UTC", "from", "until"))
+    read_time = TimeReader(_cells(table, "from", "until", "mandate_date").texts, table.notation)
+    signed = _column(table, "mandate_date", lambda text: read_time(text).date() if text else None)
+    addresses: dict[str, Address] = {}
+    for row in sorted(range(len(table)), key=starts_s.__getitem__):
+        stated: dict[str, Any] = {name: cells[row] for name, cells in columns.items() if cells[row]}
+        known = addresses.get(customers[row], Address("", ""))
+        if known.name and stated.get("name", known.name) != known.name:
+            problem = f"customer {customers[row]} has another name in an earlier row"
+            raise table.error(row, problem, "give a new customer a new id")
+        if signed[row] or stated.get("mandate", known.mandate) != known.mandate:
+            stated["mandate_date"] = signed[row]
+        if place := stated.pop("place", stated.get("address")):
+            stated["places"] = (*known.places, (meters[row], place))
+        addresses[customers[row]] = known._replace(**stated)
+    return addresses
+
+
+def _is_yes(text: str) -> bool:
+    if text.lower() not in ("yes", "true", "no", "false", ""):
+        raise CellError("is neither yes nor no", "write yes, or leave it empty")
+    return text.lower() in ("yes", "true")
+
+
+def _id(text: str) -> str:
+    try:
+        return checked_id(text)
+    except ValueError as error:
+        raise CellError("cannot be an id", str(error).rpartition("; ")[2]) from None
+
+
+def _name(text: str, most_bytes: int = 48) -> str:
+    try:
+        return checked_name(text if len(text) <= most_bytes else "")
+    except Rejected:
+        raise CellError("is not a name", f"use at most {most_bytes} letters, digits and . _ : -") from None
+
+
+def _known(names: Collection[str], text: str) -> str:
+    if text not in names:
+        raise CellError(f"is not in {TARIFFS}", f"add it there or correct it{suggestion(text, names)}")
+    return text
+
+
+def _cells(table: Table, *names: str) -> Cells:
+    return table.cells(*(place for name in names if (place := table.find(name)) is not None))
+
+
+def _times(table: Table, zone: str, *names: str) -> Callable[[str], int]:
+    """Return a reader of local dates. All these columns together show whether the day or the month comes first."""
+    read, local = TimeReader(_cells(table, *names).texts, table.notation), ZoneInfo(zone)
+
+    def seconds(text: str) -> int:
+        moment = read(text)
+        if moment.year >= datetime.max.year:
+            return FOREVER_S
+        at_s = max(0, int((moment if moment.tzinfo else moment.replace(tzinfo=local)).timestamp()))
+        if at_s % STEP_S and "from" in names:
+            raise CellError("is not a quarter of an hour", "give a date such as 2030-01-15")
+        return at_s
+
+    return seconds

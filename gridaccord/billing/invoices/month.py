@@ -1,0 +1,174 @@
+"""All steps from the files of a folder to the final invoices of a month. Any step can be repeated."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from pathlib import Path
+
+from coordinator.economy.supply.books import COMMUNITY
+from coordinator.economy.supply.module import INVOICE_MONTH
+from coordinator.economy.supply.records import Invoice, Month, Supply
+from coordinator.economy.supply.tariffs import Community
+from coordinator.ledger.machine.registry import CURRENT, committee
+from gridaccord.billing.invoices.customers import CUSTOMERS, Customers, read_customers
+from gridaccord.billing.invoices.gaps import judge_gaps, local_text
+from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
+from gridaccord.billing.invoices.outdated import (
+    Outdated,
+    due_documents,
+    forget_checks,
+    other_periods,
+    outdated_warnings,
+)
+from gridaccord.billing.invoices.payments import record_payments
+from gridaccord.billing.invoices.prices import price_changes
+from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
+from gridaccord.billing.invoices.terms import (
+    Request,
+    changed_connections,
+    check_leading_zeros,
+    send_connections,
+    unlisted_contracts,
+)
+
+ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[str], list[str]]]]
+"""Imports the files of some meters. Returns all warnings, and those about refused values of the month."""
+_WARNINGS_BEFORE_ERROR = 20
+_ONE_VALIDATOR = (
+    "note: this ledger has one validator. A proof shows any later change to an invoice that somebody has kept."
+    " It does not protect against whoever holds the folder, who can sign wrong readings or write the ledger anew."
+)
+
+
+@dataclass(frozen=True)
+class Wishes:
+    """`preview` issues nothing. `estimate` accepts long gaps. `reprice` applies new prices to an invoiced month."""
+
+    preview: bool = False
+    estimate: bool = False
+    reprice: bool = False
+    after_number: int = 0
+
+
+@dataclass
+class MonthInvoices:
+    """All invoices and credit notes of a month, in the order of their numbers. Those from `first_new` on are new."""
+
+    documents: list[Invoice]
+    first_new: int
+    warnings: list[str] = field(default_factory=list)
+    outdated: list[Outdated] = field(default_factory=list)
+
+    @property
+    def invoices(self) -> list[Invoice]:
+        """The invoices that no credit note has cancelled."""
+        cancelled = {one.cancels for one in self.documents}
+        return [one for one in self.documents if not one.cancels and one.number not in cancelled]
+
+    @property
+    def credit_notes(self) -> list[Invoice]:
+        return [one for one in self.documents if one.cancels]
+
+
+async def invoice_month(
+    folder: Path,
+    ledger: Ledger,
+    tariffs: TariffFile,
+    month: Month,
+    wishes: Wishes,
+    import_meters: ImportMeters,
+    progress: Callable[[str], None],
+) -> MonthInvoices:
+    """Bring the files to the ledger, and let it issue what is due. For a preview, the ledger must be a scratch copy."""
+    me, books = ledger.supplier, ledger.books
+    await ledger.until_idle()
+    customers, warnings = await _send_terms(folder, ledger, tariffs, month, wishes)
+    notes, refused = await import_meters(operated_meters(ledger, customers))
+    progress(f"computing the energy of {month.name}")
+    first_new = books.last_number(me) + 1
+    height = ledger.last_block()[0]
+    errors = [f"{values}. Or give --estimate to invoice without them" for values in refused]
+    due, usage = due_documents(ledger, month)
+    gap_warnings, gap_errors = judge_gaps(usage.gaps, ledger, customers, tariffs.time_zone)
+    errors += gap_errors if due else ()
+    warnings += [*notes, *usage.warnings]
+    if errors and not wishes.estimate:
+        if not wishes.preview:
+            # The next run would not repeat the warnings about changes that are now recorded.
+            for warning in warnings[:_WARNINGS_BEFORE_ERROR]:
+                progress(f"warning: {warning}")
+            raise InvoiceError(errors[0] + (f" (--preview lists {len(errors) - 1:,} more)" if errors[1:] else ""))
+        warnings.insert(0, f"without --preview, this stops the command: {errors[0]}")
+    warnings += gap_warnings
+    if any(not document.sender for document in due if not document.cancels):
+        remedy = f"add `supplier: {{name: ..., address: ...}}` to {TARIFFS}. --reprice then replaces issued ones"
+        warnings.append(f"the invoices name no sender; {remedy}")
+    if due and not wishes.preview:
+        progress("the validators check it, and issue the invoices")
+        await _issue(ledger, month, due[-1].number)
+    documents = books.invoices(me, month=month.name) + (due if wishes.preview else [])
+    if not documents:
+        raise InvoiceError(f"no customer is supplied in {month.name}; check --month, and the dates in {CUSTOMERS}")
+    if first_new == 1 and len(committee(ledger.view, CURRENT).names) == 1:
+        progress(_ONE_VALIDATOR)
+
+    def prices(period: Month) -> list[Request]:
+        return price_changes(books, me, folder, tariffs, customers.supplies, period)[0]
+
+    outdated = await other_periods(ledger, tariffs, month, height, prices, progress)
+    return MonthInvoices(documents, first_new, [*outdated_warnings(outdated), *warnings], outdated)
+
+
+def customers_of(folder: Path, ledger: Ledger, tariffs: TariffFile) -> Customers:
+    communities = (Community.decode(value) for _, value in ledger.books.records.items(COMMUNITY))
+    of_others = {community.name for community in communities if community.manager != ledger.supplier}
+    return read_customers(folder, tariffs, ledger.supplier, of_others)
+
+
+def operated_meters(ledger: Ledger, customers: Customers) -> set[str]:
+    """Return the meters of present and former customers whose readings the supplier delivers itself."""
+    listed = ((meter, supply) for meter, supplies in customers.supplies.items() for supply in supplies)
+    contracts = *listed, *ledger.books.supplies()
+    return {meter for meter, supply in contracts if supply.operator == supply.supplier == ledger.supplier}
+
+
+async def _send_terms(
+    folder: Path, ledger: Ledger, tariffs: TariffFile, month: Month, wishes: Wishes
+) -> tuple[Customers, list[str]]:
+    """Send what is new in all files but those of the meters. Return the customers, and warnings."""
+    books, me = ledger.books, ledger.supplier
+    customers = customers_of(folder, ledger, tariffs)
+    check_leading_zeros(books, me, customers)
+    prices, warnings = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
+    warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
+    if month.until_s > time.time():
+        warnings.append(f"{month.name} is not over yet by this computer's clock")
+    warnings += await record_payments(folder, ledger, tariffs)
+    if prices and month.name in books.periods(me):
+        forget_checks(ledger)
+    await ledger.submit(prices)
+    await send_connections(ledger, changed_connections(books, me, customers))
+    return customers, [*warnings, *unlisted_contracts(books, me, customers, tariffs.time_zone)]
+
+
+async def _issue(ledger: Ledger, month: Month, last_number: int) -> None:
+    await ledger.until_idle()
+    await ledger.submit([(INVOICE_MONTH, month.encode())])
+    await ledger.until_idle()
+    if ledger.books.last_number(ledger.supplier) < last_number and due_documents(ledger, month)[0]:
+        raise InvoiceError("the validators have not confirmed all invoices; check their logs, and run this again")
+
+
+def _vacancies(supplies: Mapping[str, Sequence[Supply]], month: Month, zone: str) -> list[str]:
+    """Warn of meters that lose their customer within the month. An `until` may have been meant as the last day."""
+    return [
+        f"{CUSTOMERS}: nobody is invoiced for {meter} from {local_text(one.until_s, zone)} on; `until` is the first day"
+        " without supply"
+        for meter, own in supplies.items()
+        for one, following in pairwise([*own, None])
+        if one
+        and month.from_s < one.until_s < (month.until_s if following is None else min(month.until_s, following.from_s))
+    ]

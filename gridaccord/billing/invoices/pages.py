@@ -1,0 +1,91 @@
+"""The settings for printed pages, e-mails and the bank. None of them reaches the chain."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated
+
+from pydantic import AfterValidator, BeforeValidator, Field
+
+from gridaccord_base.settings import File, Strict
+
+ANY_LANGUAGE = "other"
+_MAILBOX = re.compile(r"(?!.*=\?)[\w!#$%&'*+/=?^`{|}~-]+(\.[\w!#$%&'*+/=?^`{|}~-]+)*@[\w-]+(\.[\w-]+)+", re.ASCII)
+
+
+def _compact(text: str) -> str:
+    return "".join(text.split()).upper()
+
+
+def _has_check_digits(head: str, body: str) -> bool:
+    return int("".join(str(int(character, 36)) for character in body + head)) % 97 == 1
+
+
+def checked_iban(text: str) -> str:
+    """Return an IBAN without spaces. Raises ValueError, as the other checks do."""
+    iban = _compact(text)
+    if not (re.fullmatch(r"[A-Z]{2}\d\d[A-Z\d]{11,30}", iban, re.ASCII) and _has_check_digits(iban[:4], iban[4:])):
+        raise ValueError("fails its check digits; correct it")
+    return iban
+
+
+def checked_creditor_id(text: str) -> str:
+    code = _compact(text)
+    if not (re.fullmatch(r"[A-Z]{2}\d\d[A-Z\d]{4,31}", code, re.ASCII) and _has_check_digits(code[:4], code[7:])):
+        raise ValueError("fails its check digits; give a SEPA creditor identifier such as DE98ZZZ09999999999")
+    return code
+
+
+def checked_bic(text: str) -> str:
+    if not re.fullmatch(r"[A-Z\d]{4}[A-Z]{2}[A-Z\d]{2}([A-Z\d]{3})?", _compact(text), re.ASCII):
+        raise ValueError("is no BIC; give its 8 or 11 letters and digits")
+    return _compact(text)
+
+
+def checked_mandate(text: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9 /?:().,'+-]{1,35}", text) or "//" in f"/{text}/":
+        raise ValueError("is no reference of a mandate; use up to 35 plain letters, digits and hyphens")
+    return text
+
+
+def checked_email(text: str) -> str:
+    if len(text) > 254 or not _MAILBOX.fullmatch(text):
+        raise ValueError("is no e-mail address; give one in plain letters, such as name@example.org")
+    return text
+
+
+def checked_language(text: str) -> str:
+    if not re.fullmatch(r"[A-Za-z]{2,3}([-_][A-Za-z0-9]{2,8})?", text):
+        raise ValueError("is no code of a language; give one such as en, de or fr")
+    return text.lower().replace("_", "-")
+
+
+def _by_language(value: object) -> object:
+    return value if isinstance(value, dict) else {ANY_LANGUAGE: value}
+
+
+def _language_or_any(text: str) -> str:
+    return text if text == ANY_LANGUAGE else checked_language(text)
+
+
+Text = Annotated[
+    dict[Annotated[str, AfterValidator(_language_or_any)], Annotated[str, Field(max_length=10_000)]],
+    BeforeValidator(_by_language),
+]
+"""A text of the sender: one for all languages, or one for each."""
+
+
+class PageSettings(Strict):
+    """The block `pages` of `tariffs.yaml`."""
+
+    language: Annotated[str, AfterValidator(checked_language)] = "en"
+    pdf: bool = True
+    fonts: tuple[File, ...] = ()
+    title: Text = Field(default_factory=dict)
+    tax_name: Text = Field(default_factory=dict)
+    tax_id_name: Text = Field(default_factory=dict)
+    opening: Text = Field(default_factory=dict)
+    payment: Text = Field(default_factory=dict)
+    feed_in: Text = Field(default_factory=dict)
+    closing: Text = Field(default_factory=dict)
+    email: Text = Field(default_factory=dict)

@@ -1,0 +1,73 @@
+"""Makes the chain's payments match `payments.csv`. An edited row corrects its payment, and never counts twice."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from coordinator.economy.supply.module import ADD_PAYMENTS, AT_ONCE, CORRECT_PAYMENTS, Payments
+from coordinator.economy.supply.records import Payment
+from coordinator.ledger.machine.versions import Rule
+from gridaccord.billing.invoices.customers import PAYMENTS, read_addresses, read_payments
+from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
+from gridaccord.billing.invoices.tariffs import TariffFile
+from topology.validation import counted
+
+
+async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> list[str]:
+    """Send the new and the corrected payments, and return warnings. Raises GridAccordError."""
+    books = ledger.books
+    recorded = {_key(payment): payment for payment in books.payments(ledger.supplier)}
+    customers = {*read_addresses(folder), *(customer for customer, _ in recorded)}
+    listed, warnings = read_payments(
+        folder, tariffs.time_zone, lambda name: name in customers or bool(books.invoices(ledger.supplier, name))
+    )
+    unlisted = {key: recorded[key] for key in sorted(recorded.keys() - {*map(_key, listed)})}
+    new = [row for row in listed if row.amount and _key(row) not in recorded]
+    changed = [row for row in listed if recorded.get(_key(row), row) != row]
+    for row in changed:
+        if row.amount and row.paid_s != recorded[_key(row)].paid_s:
+            remedy = "give this row a new reference. If the recorded one is wrong, also list it with the amount 0"
+            raise InvoiceError(f"{PAYMENTS}: {_text(row)} is recorded with another date; {remedy}")
+        warnings.append(f"{PAYMENTS}: {_text(row)} is {'corrected' if row.amount else 'taken back'}")
+    replacements: list[Payment] = []
+    for old, row in _renamed(list(unlisted.values()), new):
+        del unlisted[_key(old)]
+        replacements += replace(old, amount=0), row
+        warnings.append(
+            f"{PAYMENTS}: {_text(row)} replaces {_text(old)}, of the same date and amount; if both count, list both"
+        )
+    if (corrections := [*replacements, *changed]) and not Rule.AMENDMENTS.applies(ledger.view):
+        problem = f"{_text(corrections[0])} has changed, which needs protocol version {Rule.AMENDMENTS.since}"
+        raise InvoiceError(f"{PAYMENTS}: {problem}; restore its row, and add the difference with a new reference")
+    for kind, payments in ((CORRECT_PAYMENTS, corrections), (ADD_PAYMENTS, new)):
+        for first in range(0, len(payments), AT_ONCE):
+            await ledger.submit([(kind, Payments(tuple(payments[first : first + AT_ONCE])).encode())])
+    if unlisted:
+        still = counted("recorded payments that it lacks, and that still count", list(map(_text, unlisted.values())))
+        warnings.append(f"{PAYMENTS}: {still}; to take one back, list it with the amount 0")
+    return warnings
+
+
+def _renamed(unlisted: Sequence[Payment], new: Sequence[Payment]) -> Iterator[tuple[Payment, Payment]]:
+    """Pair recorded payments with the new rows that differ only in their reference, or else only in their customer."""
+    paired: set[Payment] = set()
+    for same in ("customer", "reference"):
+        candidates = defaultdict[tuple[int, int, str], list[Payment]](list)
+        for old in unlisted:
+            if old not in paired:
+                candidates[old.paid_s, old.amount, getattr(old, same)].append(old)
+        for row in new:
+            if row not in paired and (twins := candidates[row.paid_s, row.amount, getattr(row, same)]):
+                paired |= {twins[-1], row}
+                yield twins.pop(), row
+
+
+def _key(payment: Payment) -> tuple[str, str]:
+    return payment.customer, payment.reference
+
+
+def _text(payment: Payment) -> str:
+    return f"{payment.reference!r} of {payment.customer}"

@@ -1,0 +1,289 @@
+"""The transactions that give a period its prices and hourly shares.
+
+An invoiced period keeps all that has no dates, so that the files can be edited for the next one. Dated prices and the
+rows of price files say themselves when they apply, so they follow today's files.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import numpy as np
+
+from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.module import (
+    AT_ONCE,
+    SET_COMMUNITY,
+    SET_PRICES,
+    SET_SERIES,
+    SET_SHARES,
+    Shares,
+    check_period,
+)
+from coordinator.economy.supply.records import MONTH, STEP_S, Item, Month, Supply, months_of
+from coordinator.economy.supply.series import step_means
+from coordinator.economy.supply.tariffs import (
+    IMPORT_ITEMS,
+    KWH_PER_MWH,
+    NO_PRICE,
+    Community,
+    Component,
+    PriceSeries,
+    SharingKey,
+    Tariff,
+    VatRates,
+)
+from coordinator.economy.terms import PPM
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import Record, has_additions
+from coordinator.ledger.machine.versions import Rule
+from coordinator.market.offers import MICRO
+from gridaccord.billing.invoices.components import KEYS, RateSettings, Terms, vat_rates
+from gridaccord.billing.invoices.ledger import InvoiceError
+from gridaccord.billing.invoices.price_files import read_prices, read_shares
+from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
+from gridaccord.billing.invoices.terms import Request
+from topology.arrays import IntArray
+from topology.errors import GridError
+
+_USUAL_MAX_PER_KWH = {
+    **dict.fromkeys(("EUR", "USD", "GBP", "CHF", "AUD", "CAD", "NZD", "SGD"), 2),
+    **dict.fromkeys(("PLN", "RON", "BRL", "CNY", "ILS"), 6),
+    **dict.fromkeys(("DKK", "NOK", "SEK", "ZAR"), 15),
+    **dict.fromkeys(("CZK", "INR", "MXN"), 40),
+    **dict.fromkeys(("JPY", "HUF", "ISK"), 500),
+}
+"""A higher price is taken for one in cents or per MWh. Half of it is the limit for a part of the price."""
+
+
+def price_changes(
+    books: SupplyBooks,
+    supplier: str,
+    folder: Path,
+    tariffs: TariffFile,
+    supplies: Mapping[str, Sequence[Supply]],
+    month: Month,
+    reprice: bool = False,
+) -> tuple[list[Request], list[str]]:
+    """Return the transactions that the chain lacks for a period, and warnings. Raises GridAccordError."""
+    try:
+        check_period(books, supplier, month.name)
+    except Rejected as error:
+        raise InvoiceError(error.detail) from None
+    is_invoiced = month.name in books.periods(supplier)
+    changes = _Changes(books, supplier, folder, tariffs, month, is_kept=is_invoiced and not reprice)
+    changes.add_price_list()
+    for name in tariffs.communities:
+        if changes.add_community(name).key is SharingKey.BY_HOUR:
+            changes.add_shares(name, supplies)
+    changes.add_series()
+    if changes.files_differ:
+        changes.warnings.append(
+            f"{month.name} keeps its prices without dates, its sender and its hourly shares, although their files"
+            " differ; if they were wrong for it, give --reprice"
+        )
+    if not Rule.TARIFF_COMPONENTS.applies(books.records.view) and (
+        not MONTH.fullmatch(month.name) or any(has_additions(record) for _, record in changes.records)
+    ):
+        needs = f"need protocol version {Rule.TARIFF_COMPONENTS.since}; let the chain's validators signal it"
+        raise InvoiceError(f"components, dates, files of prices, quarters and years {needs}")
+    return [(kind, record.encode()) for kind, record in changes.records], list(dict.fromkeys(changes.warnings))
+
+
+@dataclass
+class _Changes:
+    """Collects the records of one period. Each period gets its own, so that a change never reaches another one."""
+
+    books: SupplyBooks
+    supplier: str
+    folder: Path
+    tariffs: TariffFile
+    month: Month
+    is_kept: bool
+    records: list[tuple[str, Record]] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    used_series: set[str] = field(default_factory=set)
+    files_differ: bool = False
+
+    def add_price_list(self) -> None:
+        known = self.books.price_list(self.supplier, self.month.from_s)
+        kept = known if self.is_kept else None
+        today = self.tariffs.price_list(self.month)
+        tariffs = {tariff.name: tariff for tariff in kept.tariffs} if kept else {}
+        for tariff in today.tariffs:
+            tariffs[tariff.name] = self._tariff(tariff, tariffs.get(tariff.name))
+        wanted = replace(kept or today, from_s=today.from_s, tariffs=today.tariffs)
+        if self._has_dates(vat_rates(self.tariffs.vat_percent, self.tariffs.time_zone)):
+            wanted = replace(wanted, vat_ppm=today.vat_ppm, dated_vat=today.dated_vat)
+        self.files_differ |= wanted != today
+        self._add(SET_PRICES, replace(wanted, tariffs=tuple(tariffs[name] for name in sorted(tariffs))), known)
+        if self.tariffs.holidays and not any("holiday" in rate.days for rate in self.tariffs.rates()):
+            self.warnings.append(f"{TARIFFS}: holidays is not used; add `holiday` to the `days` of a rate")
+        if not kept and str(today.rounding).strip("0") != "1":
+            self.warnings.append(f"{TARIFFS}: round_to also rounds each line and the VAT; round_total_to does not")
+
+    def _tariff(self, today: Tariff, kept: Tariff | None) -> Tariff:
+        components = self._components(f"tariffs.{today.name}", self.tariffs.tariffs[today.name], today, kept)
+        credit_vat = today.credit_vat if kept is None or self._has_dates(today.credit_vat) else kept.credit_vat
+        self.files_differ |= credit_vat != today.credit_vat
+        return Tariff.of(today.name, components, credit_vat)
+
+    def add_community(self, name: str) -> Community:
+        known = self.books.community(name, self.month.from_s)
+        kept = known if self.is_kept else None
+        today = self.tariffs.community(name, self.supplier, self.month)
+        components = self._components(f"communities.{name}", self.tariffs.communities[name], today, kept)
+        wanted = Community.of(name, self.supplier, today.from_s, (kept or today).key, components)
+        self.files_differ |= wanted.key != today.key
+        self._add(SET_COMMUNITY, wanted, known)
+        return wanted
+
+    def _add(self, kind: str, wanted: Record, known: Record | None) -> None:
+        if wanted != known:
+            self.records.append((kind, wanted))
+
+    def _has_dates(self, vat: VatRates) -> bool:
+        """Return whether rates of VAT have dates, and reach back to the period."""
+        return bool(vat) and vat[-1].from_s > 0 and vat[0].from_s < self.month.until_s
+
+    def _components(
+        self, place: str, settings: Terms, today: Tariff | Community, kept: Tariff | Community | None
+    ) -> Sequence[Component]:
+        components: Sequence[Component] = today.components
+        # Terms that lacked a price for the whole period cannot have been invoiced.
+        if kept is not None and all(component.rates for component in kept.components):
+            components = self._merged(kept.components, today.components, settings.records(self.tariffs.time_zone))
+            self.files_differ |= {*components} != {*today.components}
+        for component in components:
+            self.used_series.update(rate.series for rate in component.rates)
+            if kept is None or component not in kept.components:
+                self._check_units(place, component)
+        return components
+
+    def _merged(
+        self, kept: Sequence[Component], today: Sequence[Component], of_all_times: Sequence[Component]
+    ) -> Sequence[Component]:
+        """Return the components of an invoiced period. Item and name say which of today's stands for a kept one."""
+        before, now, listed = map(_by_name, (kept, today, of_all_times))
+        merged: list[Component] = []
+        for name in before | now:
+            old = before.get(name, [])
+            new = now.get(name, [])
+            has_moved = _is_dated(old) and (name not in listed or _is_dated(listed[name]))
+            if all(component.rates for component in new) and (_is_dated(new) or has_moved):
+                merged += new
+            elif new and self._has_dates(new[0].vat):
+                merged += [replace(component, vat=new[0].vat) for component in old]
+            else:
+                merged += old
+        # After a change of names, following only the dated half would charge twice, or not at all.
+        gone = [before[name] for name in before.keys() - now.keys()]
+        come = [now[name] for name in now.keys() - before.keys()]
+        is_renamed = any(
+            _is_dated(old) != _is_dated(new) and _basis(old) == _basis(new) for old in gone for new in come
+        )
+        has_import = [any(component.item in IMPORT_ITEMS for component in side) for side in (kept, merged)]
+        return kept if is_renamed or has_import == [True, False] else merged
+
+    @property
+    def _max_per_kwh(self) -> tuple[float, float]:
+        """The limits for a whole price, and for a part of one."""
+        usual = _USUAL_MAX_PER_KWH.get(self.tariffs.currency, np.inf)
+        stated = self.tariffs.max_per_kwh
+        return (usual, usual / 2) if stated is None else (float(stated), float(stated))
+
+    def _check_units(self, place: str, component: Component) -> None:
+        whole_max, part_max = self._max_per_kwh
+        for rate in component.rates:
+            price = rate.price / MICRO
+            stated = f"{TARIFFS}: {place}: {component.name or KEYS[component.item]}: {price:g} {self.tariffs.currency}"
+            is_whole = component.item is Item.FROM_GRID and not (component.name or rate.series)
+            if component.item.is_energy and abs(price) > (whole_max if is_whole else part_max):
+                remedy = f"write {price / 100:g}, or add `max_per_kwh: {np.ceil(abs(price)):g}` if it is right"
+                raise InvoiceError(f"{stated} a kWh looks like a price in cents; {remedy}")
+            if component.item is Item.DAYS and price > 5 * whole_max:
+                self.warnings.append(f"{stated} a day is unusual; if these are cents, write {price / 100:g}")
+
+    def _months(self) -> Iterator[Month]:
+        return map(self.tariffs.month, months_of(self.month.name))
+
+    def add_series(self) -> None:
+        files = {rate.series: rate for rate in self.tariffs.rates() if rate.file and rate.series in self.used_series}
+        for name, rate in files.items():
+            for month in self._months():
+                known = self.books.series(self.supplier, name, month.from_s)
+                prices = self._file_prices(rate, month)
+                if self.is_kept and known is not None and len(known.prices) == len(prices):
+                    prices = np.where(prices == NO_PRICE, known.prices, prices)
+                self._add(SET_SERIES, PriceSeries(name, month.from_s, tuple(prices.tolist())), known)
+
+    def _file_prices(self, rate: RateSettings, month: Month) -> IntArray:
+        edges_s = np.arange(month.from_s, month.until_s + 1, STEP_S)
+        if self.is_kept and not (self.folder / rate.file).exists():
+            return np.full(len(edges_s) - 1, NO_PRICE)
+        file = read_prices(self.folder, rate, self.tariffs.time_zone)
+        self.warnings += file.warnings
+        currency = self.tariffs.currency
+        named = {*re.findall("[A-Z]+", file.column.upper().replace("€", " EUR "))} & _USUAL_MAX_PER_KWH.keys()
+        if named and currency not in named:
+            raise InvoiceError(f"{rate.file}: the column {file.column!r} is not in {currency}; convert its prices")
+        prices = step_means(file.spans, edges_s)
+        per_kwh = np.abs(prices[(prices != NO_PRICE) & (prices != 0)]) / (MICRO * KWH_PER_MWH)
+        typical = float(np.median(per_kwh)) if len(per_kwh) else 0
+        problem = f"{rate.file}: a typical price in {month.name} is {typical:g} {currency} a kWh"
+        if typical > self._max_per_kwh[1]:
+            remedy = f"write `{{price: {rate.file}, unit: per_mwh}}` in {TARIFFS}, or `unit: cents_per_kwh`"
+            raise InvoiceError(f"{problem}; {remedy}, or add `max_per_kwh: {np.ceil(typical):g}` if it is right")
+        if 0 < typical < _USUAL_MAX_PER_KWH.get(currency, 0) / KWH_PER_MWH:
+            self.warnings.append(f"{problem}; check its `unit` in {TARIFFS}")
+        return prices
+
+    def add_shares(self, name: str, supplies: Mapping[str, Sequence[Supply]]) -> None:
+        file = self.tariffs.communities[name].shares
+        everybody = [*self.books.supplies(), *((meter, supply) for meter in supplies for supply in supplies[meter])]
+        members = {meter for meter, supply in everybody if supply.community == name}
+        if file is None or not members:
+            return
+        for month in self._months():
+            known = {meter: self.books.hourly_shares(name, meter, month.from_s) for meter in members}
+            is_kept = self.is_kept and any(known.values())
+            try:
+                today = read_shares(self.folder / file, name, members, month, self.tariffs.time_zone)
+            except GridError:
+                # The file may be that of a later month by now.
+                if not is_kept:
+                    raise
+                self.files_differ = True
+                continue
+            new = tuple(shares for shares in today if shares != known[shares.meter])
+            if is_kept:
+                self.files_differ |= bool(new)
+                continue
+            self.records += [
+                (SET_SHARES, Shares(new[first : first + AT_ONCE])) for first in range(0, len(new), AT_ONCE)
+            ]
+            if (most_ppm := np.max(sum(np.array(shares.shares_ppm) for shares in today))) < PPM - PPM // 100:
+                problem = f"the shares of the community {name} add up to {most_ppm * 100 / PPM:g} % at most"
+                self.warnings.append(
+                    f"{file}: {problem}; write 30 for 30 %, or the rest of its exports goes to the grid"
+                )
+
+
+def _by_name(components: Sequence[Component]) -> dict[tuple[Item, str], list[Component]]:
+    groups: dict[tuple[Item, str], list[Component]] = {}
+    for component in components:
+        groups.setdefault((component.item, component.name), []).append(component)
+    return groups
+
+
+def _is_dated(components: Sequence[Component]) -> bool:
+    return any(component.is_dated for component in components)
+
+
+def _basis(components: Sequence[Component]) -> Item:
+    """Return the item of a group. Items that can stand in for each other count as one."""
+    item = components[0].item
+    return {Item.USED: Item.FROM_GRID, Item.MONTHS: Item.DAYS}.get(item, item)

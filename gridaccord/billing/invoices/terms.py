@@ -1,0 +1,116 @@
+"""The transactions that make a chain's terms of supply match the files of a folder. What it has is not sent again."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import TypeVar
+
+from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.module import (
+    AT_ONCE,
+    SET_CONNECTIONS,
+    Connections,
+    needed_consent,
+)
+from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Supply, months_of
+from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Agreement, proposals
+from coordinator.ledger.machine.state import PROPOSE
+from gridaccord.billing.invoices.customers import CUSTOMERS, Customers
+from gridaccord.billing.invoices.gaps import local_text
+from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
+from topology.validation import counted
+
+Request = tuple[str, bytes]
+_T = TypeVar("_T")
+
+
+def _parts(entries: Sequence[_T]) -> Iterator[tuple[_T, ...]]:
+    return (tuple(entries[first : first + AT_ONCE]) for first in range(0, len(entries), AT_ONCE))
+
+
+def check_leading_zeros(books: SupplyBooks, supplier: str, customers: Customers) -> None:
+    """Raise InvoiceError if a spreadsheet has turned an invoiced id into a number, which would open a new account."""
+    known = {supply.customer for _, supply in books.supplies() if supply.supplier == supplier}
+    new = customers.addresses.keys() - known
+    for former in sorted(known - customers.addresses.keys()):
+        if (number := former.lstrip("0") or "0") in new and books.invoices(supplier, former):
+            raise InvoiceError(
+                f"{CUSTOMERS}: customer {number} was invoiced as {former}; restore the leading zeros in all columns,"
+                " which a spreadsheet drops unless they are text. If these are two customers, list both"
+            )
+
+
+def changed_connections(books: SupplyBooks, supplier: str, customers: Customers) -> list[Connection]:
+    """Return the supplier's connections whose contracts differ from the listed ones.
+
+    The list need not repeat the past. Invoiced months before a customer's first listed one keep their contracts, unless
+    another customer's contract replaces them.
+    """
+    listed = customers.supplies
+    known = defaultdict[str, list[Supply]](list)
+    first_s = defaultdict(lambda: FOREVER_S, customers.listed_from_s)
+    for meter, supply in books.supplies():
+        if supply.supplier == supplier:
+            known[meter].append(supply)
+
+    def is_unlisted(invoice: Invoice) -> bool:
+        return months_of(invoice.month)[-1] < local_text(first_s[invoice.customer], invoice.time_zone)[:7]
+
+    def kept(meter: str, supply: Supply) -> Iterator[Supply]:
+        invoiced_s = max(
+            (one.until_s for one in books.invoices(supplier, supply.customer) if is_unlisted(one)), default=0
+        )
+        following_s = (one.from_s for one in listed.get(meter, ()) if one.until_s > supply.from_s)
+        if (until_s := min(supply.until_s, invoiced_s, *following_s)) > supply.from_s:
+            yield replace(supply, until_s=until_s)
+
+    found = []
+    for meter in sorted({*known, *listed}):
+        former = (part for one in known[meter] if one.from_s < first_s[one.customer] for part in kept(meter, one))
+        wanted = sorted((*former, *listed.get(meter, ())), key=lambda one: one.from_s)
+        if wanted != known[meter]:
+            found.append(Connection(meter, tuple(wanted)))
+    return found
+
+
+def unlisted_contracts(books: SupplyBooks, supplier: str, customers: Customers, zone: str) -> list[str]:
+    """Return a warning if the chain keeps contracts that the list lacks."""
+    kept = [
+        f"{supply.customer} from {local_text(supply.from_s, zone)} until {local_text(supply.until_s, zone)}"
+        for meter, supply in books.supplies()
+        if supply.supplier == supplier and supply not in customers.supplies.get(meter, ())
+    ]
+    remedy = "to cancel one, list it with `until` equal to `from`"
+    return (
+        [f"{CUSTOMERS}: {counted('invoiced contracts that it lacks, and that still count', kept)}; {remedy}"]
+        if kept
+        else []
+    )
+
+
+async def send_connections(ledger: Ledger, connections: Sequence[Connection]) -> None:
+    """Send contracts. Raises InvoiceError if some wait for the consent of a meter operator or a community."""
+    by_parties, books, me = defaultdict[tuple[str, ...], list[Connection]](list), ledger.books, ledger.supplier
+    for one in connections:
+        known = books.connection(one.meter).supplies
+        needed = {me, *(name for supply in one.supplies for name in needed_consent(books, supply, known))}
+        by_parties[tuple(sorted(needed))].append(one)
+    waiting = []
+    for parties, own in by_parties.items():
+        for content in (Connections(me, part).encode() for part in _parts(own)):
+            if parties == (me,):
+                await ledger.submit([(SET_CONNECTIONS, content)])
+                continue
+            proposed = (one.agreement for one in proposals(ledger.view).values())
+            agreement = next((one for one in proposed if (one.kind, one.content) == (SET_CONNECTIONS, content)), None)
+            if agreement is None or ledger.is_scratch:
+                agreement = Agreement(parties, int(time.time() * 1000) + OPEN_MAX_MS // 3, SET_CONNECTIONS, content)
+                await ledger.submit([(PROPOSE, agreement.encode())])
+            waiting.append(f"{' and '.join(name for name in parties if name != me)} must accept {agreement.id.hex()}")
+    if waiting and not ledger.is_scratch:
+        raise InvoiceError(
+            f"new contracts need consent: {'; '.join(waiting)} with `gridaccord contract accept`; then run this again"
+        )

@@ -1,0 +1,111 @@
+"""Finds the meter files below a folder, and decides whose values they have."""
+
+from __future__ import annotations
+
+import glob
+import hashlib
+import json
+import re
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+from fnmatch import fnmatch
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from coordinator.economy.supply.courses import meter_of
+from gridaccord.billing.readings.naming import Naming, by_device, parts_by_device
+from gridaccord.billing.readings.own_meters import MeterError
+from gridaccord.inputs.meter_files.formats import FORMATS_FILE, Formats
+from gridaccord.inputs.meter_files.series import MeterFormat, MeterSeries
+from topology.validation import counted
+
+_NO_METER_FILES = (".*", "~$*", "Thumbs.db", "desktop.ini", "__MACOSX", FORMATS_FILE)
+_AFTER_THE_METER = re.compile(r"[_ ]|[-.](?=\d{4}-\d\d)|$")
+"""What may follow the name of a meter in the name of a file."""
+_FORM = MeterFormat(how_to_set=f"add to {FORMATS_FILE} beside the meter files: {{key}}: {{value}}")
+
+
+class Content(NamedTuple):
+    """The series of a file by device. `targets` has the meter or device for each name in the file, or an empty text."""
+
+    targets: dict[str, str]
+    series: dict[str, MeterSeries]
+    warnings: list[str]
+
+
+class FolderFiles:
+    """The files for some meters. A meter `M1` has the devices `M1.withdrawn` and `M1.injected`."""
+
+    def __init__(self, folder: Path, meters: Collection[str], time_zone: str) -> None:
+        self.folder = folder
+        self._meters = frozenset(meters)
+        self._time_zone = time_zone
+        self._formats = Formats(folder)
+
+    @property
+    def setting(self) -> str:
+        """A hash of all that decides how a file is read."""
+        formats = self._formats.path.read_bytes() if self._formats.path.exists() else b""
+        return hashlib.sha256(self._time_zone.encode() + formats).hexdigest()
+
+    def names(self) -> Iterator[str]:
+        for file in sorted(self.folder.rglob("*")):
+            parts = file.parts[len(self.folder.parts) :]
+            if not file.is_dir() and not any(fnmatch(part, pattern) for part in parts for pattern in _NO_METER_FILES):
+                yield "/".join(parts)
+
+    def read(self, name: str) -> Content:
+        """Raises GridAccordError."""
+        path = self.folder / name
+        file, form, _ = self._formats.read(path, _FORM, self._time_zone)
+        notes = list(file.warnings)
+        targets = self.targets(name, {series.meter for series in file.series})
+        used = [replace(series, meter=targets[series.meter]) for series in file.series if targets[series.meter]]
+        # A direction for the whole folder would also turn a later consumer's import into export.
+        pattern = json.dumps(glob.escape(name), ensure_ascii=False).replace("{", "{{").replace("}", "}}")
+        for_this_file = _FORM.notation.setting("files", "{{" + pattern + ": {{{key}: {value}}}}}")
+        naming = Naming(direction=form.direction, how_to_set=for_this_file)
+        try:
+            of_device = by_device(used, naming, self._meters, (), notes.append)
+            of_device |= parts_by_device(used, naming, self._meters)
+        except MeterError as error:
+            raise MeterError(f"{path}: {error}") from None
+        return Content(targets, of_device, [f"{name}: {note}" for note in notes])
+
+    def targets(self, name: str, labels: Collection[str]) -> dict[str, str]:
+        """Return the meter or device for each name in a file. A file's only meter may have the name of the file."""
+        named = {label: self._formats.meters.get(label, label) for label in labels}
+        targets = {
+            label: target if self._meters & {target, meter_of(target)} else "" for label, target in named.items()
+        }
+        if len(targets) == 1 and not any(targets.values()):
+            return dict.fromkeys(targets, self._named_after(name))
+        return targets
+
+    def remarks(self, name: str, targets: dict[str, str], *, is_accepted: bool) -> Iterator[str]:
+        """Yield warnings about the meters in a file. Raises MeterError for another meter's file, unless accepted."""
+        if unused := sorted(label or PurePosixPath(name).stem for label, target in targets.items() if not target):
+            yield f"{name}: {counted('unused meters, which no customer has', unused)}"
+        label, *others = targets
+        if others or not label or label in self._formats.meters or (meter := self._named_after(name)) in ("", label):
+            return
+        problem = f"{name}: is named after the meter {meter}, but its rows state {label}"
+        if label in self._meters:
+            yield f"{problem}, for which they count; rename the file, or replace it"
+        elif _shape(label) == _shape(meter):
+            same_meter = _FORM.notation.setting("meters", f'{{"{label}": "{meter}"}}')
+            problem += f"; replace the file. If both are the same meter, {same_meter}"
+            if not is_accepted:
+                raise MeterError(problem)
+            yield problem
+
+    def _named_after(self, name: str) -> str:
+        path = PurePosixPath(name)
+        ends = [match.start() for match in _AFTER_THE_METER.finditer(path.stem)]
+        choice = [*(path.stem[:end] for end in reversed(ends)), *reversed(path.parent.parts)]
+        return next((meter for meter in choice if meter in self._meters), "")
+
+
+def _shape(number: str) -> str:
+    """Return what the numbers of one scheme have in common. A serial number does not contradict the name `M1`."""
+    return re.sub(r"[A-Za-z]", "A", re.sub(r"\d", "0", number))

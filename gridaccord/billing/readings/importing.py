@@ -1,0 +1,180 @@
+"""Sends the series of a meter file to the chain, some meters at a time. An interrupted import can be repeated."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from coordinator.interval.metering.sieve import Sieve
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.errors import Flaw
+from coordinator.ledger.formats.column import Column
+from coordinator.ledger.storage.database import SHEET_METERS
+from gridaccord.billing.readings.own_meters import MeterError, OwnMeters, Progress, time_text
+from gridaccord.billing.readings.planning import (
+    BEGINS_ANEW,
+    BREAKS_OFF,
+    DIFFERS,
+    ESTIMATED,
+    SUMMED,
+    UNPLACED,
+    Choices,
+    Plan,
+    Planner,
+)
+from gridaccord.inputs.meter_files.series import MeterSeries
+
+_QUARTER_HOUR_S = 900
+"""Takes the place of the market's interval on a chain without a market."""
+RIVALS = "rivals"
+OVERRULED = "overruled"
+NO_SUBSTITUTES = "no_substitutes"
+NOT_AMENDED = "not_amended"
+_AGAIN = "with `gridaccord readings`, and import again"
+_ADVICE: Mapping[str, str] = {
+    DIFFERS: "the ledger has other values; give --replace to correct them",
+    RIVALS: "the two files have different values for that time; remove the wrong ones",
+    OVERRULED: "the second file came later, and corrects the first; remove the wrong values",
+    NO_SUBSTITUTES: "substitute values need protocol version 4; ask the validators to signal it",
+    NOT_AMENDED: "this correction needs protocol version 4; ask the validators to signal it",
+    UNPLACED: "interval values do not fit between the meter's readings and events; import the values in between too",
+    ESTIMATED: "the file marks them as estimates; give --with-estimates to bill them as measured",
+    SUMMED: "the meter has interval values for that time, which count instead of these registers",
+    BREAKS_OFF: "the first register differs from the meter's last one, of the same time; correct one of the two files",
+    Flaw.BACKWARDS: f"the register falls; if that is true, record the exchange, rollover or correction {_AGAIN}",
+    Flaw.BEYOND_CAPACITY: "the connection cannot carry that much; check the unit, the connection's limits and the log",
+    Flaw.OUT_OF_SERVICE: f"the meter is not in service; record its installation {_AGAIN}",
+    Flaw.TOO_LATE: "they are older than the chain's late_limit_s allows",
+    Flaw.TOO_EARLY: "they are in the future; check --time-zone",
+    Flaw.BAD_REGISTER: "no working meter sends such a value",
+}
+_OTHER_TIMES = "they overlap readings with other times; enter single values with `gridaccord readings correct`"
+
+
+@dataclass(frozen=True)
+class LeftOut:
+    """The values of one meter that were left out for one reason. `first` and `last` are the times of their ends."""
+
+    device: str
+    code: str
+    values: int
+    first: str
+    last: str
+
+    @property
+    def is_error(self) -> bool:
+        return self.code not in (ESTIMATED, SUMMED, OVERRULED, NO_SUBSTITUTES)
+
+    def __str__(self) -> str:
+        which = (
+            f"the value at {self.first}" if self.values == 1 else f"{self.values:,} values, {self.first} to {self.last}"
+        )
+        return f"{self.device}: left out {which}: {_ADVICE.get(self.code, _OTHER_TIMES)}"
+
+
+@dataclass
+class Imported:
+    """The numbers of meters and of values in an import."""
+
+    meters: int = 0
+    registered: int = 0
+    imported: int = 0
+    unchanged: int = 0
+    left_out: list[LeftOut] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    def add(self, device: str, values: int, plan: Plan) -> None:
+        self.meters += 1
+        self.unchanged += plan.unchanged
+        self.imported += max(0, values - plan.unchanged - len(plan.left_out))
+        self.warnings += [exchange_warning(device, event.at_s) for event in plan.events if event.reason == BEGINS_ANEW]
+        for code in dict.fromkeys(plan.left_out.values()):
+            times_s = sorted(at_s for at_s, reason in plan.left_out.items() if reason == code)
+            self.left_out.append(LeftOut(device, code, len(times_s), time_text(times_s[0]), time_text(times_s[-1])))
+
+
+def exchange_warning(device: str, at_s: int) -> str:
+    recorded = f"an exchange at {time_text(at_s)} was recorded; if there was none, use `gridaccord readings cancel`"
+    return f"{device}: {BEGINS_ANEW}, so {recorded}"
+
+
+class Entry(NamedTuple):
+    device: str
+    series: MeterSeries
+    choices: Choices
+
+
+async def import_series(
+    own: OwnMeters,
+    series: Mapping[str, MeterSeries],
+    choices: Choices,
+    *,
+    may_register: bool = False,
+    progress: Progress = lambda text: None,
+) -> Imported:
+    """Make the values of each device final. Raises MeterError, CallFailed."""
+    new = own.unregistered(series)
+    if new and not may_register:
+        others = f" and {len(new) - 1:,} more are" if new[1:] else " is"
+        raise MeterError(f"{new[0]}{others} not registered; check the name, or give --register")
+    own.load_keys(series)
+    await own.register(new, progress)
+    result = Imported(registered=len(new))
+    for portion in portions((Entry(device, one, choices) for device, one in series.items()), own.values_at_once):
+        plans = plan_portion(own, portion)
+        await send_plans(own, plans)
+        for entry in portion:
+            result.add(entry.device, len(entry.series.end_s), plans[entry.device])
+        progress(f"{result.meters:,} of {len(series):,} meters are final")
+    return result
+
+
+def first_interval(own: OwnMeters) -> Interval:
+    """Return the market's first interval, from which all others follow."""
+    if not own.ledger.has_market:
+        return Interval(0, _QUARTER_HOUR_S)
+    parameters = own.ledger.parameters
+    return Interval(parameters.opens_s, parameters.duration_s)
+
+
+def plan_portion(own: OwnMeters, portion: Sequence[Entry]) -> dict[str, Plan]:
+    """Return what to send for the values of different devices."""
+    market = first_interval(own)
+    with own.ledger.meters() as (stored, facts):
+        return {
+            device: Planner(stored, facts, market, int(time.time()), choices).plan(device, series)
+            for device, series, choices in portion
+        }
+
+
+async def send_plans(own: OwnMeters, plans: Mapping[str, Plan]) -> list[Column]:
+    """Send events, and send and return readings. Add those that the chain would refuse to the plans' `left_out`."""
+    await own.record([(device, event) for device, plan in plans.items() for event in plan.events])
+    columns: list[Column] = []
+    with own.ledger.meters() as (stored, facts):
+        sieve = Sieve(stored, facts, int(time.time()), {})
+        for plan in plans.values():
+            passed, refused = sieve.sift(plan.readings)
+            columns += passed
+            plan.left_out |= {reading.end_s: flaw.refusal.code for reading, flaw in refused}
+    await own.deliver(columns)
+    for device, column in sieve.refused_by_chain.items():
+        if column.end_s in plans[device].left_out:
+            await own.report_held(column)
+    return columns
+
+
+def portions(entries: Iterable[Entry], most_values: int) -> Iterator[list[Entry]]:
+    """Yield the entries of different devices in their order. Large portions fill whole sheets."""
+    waiting, values = dict[str, Entry](), 0
+    for entry in entries:
+        while waiting and values + len(entry.series.end_s) > most_values:
+            count = len(waiting) // SHEET_METERS * SHEET_METERS or len(waiting)
+            yield [waiting.pop(device) for device in list(waiting)[:count]]
+            values = sum(len(one.series.end_s) for one in waiting.values())
+        waiting[entry.device] = entry
+        values += len(entry.series.end_s)
+    if waiting:
+        yield list(waiting.values())

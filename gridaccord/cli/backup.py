@@ -1,0 +1,90 @@
+"""The commands `gridaccord backup` and `gridaccord restore`."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.node.setup.home import Home
+from gridaccord.backup.folder import LEDGER, Manifest, read_manifest
+from gridaccord.backup.invoice_folders import (
+    has_invoices,
+    ledger_note,
+    restore_invoices,
+    restore_own_ledger,
+    save_invoices,
+)
+from gridaccord.backup.restoring import can_rejoin, restore_ledger, restore_node
+from gridaccord.backup.saving import save
+from gridaccord.billing.invoices.ledger import is_invoice_folder, ledger_path, place_of
+from gridaccord.billing.invoices.validator import has_one_validator
+from gridaccord.terminal import echo
+
+_HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of the node, or a folder of invoices.")]
+_Json = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
+_Quiet = Annotated[bool, typer.Option("--quiet", help="Print no progress.")]
+
+
+def backup(
+    home: _HomePath,
+    output: Annotated[Path, typer.Option("--output", "-o", help="A new folder. It will hold private keys.")],
+    as_json: _Json = False,
+    quiet: _Quiet = False,
+) -> None:
+    """Back up a node's keys, settings and ledgers, or a folder of invoices. The node may keep running."""
+    saving = save_invoices if is_invoice_folder(home) else save
+    manifest = saving(home, output, lambda name: _progress(f"copying {name}", quiet))
+    _warn(home, manifest, is_restored=False)
+    _show(manifest, f"{output}: backup of {manifest.node}, with its private keys", as_json)
+
+
+def restore(
+    source: Annotated[Path, typer.Argument(metavar="BACKUP", help="A folder that `gridaccord backup` wrote.")],
+    home: _HomePath,
+    chain: Annotated[str | None, typer.Option(help="Replace only this chain's ledger, in a stopped node.")] = None,
+    as_json: _Json = False,
+    quiet: _Quiet = False,
+) -> None:
+    """Restore a node or a folder of invoices. A node votes again only when it cannot contradict a forgotten vote."""
+    manifest = read_manifest(source)
+    _progress(f"restoring the backup of {manifest.created}", quiet)
+    if has_invoices(manifest) and chain is None:
+        restore_invoices(source, home)
+        result = f"{home}: restored {manifest.node}; never issue invoices from another copy again"
+    elif has_invoices(manifest) and chain is not None:
+        replaced = restore_own_ledger(source, home, chain)
+        result = f"{home}: restored the ledger" + (f"; the replaced one is in {replaced}" if replaced else "")
+    elif chain is None:
+        restore_node(source, home)
+        result = f"{home}: restored {manifest.node}; never run another folder with the same keys again"
+    else:
+        result = f"{home}: restored one ledger; the replaced files are in {restore_ledger(source, Home(home), chain)}"
+        manifest.heights = {chain: manifest.heights[chain]}
+    _warn(home, manifest, is_restored=True)
+    _show(manifest, result, as_json)
+
+
+def _progress(text: str, quiet: bool) -> None:
+    if not quiet:
+        echo(text, err=True)
+
+
+def _warn(folder: Path, manifest: Manifest, *, is_restored: bool) -> None:
+    if has_invoices(manifest):
+        if note := ledger_note(folder, is_restored=is_restored):
+            echo(f"note: {note}", err=True)
+        if not manifest.heights or has_one_validator(ledger_path(folder)):
+            return
+    home = Home(place_of(folder)[0] if has_invoices(manifest) else folder)
+    for chain in home.settings.chains:
+        if chain.name in manifest.heights and not can_rejoin(home.chain_folder(chain.name) / LEDGER):
+            problem = "a restored node will never vote on it until all its validators run `gridaccord recover`"
+            echo(f"warning: chain {chain.name} tolerates no fault, so {problem}", err=True)
+
+
+def _show(manifest: Manifest, result: str, as_json: bool) -> None:
+    heights = (f"  {chain}  height {height}" for chain, height in manifest.heights.items())
+    echo(json.dumps(manifest.model_dump(exclude={"sha256"})) if as_json else "\n".join((result, *heights)))

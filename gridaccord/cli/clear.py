@@ -1,0 +1,517 @@
+"""`gridaccord validate`, `clear`, `couple` and `convert`: the commands for a case, without ledgers or devices."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import nullcontext
+from dataclasses import asdict, replace
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX
+from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
+from gridaccord.inputs.series_files.cases import described
+from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H, read_scenario
+from gridaccord.studies.clearing import display
+from gridaccord.studies.clearing.coupled import IntervalResult
+from gridaccord.studies.clearing.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
+from gridaccord.studies.clearing.output import (
+    AC_COLUMNS,
+    CONTROL_COLUMNS,
+    STORE_COLUMNS,
+    ResultFolder,
+    claim_folder,
+    store_records,
+)
+from gridaccord.studies.clearing.study import Settings, Study, check_case, relaxes_minimum
+from gridaccord.studies.clearing.summary import summarize
+from gridaccord.terminal import echo
+from gridaccord_base.combinations import Option, check_combination
+from topology.ac.check import summary_lines
+from topology.ac.demand_parts import with_parts_apart
+from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
+from topology.csv_folder import write_csv_folder
+from topology.grid import Case, outage_list
+from topology.plausibility import convention_warnings
+from topology.pypsa.reading import NETCDF
+from topology.pypsa.writing import write_pypsa
+from topology.varying import extreme_intervals
+
+_COMMITTING = "regions commit their units before each day; this can take a minute"
+
+
+class ConventionName(StrEnum):
+    """The DC model: how impedances become susceptances."""
+
+    PGLIB = "pglib"
+    MATPOWER = "matpower"
+
+
+CasePath = Annotated[
+    Path,
+    typer.Argument(
+        metavar="CASE", help="A folder of CSV files, or a case of MATPOWER, PyPSA, PSS/E, CGMES or pandapower."
+    ),
+]
+CaseOrScenario = Annotated[
+    Path,
+    typer.Argument(
+        metavar="CASE", help="A case in any format, or a scenario for its case with `series` and `changes`."
+    ),
+]
+Regions = Annotated[
+    str,
+    typer.Option(
+        metavar="N|area|FILE",
+        help="How to divide the grid: into N regions, by the case's areas, or by a CSV file with columns bus,region.",
+    ),
+]
+ConventionOption = Annotated[
+    ConventionName | None, typer.Option(help="The DC model of PGLib-OPF or that of MATPOWER; default: the case's own.")
+]
+Commitment = Annotated[
+    bool | None,
+    typer.Option(
+        "--relax-minimum/--keep-minimum",
+        show_default=False,
+        help="Whether units may run below their minimum power. By default, they may if the case has time series.",
+    ),
+]
+Planning = Annotated[
+    bool | None,
+    typer.Option(
+        "--plan/--no-plan",
+        show_default=False,
+        help="Whether stores, commitment, ramps and budgets of a PyPSA network follow PyPSA's results. "
+        "By default they do, unless you choose a rule for minimums or a price of CO2.",
+    ),
+]
+Window = Annotated[
+    float,
+    typer.Option(
+        min=0.0,
+        max=1e6,
+        help="In the first round, regions publish only the offers within this distance of the last price (per MWh).",
+    ),
+]
+Security = Annotated[
+    str,
+    typer.Option(
+        metavar="n-1|ID,ID",
+        show_default=False,
+        help="Keep emergency ratings after the outage of any one electric branch, or of any one of these.",
+    ),
+]
+Losses = Annotated[bool, typer.Option("--losses", help="Produce the losses of lines, and include them in prices.")]
+Voltage = Annotated[
+    bool, typer.Option("--voltage", help="Keep the voltages and currents of feeders within their limits.")
+]
+AcOption = Annotated[bool, typer.Option("--ac", help="Check the dispatch with an AC power flow of the whole grid.")]
+DayAheadOption = Annotated[
+    bool,
+    typer.Option(
+        "--commitment", help="Decide a day ahead which units run, within their minimums, ramps and minimum times."
+    ),
+]
+LookAhead = Annotated[
+    int, typer.Option(min=0, max=LOOK_AHEAD_MAX_H, help="The hours after each day that its plan takes into account.")
+]
+
+
+def _checked_gap(gap: float | None) -> float | None:
+    if gap is not None and not 0 <= gap <= GAP_MAX:
+        raise typer.BadParameter(f"give a share from 0 to {GAP_MAX}, such as 0.01 for 1 %")
+    return gap
+
+
+PlanGap = Annotated[
+    float | None,
+    typer.Option(callback=_checked_gap, help="Search until a plan is within this share of its bound, such as 0.01."),
+]
+PlanNodes = Annotated[
+    int, typer.Option(min=0, max=NODES_MAX, help="The most nodes that a region searches in its turn for a plan.")
+]
+TwoStages = Annotated[
+    bool,
+    typer.Option(
+        "--day-ahead",
+        help="Commit units, sell energy and reserve a day ahead, and settle what differs (actual.csv) in real time.",
+    ),
+]
+RealTimeMinutes = Annotated[
+    int | None,
+    typer.Option(min=5, max=1440, help="The length of an interval in real time; default: that of the actual values."),
+]
+GroupSize = Annotated[
+    int | None,
+    typer.Option(min=2, help="Couple in a tree of groups with at most this many members. Feeders send offer curves."),
+]
+Segments = Annotated[
+    int | None, typer.Option(min=1, help="Cut quadratic costs into this many equal steps, instead of refining them.")
+]
+Saved = Annotated[
+    bool | None,
+    typer.Option(
+        "--saved/--no-saved",
+        show_default=False,
+        help="Keep the dispatch that the case has saved, and change it as little as the limits demand. "
+        "This is the default for a case without costs.",
+    ),
+]
+Co2Price = Annotated[
+    float, typer.Option(min=0, max=100_000, help="What units pay for each tonne of CO2, on top of their costs.")
+]
+RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
+Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
+Asset = Annotated[str, typer.Option(help="The currency.")]
+AllowUnread = Annotated[
+    bool,
+    typer.Option("--allow-unread", help="Go on without the records that cannot be read, although they carry power."),
+]
+AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
+Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
+
+
+def _case_with_series(path: Path, allow_unread: bool, quiet: bool) -> Case:
+    """Read a case, or that of a scenario. Show how each file of series was read."""
+    if path.suffix.lower() not in (".yaml", ".yml"):
+        return read_case(path, allow_unread=allow_unread)
+    scenario = read_scenario(path)
+    case = scenario.model_copy(update={"allow_unread": allow_unread or scenario.allow_unread}).read_case()
+    for entry in scenario.series:
+        _progress(described(entry), quiet)
+    keys = {key for key in scenario.model_fields_set if getattr(scenario, key) != ()}
+    if unused := sorted(keys - {"name", "case", "allow_unread", "plan", "series", "changes"}):
+        warning = f"keys of the scenario that are no part of its case, and are left out: {', '.join(unused)}"
+        return replace(case, warnings=(*case.warnings, warning))
+    return case
+
+
+def validate(
+    case: CaseOrScenario, as_json: AsJson = False, quiet: Quiet = False, allow_unread: AllowUnread = False
+) -> None:
+    """Check a case, and list its contents, what becomes of each kind of record, and possible mistakes."""
+    documents: list[display.Json] = []
+    for path in scenario_folders(case):
+        if documents and not as_json:
+            echo()
+        _progress(f"reading {path}", quiet)
+        content = _case_with_series(path, allow_unread, quiet)
+        intervals = market_intervals(content, str(path))
+        extremes = extreme_intervals(content.table.completed(str(path))) if content.series else [0]
+        check_case(content, [intervals[number] for number in extremes])
+        facts = display.case_facts(content, len(intervals) if content.series else 0)
+        warnings = [*content.warnings, *convention_warnings(content.grid)]
+        if not as_json:
+            display.show_account(content.account)
+            display.show_case(facts, warnings)
+        documents.append(
+            {"valid": True, **facts, "warnings": warnings, "account": [entry._asdict() for entry in content.account]}
+        )
+    if as_json:
+        _print_json(documents[0] if len(documents) == 1 else {"valid": True, "scenarios": documents})
+
+
+def clear(
+    case: CasePath,
+    regions: Regions = BY_AREA,
+    convention: ConventionOption = None,
+    segments: Segments = None,
+    relax_minimum: Commitment = None,
+    time: Annotated[str | None, typer.Option(help="Start of the interval (ISO 8601); default: the first one.")] = None,
+    window: Window = DEFAULT_WINDOW_PER_MWH,
+    round_limit: RoundLimit = DEFAULT_ROUND_LIMIT,
+    seed: Seed = 0,
+    asset: Asset = "EUR",
+    check: Annotated[bool, typer.Option("--check", help="Compare with the central optimum.")] = False,
+    prices: Annotated[bool, typer.Option("--prices", help="Show the price of every bus.")] = False,
+    dispatch: Annotated[
+        bool, typer.Option("--dispatch", help="Show the dispatch of every unit; --json always has it.")
+    ] = False,
+    flows: Annotated[bool, typer.Option("--flows", help="Show the flow on every line; --json always has it.")] = False,
+    as_json: AsJson = False,
+    quiet: Quiet = False,
+    plan: Planning = None,
+    security: Security = "",
+    losses: Losses = False,
+    commitment: DayAheadOption = False,
+    group_size: GroupSize = None,
+    allow_unread: AllowUnread = False,
+    saved: Saved = None,
+    day_ahead: TwoStages = False,
+    real_time_minutes: RealTimeMinutes = None,
+    look_ahead: LookAhead = LOOK_AHEAD_H,
+    co2_price: Co2Price = 0.0,
+    voltage: Voltage = False,
+    ac: AcOption = False,
+    plan_gap: PlanGap = None,
+    plan_nodes: PlanNodes = DEFAULT_NODES,
+) -> None:
+    """Clear one interval of a case: prices, flows and dispatch."""
+    settings = Settings(
+        regions,
+        convention.value if convention else None,
+        segments,
+        relax_minimum,
+        window,
+        round_limit,
+        seed,
+        asset,
+        security=outage_list(security),
+        losses=losses,
+        voltage=voltage,
+        commitment=commitment or day_ahead,
+        group_size=group_size,
+        saved=saved,
+        day_ahead=day_ahead,
+        real_time_minutes=real_time_minutes,
+        look_ahead_h=look_ahead,
+        plan_gap=plan_gap,
+        plan_nodes=plan_nodes,
+        co2_price=co2_price,
+    )
+    _progress(f"reading {case}", quiet)
+    content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
+    content = with_parts_apart(content) if settings.voltage else content
+    intervals = market_intervals(content, str(case))
+    interval = interval_at(intervals, time, str(case))
+    if settings.commitment:
+        _progress(_COMMITTING, quiet)
+    study = Study(
+        content,
+        settings,
+        intervals if settings.commitment else [interval],
+        ac=ac,
+        say=lambda line: _progress(line, quiet),
+    )
+    _progress(f"coupling {len(study.region_names)} regions", quiet)
+    result = study.couple(interval, restarts_totals=True)
+    totals = {"totals": study.totals}
+    report = display.ClearReport(
+        settings=study.settings,
+        relaxed_minimum=relaxes_minimum(content, settings),
+        result=result,
+        bytes_setup=study.setup_bytes,
+        warnings=study.warnings,
+        central=study.central(interval) if check else None,
+        with_prices=prices,
+        saved=study.saved(result),
+        tables=[name for name, wanted in (("dispatch", dispatch), ("flows", flows)) if wanted],
+        plan=None
+        if study.day_ahead is None
+        else list(study.day_ahead.plan_rows(interval if interval.time else study.intervals[0])),
+    )
+    if as_json:
+        _print_json(display.clear_json(report, content.grid.name) | totals | study.controls | _ac_json(study))
+    else:
+        display.show_clear(report, content.grid.name)
+        display.show_controls(study.controls)
+        _show_ac(study)
+
+
+def couple(
+    case: Annotated[Path, typer.Argument(metavar="CASE", help="A case with series, or a folder of such cases.")],
+    hours: Annotated[int | None, typer.Option(min=1, help="Clear only this number of hours, from the start.")] = None,
+    regions: Regions = BY_AREA,
+    convention: ConventionOption = None,
+    relax_minimum: Commitment = None,
+    window: Window = DEFAULT_WINDOW_PER_MWH,
+    round_limit: RoundLimit = DEFAULT_ROUND_LIMIT,
+    seed: Seed = 0,
+    asset: Asset = "EUR",
+    output: Annotated[Path | None, typer.Option(help="Write CSV files and a manifest to this new folder.")] = None,
+    as_json: AsJson = False,
+    quiet: Quiet = False,
+    plan: Planning = None,
+    security: Security = "",
+    losses: Losses = False,
+    commitment: DayAheadOption = False,
+    group_size: GroupSize = None,
+    segments: Segments = None,
+    time: Annotated[str | None, typer.Option(help="Start of the first interval to clear (ISO 8601).")] = None,
+    idle_stores: Annotated[
+        bool,
+        typer.Option("--idle-stores/--bidding-stores", help="Whether the stores of the case bid, as they do in a run."),
+    ] = True,
+    allow_unread: AllowUnread = False,
+    saved: Saved = None,
+    day_ahead: TwoStages = False,
+    real_time_minutes: RealTimeMinutes = None,
+    look_ahead: LookAhead = LOOK_AHEAD_H,
+    co2_price: Co2Price = 0.0,
+    voltage: Voltage = False,
+    ac: AcOption = False,
+    plan_gap: PlanGap = None,
+    plan_nodes: PlanNodes = DEFAULT_NODES,
+) -> None:
+    """Clear all intervals of a case, without ledgers or devices."""
+    settings = Settings(
+        regions,
+        convention.value if convention else None,
+        segments=segments,
+        idle_stores=idle_stores,
+        relax_minimum=relax_minimum,
+        window_per_mwh=window,
+        round_limit=round_limit,
+        seed=seed,
+        asset=asset,
+        security=outage_list(security),
+        losses=losses,
+        voltage=voltage,
+        commitment=commitment or day_ahead,
+        group_size=group_size,
+        saved=saved,
+        day_ahead=day_ahead,
+        real_time_minutes=real_time_minutes,
+        look_ahead_h=look_ahead,
+        plan_gap=plan_gap,
+        plan_nodes=plan_nodes,
+        co2_price=co2_price,
+    )
+    scenarios = scenario_folders(case)
+    if output is not None:
+        claim_folder(output)
+    documents = []
+    for scenario in scenarios:
+        target = output / scenario.name if output is not None and len(scenarios) > 1 else output
+        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread, ac))
+    if as_json:
+        _print_json(display.run_json(settings, documents))
+
+
+def _run_scenario(
+    folder: Path,
+    settings: Settings,
+    hours: int | None,
+    target: Path | None,
+    as_json: bool,
+    quiet: bool,
+    plan: bool | None,
+    time: str | None,
+    allow_unread: bool,
+    ac: bool,
+) -> display.Json:
+    """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
+    plan = _plans(plan, settings)
+    case = read_case(folder, plan=plan, allow_unread=allow_unread)
+    case = with_parts_apart(case) if settings.voltage else case
+    intervals = run_intervals(case, str(folder), hours, time)
+
+    def show_line(line: str) -> None:
+        # With --json these lines only show progress, so they belong on standard error.
+        if not quiet:
+            echo(line, err=as_json)
+
+    if settings.commitment:
+        show_line(_COMMITTING)
+    study = Study(case, settings, intervals, ac=ac, say=lambda line: _progress(line, quiet))
+    intervals = study.intervals
+    show_line(
+        f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"
+        f", convention {study.settings.convention}"
+    )
+    show_line(display.interval_heading(study.area_labels, settings.asset))
+    documents: list[display.Json] = []
+    more_columns = (SOLD_COLUMNS if settings.day_ahead else {}) | (STORE_COLUMNS if study.has_stores else {})
+    more_columns |= AC_COLUMNS if ac else {}
+    more_columns |= CONTROL_COLUMNS if study.has_controls else {}
+    with ResultFolder(target, more_columns) if target is not None else nullcontext() as written:
+
+        def coupled() -> Iterator[IntervalResult]:
+            for result in map(study.couple, intervals):
+                show_line(display.interval_line(result))
+                if as_json:
+                    documents.append(
+                        display.interval_json(result) | {"stores": store_records(study.store_rows)} | study.controls
+                    )
+                if written is not None:
+                    stores = {"stores": study.store_rows} if study.has_stores else {}
+                    controls = {table: values.items() for table, values in study.controls.items()}
+                    written.add(result, {**study.sold, **stores, **controls, **study.ac_rows})
+                yield result
+
+        summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
+        totals = study.totals
+        summary = replace(summary, missing_mwh=totals["missing_mwh"], spilled_mwh=totals["spilled_mwh"], totals=totals)
+        inputs = {path.name: path for path in input_files(folder, settings.regions)}
+        if (day_ahead := study.day_ahead) is not None:
+            summary = summary.with_day_ahead(replace(day_ahead.report(), real_time=study.real_time))
+            inputs |= commitment_files(folder) | (actual_files(folder) if settings.day_ahead else {})
+            if written is not None:
+                written.add_table(
+                    "plan", PlanRow._fields, (row for one in study.expected for row in day_ahead.plan_rows(one))
+                )
+                written.add_table("side_payments", PaymentRow._fields, day_ahead.payment_rows())
+        if written is not None:
+            written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs)
+    if not as_json:
+        display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
+        _show_ac(study)
+    document = display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
+    return document | {"convention": study.settings.convention} | _ac_json(study)
+
+
+def _ac_json(study: Study) -> display.Json:
+    return {"ac": study.ac_check.summary} if study.ac_check else {}
+
+
+def _show_ac(study: Study) -> None:
+    for line in summary_lines(study.ac_check.summary) if study.ac_check else ():
+        echo(line)
+
+
+def convert(
+    case: CaseOrScenario,
+    target: Annotated[Path, typer.Argument(metavar="TARGET", help="A new folder, or a new .nc file for PyPSA.")],
+    pypsa: Annotated[bool, typer.Option("--pypsa", help="Write a folder for PyPSA.")] = False,
+    quiet: Quiet = False,
+    allow_unread: AllowUnread = False,
+) -> None:
+    """Write a case as a folder of CSV files, or as a PyPSA network."""
+    content = _case_with_series(case, allow_unread, quiet)
+    warnings = list(content.warnings)
+    if target.suffix == NETCDF:
+        if target.exists():
+            raise FileExistsError(f"{target}: the file exists; give another name, because cases are never overwritten")
+    else:
+        claim_folder(target)
+    if pypsa or target.suffix == NETCDF:
+        market_intervals(content, str(case))  # Rejects time series with gaps, which PyPSA cannot use either.
+        warnings += write_pypsa(content, target)
+    else:
+        write_csv_folder(content, target)
+    for warning in warnings:
+        _progress(f"warning: {warning}", quiet)
+    _progress(f"{target}: {len(content.grid.buses)} buses, {len(content.grid.resources)} units", quiet)
+
+
+def _plans(plan: bool | None, settings: Settings) -> bool:
+    flags = {
+        Option.COMMITMENT: ("--commitment", settings.commitment),
+        Option.DAY_AHEAD: ("--day-ahead", settings.day_ahead),
+        Option.PLAN: ("--plan", plan),
+        Option.RELAXED_MINIMUMS: ("--relax-minimum", settings.relax_minimum),
+        Option.KEPT_MINIMUMS: ("--keep-minimum", settings.relax_minimum is False),
+        Option.LOOK_AHEAD: ("--look-ahead", settings.look_ahead_h != LOOK_AHEAD_H),
+        Option.PLAN_GAP: ("--plan-gap", settings.plan_gap is not None),
+        Option.PLAN_NODES: ("--plan-nodes", settings.plan_nodes != DEFAULT_NODES),
+        Option.REAL_TIME_MINUTES: ("--real-time-minutes", bool(settings.real_time_minutes)),
+    }
+    used = {option: is_given for option, (_, is_given) in flags.items()}
+    check_combination(typer.BadParameter, used, {option: flag for option, (flag, _) in flags.items()})
+    is_own_market = settings.commitment or settings.saved or settings.co2_price
+    return settings.relax_minimum is None and not is_own_market if plan is None else plan
+
+
+def _progress(line: str, quiet: bool) -> None:
+    if not quiet:
+        echo(line, err=True)
+
+
+def _print_json(document: display.Json) -> None:
+    echo(json.dumps(document, indent=2, allow_nan=False))

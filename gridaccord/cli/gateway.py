@@ -1,0 +1,40 @@
+"""The command `gridaccord gateway`."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.node.setup.log import Log, log_all
+from gridaccord.ledgers.meter_keys import state_folder
+from gridaccord.locking import locked_folder
+from gridaccord.operation.gateway.gateway import Gateway
+from gridaccord.operation.gateway.plan import ALERT, plan
+from gridaccord.operation.gateway.settings import GatewaySettings
+from gridaccord.terminal import echo
+from gridaccord_base.settings import read_settings
+
+
+def gateway(
+    config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The YAML file of the gateway.")],
+    check: Annotated[
+        bool, typer.Option("--check", help="Check the file against the chain, print what would be done, and exit.")
+    ] = False,
+    new_keys: Annotated[
+        bool, typer.Option("--new-keys", help="Give all meters new keys. Use it once after a key was lost or stolen.")
+    ] = False,
+) -> None:
+    """Connect meters and devices to a node: deliver readings, submit offers, and pass on verified instructions."""
+    settings, folder = read_settings(config, GatewaySettings), config.parent
+    lines = plan(settings, folder, is_start=not check)
+    if check:
+        echo("\n".join(lines))
+        raise typer.Exit(int(any(line.startswith(ALERT) for line in lines)))
+    state = state_folder(folder / settings.home, settings.chain)
+    with locked_folder(state, create=True):
+        log = Log()
+        log_all(log)
+        asyncio.run(Gateway(settings, folder, state, log, has_new_keys=new_keys).run())

@@ -1,0 +1,151 @@
+"""`gridaccord sweep`: runs the market of a scenario for many combinations of parameters, as Ray tasks."""
+
+from __future__ import annotations
+
+import json
+import time
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
+from gridaccord.terminal import echo
+
+if TYPE_CHECKING:
+    from gridaccord.studies.sweep.combinations import Sweep
+    from gridaccord.studies.sweep.sweeping import Finished
+
+_SHOWN_MOST = 20
+GAP_MOST = 1e-6
+"""The objective of a coupled interval may differ from the central optimum by at most this fraction."""
+
+
+def sweep(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A YAML file; see docs/reference/scenario.md.")],
+    output: Annotated[
+        Path | None,
+        typer.Option("-o", "--output", metavar="DIR", help="A new folder. Default: one in results/."),
+    ] = None,
+    resume: Annotated[bool, typer.Option("--resume", help="Continue the sweep in --output.")] = False,
+    address: Address = None,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    hourly: Annotated[bool, typer.Option("--hourly", help="Also keep the results of every interval.")] = False,
+    workers: Workers = None,
+) -> None:
+    """Run the market of a scenario for every combination of parameters and seeds, and write one table of results."""
+    if resume and output is None:
+        raise typer.BadParameter("--resume needs --output, the folder of the sweep to continue")
+    from gridaccord.studies.clearing.study import commitment_notes
+    from gridaccord.studies.sweep import sweeping
+    from gridaccord.studies.sweep.combinations import read_sweep
+
+    plan = read_sweep(file)
+    plan = replace(plan, hourly=plan.hourly or hourly)
+    folder = output or Path("results") / f"{file.stem}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
+    progress = _Progress(plan, quiet)
+    started = time.monotonic()
+    try:
+        # The command reports failed combinations itself.
+        with warnings.catch_warnings(action="ignore", category=sweeping.SweepWarning):
+            table = sweeping.sweep(
+                plan,
+                folder,
+                address=address,
+                resume=resume,
+                listener=progress.finished,
+                notice=progress.say,
+                workers=workers,
+            )
+    except KeyboardInterrupt:
+        echo(
+            f"interrupted; continue with: gridaccord sweep {file}{' --hourly' * hourly} --resume -o {folder}", err=True
+        )
+        raise typer.Exit(INTERRUPTED) from None
+    summary = {
+        "sweep": plan.name,
+        "combinations": len(plan.combinations),
+        "kept": progress.kept,
+        "failed": progress.failed,
+        "worst_coupled_gap": progress.worst_gap,
+        "commitment": commitment_notes(one.scenario for one in plan.combinations),
+        "seconds": round(time.monotonic() - started, 1),
+        "columns": table.column_names,
+        "table": str(folder / "results.parquet"),
+        "notes": sorted({note for one in plan.combinations for note in one.scenario.devices.notes_on_defaults}),
+    }
+    if as_json:
+        shown = sweeping.shown_warnings(table.column("warnings").to_pylist())
+        echo(json.dumps(summary | {"warnings": shown}, indent=2, allow_nan=False))
+    else:
+        _show(summary)
+        echo("\n".join(["", *comparison(plan.keys, table.to_pylist())]))
+    if progress.failed or progress.worst_gap > GAP_MOST:
+        echo("error: " + _problem(progress), err=True)
+        raise typer.Exit(1)
+
+
+def _show(summary: Mapping[str, Any]) -> None:
+    for name in ("sweep", "combinations", "kept", "failed", "worst_coupled_gap", "commitment", "seconds", "table"):
+        echo(f"{name.replace('_', ' '):<18} {summary[name]}")
+    for note in summary["notes"]:
+        echo(f"{'note':<18} {note}")
+
+
+def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield a table of the successful combinations, cheapest first. Savings are relative to combination 0."""
+    ranked = sorted((row for row in rows if not row["error"]), key=lambda row: round(row["net_cost"], 2))
+    if not ranked:
+        return
+    varied = [key for key in (*keys, "seed") if len({row[key] for row in rows}) > 1]
+    yield f"{'row':>5} {'net cost':>16} {'saving against row 0':>21} {'shed MWh':>10}  {', '.join(varied)}"
+    for row in ranked[:_SHOWN_MOST]:
+        saving = "unknown" if rows[0]["error"] else f"{rows[0]['net_cost'] - row['net_cost']:z,.2f}"
+        values = ", ".join(str(row[key]) for key in varied)
+        yield f"{row['combination']:>5} {row['net_cost']:>16,.2f} {saving:>21} {row['shed_mwh']:>10,.2f}  {values}"
+    if len(ranked) > _SHOWN_MOST:
+        yield f"These are the {_SHOWN_MOST} cheapest of {len(ranked)} rows."
+    if any(round(row["shed_mwh"], 2) for row in ranked):
+        yield "The net cost does not include shed demand, so a row can be cheaper because it sheds more."
+
+
+def _problem(progress: _Progress) -> str:
+    if progress.failed:
+        return f"{progress.failed} combinations failed; see the column `error`, and use --resume to try them again"
+    return (
+        f"the cost of an interval is too far from the central optimum: the relative difference is"
+        f" {progress.worst_gap:.1e}, and at most {GAP_MOST:.0e} is accepted; see the column `worst_gap`"
+    )
+
+
+class _Progress:
+    """Prints a line on standard error for each combination, and counts the results."""
+
+    def __init__(self, plan: Sweep, quiet: bool) -> None:
+        self._plan = plan
+        self._quiet = quiet
+        self.kept = self.failed = 0
+        self.worst_gap = 0.0
+
+    def say(self, line: str) -> None:
+        """Print a line, unless `quiet` is set."""
+        if not self._quiet:
+            echo(line, err=True)
+
+    def finished(self, one: Finished) -> None:
+        """Count and print a finished combination."""
+        from gridaccord.studies.sweep.exchange import ExchangeKind
+
+        combination = self._plan.combinations[one.number]
+        self.kept += one.kept
+        self.failed += bool(one.error)
+        gap = one.row.get("worst_gap")
+        if isinstance(gap, float) and combination.study.exchange is ExchangeKind.COUPLED:
+            self.worst_gap = max(self.worst_gap, gap)
+        text = one.error or ("kept" if one.kept else f"{one.row['seconds']:.1f} s, net cost {one.row['net_cost']:,.2f}")
+        self.say(f"{one.number:>6}  {combination.label}: {text}")

@@ -1,8 +1,0 @@
-"""`gridaccord compare`: the results of several runs or studies side by side, as a table and as a page.
-
-adequacy  LOLE and EENS, and their paired changes
-gains     the gains of each group in each region
-figures   the figures of each run or study, from its tables
-page      the page, with the style and the charts of the report
-command   the command `gridaccord compare`
-"""

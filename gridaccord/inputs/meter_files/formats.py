@@ -1,0 +1,120 @@
+"""What a folder remembers about its meter files, in `formats.yaml`. People may edit this file.
+
+A remembered option answers a question that a file leaves open. It never overrules what a file shows.
+"""
+
+from __future__ import annotations
+
+from dataclasses import fields, replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Annotated, Any
+
+import yaml
+from pydantic import Field
+
+from coordinator.ledger.storage.files import replace_file
+from gridaccord.inputs.meter_files.reader import OpenedFile
+from gridaccord.inputs.meter_files.series import Direction, Kind, MeterFile, MeterFormat, Stamp, Unit
+from gridaccord_base.settings import Strict, read_settings
+from topology.errors import GridError
+from topology.tables.text import DateOrder, DecimalMark
+
+FORMATS_FILE = "formats.yaml"
+_UNASKED = ("encoding", "time_column", "clock_column", "meter_column", "quality_column", "measured", "direction")
+"""The options that apply at once. No file could ask for them, or they overrule nothing."""
+
+
+class Options(Strict):
+    """The options of `MeterFormat`. `null` means that such files differ, so that each needs its own answer."""
+
+    kind: Kind | None = None
+    unit: Unit | None = None
+    time_zone: str | None = None
+    decimal: DecimalMark | None = None
+    date_order: DateOrder | None = None
+    encoding: str | None = None
+    column: str | None = None
+    time_column: str | None = None
+    meter_column: str | None = None
+    interval_s: Annotated[int, Field(ge=1)] | None = None
+    stamp: Stamp | None = None
+    clock_column: str | None = None
+    quality_column: str | None = None
+    measured: str | None = None
+    direction: Direction | None = None
+
+    @property
+    def given(self) -> dict[str, Any]:
+        return self.model_dump(exclude_unset=True, include=set(Options.model_fields))
+
+
+class _Content(Options):
+    """The options at the top are for all files."""
+
+    files: dict[str, Options] = Field(default_factory=dict)
+    """By a pattern of the file's name. These count like options of the command."""
+    headers: dict[str, Options] = Field(default_factory=dict)
+    """By the names of a table's columns."""
+    meters: dict[str, str] = Field(default_factory=dict)
+    """The device or resource for a meter's name in the files."""
+
+
+class Formats:
+    """The file `formats.yaml` of a folder. It need not exist. Raises ConfigurationError."""
+
+    def __init__(self, folder: Path) -> None:
+        self.path = folder / FORMATS_FILE
+        is_empty = not self.path.exists() or not self.path.read_bytes().strip()
+        self._content = _Content() if is_empty else read_settings(self.path, _Content)
+        self.meters = dict(self._content.meters)
+        self._headers = {header: options.given for header, options in self._content.headers.items()}
+
+    def read(self, path: Path, form: MeterFormat, time_zone: str | None = None) -> tuple[MeterFile, MeterFormat, str]:
+        """Return the series of a file, the options that were used, and the file's header. Raises GridError.
+
+        `time_zone` is the last resort for local times.
+        """
+        for pattern, options in self._content.files.items():
+            if fnmatchcase(path.name, pattern) or path.match(pattern):
+                form = _with(form, options.given)
+        opened = OpenedFile(path, _with(form, {"encoding": self._content.encoding}))
+        answers = {"time_zone": time_zone} | self._content.given | self._headers.get(opened.header, {})
+        header, form = opened.header, _with(form, {name: answers.get(name) for name in _UNASKED})
+        if form.encoding != opened.form.encoding:
+            opened = OpenedFile(path, form)
+        while True:
+            try:
+                return opened.read(form), form, header
+            except GridError as error:
+                asked = {name: answers[name] for name in answers if form.notation.setting(name, "") in error.remedy}
+                if form == (form := _with(form, asked)):
+                    raise
+
+    def remember(self, header: str, given: MeterFormat, meters: dict[str, str], *, is_correction: bool) -> None:
+        """Save the options of a file. An answer that differs from an earlier one cancels it, unless it corrects it."""
+        before = self._document()
+        if new := options_in(given):
+            known = self._headers.setdefault(header, {})
+            known |= {name: one if is_correction or known.get(name, one) == one else None for name, one in new.items()}
+        self.meters |= meters
+        if self._document() != before:
+            self.path.parent.mkdir(parents=True, exist_ok=True)
+            replace_file(self.path, self._document().encode())
+
+    def _document(self) -> str:
+        files = {pattern: options.given for pattern, options in self._content.files.items()}
+        parts = {"files": files, "headers": self._headers, "meters": self.meters}
+        content = self._content.given | {name: part for name, part in parts.items() if part}
+        return yaml.safe_dump(content, allow_unicode=True, sort_keys=False)
+
+
+def options_in(form: MeterFormat) -> dict[str, Any]:
+    """Return the options that are set."""
+    given = {one.name: getattr(form, one.name) for one in fields(form) if one.name in Options.model_fields}
+    return {name: value for name, value in given.items() if value is not None}
+
+
+def _with(form: MeterFormat, options: dict[str, Any]) -> MeterFormat:
+    """Return the format with those of these options that it lacks."""
+    return replace(form, **{name: value for name, value in options.items() if getattr(form, name) is None})

@@ -1,0 +1,70 @@
+"""Adds, changes and removes lines and links. A removed one stays in the grid, out of service."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from gridaccord.inputs.variants.columns import Factors, with_columns
+from gridaccord.inputs.variants.elements import original_of, refusal, scaled, size_factor, with_ac_data, with_element
+from gridaccord.inputs.variants.keys import Change
+from topology.grid import Branch, Case, ControllableLink, Interface, Ratings
+
+
+def with_line(case: Case, change: Change) -> Case:
+    """Return the case after an entry about a line. Raises GridError."""
+    grid = case.grid
+    values = change.values
+    factors: Factors = {}
+    line = original_of(grid.branches, change) or Branch(change.id, "", "", 0.0, 0.0)
+    if change.rating_mw is not None:
+        line = _rated(line, values.pop("rating_mw"))
+        factors |= dict.fromkeys(("rating", "reverse_rating"))
+    if change.reactance_pu is not None:
+        factors["reactance"] = None
+    line = replace(line, id=change.id, in_service=not change.remove, **values)
+    if change.add:
+        line = replace(line, outage_group="")
+        factors["branch_in_service"] = None
+        case = with_ac_data(case, change, "charging_pu", "conductance_pu", "taps", "ratios")
+        case = _with_line_in_interfaces(case, line)
+    grid = replace(case.grid, branches=with_element(grid.branches, line))
+    return with_columns(replace(case, grid=grid), change, factors)
+
+
+def _rated(line: Branch, rating_mw: float) -> Branch:
+    if not line.ratings.normal_mw:
+        return replace(line, ratings=Ratings(rating_mw), reverse=None)
+    factor = rating_mw / line.ratings.normal_mw
+    reverse = line.reverse and Ratings(**scaled(line.reverse, factor, *Ratings._fields))
+    ratings = Ratings(rating_mw, **scaled(line.ratings, factor, "long_term_mw", "short_term_mw"))
+    return replace(line, ratings=ratings, reverse=reverse)
+
+
+def _with_line_in_interfaces(case: Case, line: Branch) -> Case:
+    """Let a new line count in each interface that has a parallel one. Otherwise it would evade the limit."""
+    directions = {(line.from_bus, line.to_bus): 1, (line.to_bus, line.from_bus): -1}
+    direction_of = {other.id: directions.get((other.from_bus, other.to_bus), 0) for other in case.grid.branches}
+
+    def extended(interface: Interface) -> Interface:
+        terms = [(line.id, weight * direction_of[name]) for name, weight in interface.weights if direction_of[name]]
+        return replace(interface, weights=(*interface.weights, *terms[:1]))
+
+    if case.grid.interfaces and not any(direction_of.values()):
+        warning = f"the new line {line.id} counts in no interface, because no line is parallel to it"
+        return replace(case, warnings=(*case.warnings, warning))
+    return replace(case, grid=replace(case.grid, interfaces=tuple(map(extended, case.grid.interfaces))))
+
+
+def with_link(case: Case, change: Change) -> Case:
+    """Return the case after an entry about a link. Raises GridError."""
+    grid = case.grid
+    link = original_of(grid.links, change) or ControllableLink(change.id, "", "", -1.0, 1.0)
+    if link.to_bus in grid.link_ends:
+        raise refusal(f"link {link.id} has losses, which `changes` cannot follow", "edit a copy of the case")
+    factor = size_factor(change.max_mw, link.max_mw)
+    factors: Factors = {"link_max": factor, "link_min": factor if change.min_mw is None else None}
+    if change.add:
+        link = replace(link, saved_mw=None)
+        factors["link_in_service"] = None
+    link = replace(link, id=change.id, in_service=not change.remove, **scaled(link, factor, "min_mw") | change.values)
+    return with_columns(replace(case, grid=replace(grid, links=with_element(grid.links, link))), change, factors)

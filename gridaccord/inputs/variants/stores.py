@@ -1,0 +1,36 @@
+"""Adds, changes and removes stores."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from gridaccord.inputs.variants.columns import Factors, with_columns
+from gridaccord.inputs.variants.elements import (
+    original_of,
+    refusal,
+    scaled,
+    size_factor,
+    with_ac_data,
+    with_element,
+    with_reserve_data,
+)
+from gridaccord.inputs.variants.keys import Change
+from topology.grid import Case, StoreRow
+from topology.validation import store_remedy
+
+
+def with_store(case: Case, change: Change) -> Case:
+    """Return the case after an entry about a store. Raises GridError."""
+    original = original_of(case.stores, change) or StoreRow(change.id, "", 0.0, 0.0, 0.0)
+    factor = size_factor(change.max_mwh, original.max_mwh)
+    store = original._replace(id=change.id, **scaled(original, factor, "initial_mwh", "min_mwh") | change.values)
+    if remedy := store_remedy(store, case.grid):
+        raise refusal(f"store {store.id} is not valid", remedy)
+    case = with_reserve_data(case, change, size_factor(change.discharge_mw, original.discharge_mw))
+    case = with_ac_data(case, change, "units", "ranges", "curves", "stores")
+    if store.id in case.reactive.stores:
+        case = replace(case, reactive=replace(case.reactive, stores={**case.reactive.stores, store.id: store}))
+    factors: Factors = {**dict.fromkeys(change.values), "min_mwh": factor, "max_mwh": factor}
+    others = tuple(other for other in case.stores if other.id != store.id)
+    stores = others if change.remove else with_element(case.stores, store)
+    return with_columns(replace(case, stores=stores), change, factors)

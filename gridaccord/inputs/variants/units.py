@@ -1,0 +1,92 @@
+"""Adds, changes and removes units, with their costs and rules. A removed one stays in the grid, out of service."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from gridaccord.inputs.variants.columns import Factors, with_columns
+from gridaccord.inputs.variants.elements import (
+    original_of,
+    refusal,
+    scaled,
+    size_factor,
+    with_ac_data,
+    with_element,
+    with_reserve_data,
+)
+from gridaccord.inputs.variants.keys import Change
+from topology.grid import MINIMUM, Case, CostRow, Resource, UnitRules
+from topology.varying import CO2, COSTS
+
+_RULES_BY_SIZE = (
+    "ramp_up_mw_per_h",
+    "ramp_down_mw_per_h",
+    "start_mw",
+    "stop_mw",
+    "stop_cost",
+    "standby_cost_per_h",
+    "max_reserve_mw",
+    "power_before_mw",
+)
+
+
+def with_unit(case: Case, change: Change) -> Case:
+    """Return the case after an entry about a unit. Raises GridError."""
+    grid = case.grid
+    unit = original_of(grid.resources, change) or Resource(change.id, "", 0.0, 0.0)
+    if change.original is not None and unit.bus not in grid.bus_position:
+        raise refusal(f"{unit.id} is a converter, which `changes` cannot follow", "edit a copy of the case")
+    if change.marginal_cost is not None and not case.has_costs:
+        raise refusal("the other units of the case have no costs", "give all costs in a copy of the case")
+    factor = size_factor(change.max_mw, unit.max_mw)
+    values = scaled(unit, factor, "min_mw", "ramp_mw_per_h") | change.values
+    values.pop("marginal_cost", None)
+    unit = replace(unit, id=change.id, in_service=not change.remove, **values)
+    if change.add:
+        unit = replace(unit, saved_mw=None, slack=False, carrier=grid.carrier_of.get(unit.bus, unit.carrier))
+    case = replace(
+        case,
+        grid=replace(grid, resources=with_element(grid.resources, unit)),
+        costs=_costs(case, change, factor),
+        commitment=replace(case.commitment, units=_rules(case, change, factor)),
+    )
+    case = with_ac_data(case, change, "units", "ranges", "curves")
+    case = with_reserve_data(case, change, factor)
+    return with_columns(case, change, _series_factors(change, factor))
+
+
+def _costs(case: Case, change: Change, factor: float) -> tuple[CostRow, ...]:
+    """Return all costs. At the same share of its size, a unit keeps its cost per MWh."""
+    costs = {cost.resource: cost for cost in case.costs}
+    if change.marginal_cost is not None:
+        costs[change.id] = CostRow(change.id, (0.0, change.marginal_cost))
+    elif change.original in costs:
+        original = costs[change.original]
+        polynomial = tuple(value * factor ** (1 - degree) for degree, value in enumerate(original.polynomial))
+        points = tuple((power_mw * factor, cost_per_h * factor) for power_mw, cost_per_h in original.points)
+        costs[change.id] = CostRow(change.id, polynomial, points)
+    return tuple(costs.values())
+
+
+def _rules(case: Case, change: Change, factor: float) -> tuple[UnitRules, ...]:
+    for original in case.commitment.units:
+        if original.id == change.original:
+            start_costs = tuple((hours, cost * factor) for hours, cost in original.start_costs)
+            rules = original._replace(
+                id=change.id, start_costs=start_costs, **scaled(original, factor, *_RULES_BY_SIZE)
+            )
+            return with_element(case.commitment.units, rules)
+    return case.commitment.units
+
+
+def _series_factors(change: Change, factor: float) -> Factors:
+    factors: Factors = dict.fromkeys(("available", "must_take", MINIMUM), factor)
+    for degree, quantity in enumerate(COSTS):
+        factors[quantity] = factor ** (1 - degree) if change.marginal_cost is None else None
+    if change.min_mw is not None:
+        factors |= dict.fromkeys(("must_take", MINIMUM))
+    if change.co2_t_per_mwh is not None:
+        factors[CO2] = None
+    if change.add:
+        factors["unit_in_service"] = None
+    return factors

@@ -1,0 +1,285 @@
+"""Finds and reads the ledgers in the folder of a run or of a node.
+
+Everything is read from the folder of one organization. In a run, it must have the hub's chain and the chain of every
+region, from genesis on. If several organizations have them, one with the latest states is read.
+The folder of a node may lack some regions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from sqlite3 import Connection
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.consensus.header import decode_header
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP
+from coordinator.format2.state import TranslatedState
+from coordinator.interval.chain import hub_books, region
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.statements.grids import FOREVER_S
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.formats.state_tree import StateTree, tree_of
+from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
+from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.database import is_format_2, open_database, snapshot, translate_errors
+from coordinator.ledger.storage.store import read_genesis
+from coordinator.node.between.paying import hub_of
+from coordinator.node.setup.home import GRID, LATER_TERMS, Home
+from gridaccord.ledgers.errors import RunError
+
+CONSORTIUM, LEDGER = "consortium", "ledger.sqlite"
+
+
+@contextmanager
+def reading(ledger: Path) -> Iterator[Connection]:
+    """Open a ledger and read it as it is now, even if a node writes to it meanwhile."""
+    connection = open_database(ledger, read_only=True)
+    try:
+        with translate_errors(ledger), snapshot(connection):
+            yield connection
+    finally:
+        connection.close()
+
+
+@dataclass(frozen=True, slots=True)
+class ChainFile:
+    """A chain's ledger file. `height` is the height of its last block."""
+
+    name: str
+    path: Path
+    genesis: Genesis
+    height: int
+
+    @property
+    def is_format_2(self) -> bool:
+        """True for a chain of the first release. Its blocks can be read, but not executed."""
+        return isinstance(self.genesis, Format2Genesis)
+
+    def reading(self) -> AbstractContextManager[Connection]:
+        """Open the file and read it as it is now, even if a node writes to it meanwhile."""
+        return reading(self.path)
+
+    def view(self) -> View:
+        """Return the state after the last block, without verification."""
+        return read_ledger(self.path)
+
+
+def read_ledger(path: Path) -> View:
+    """Return the unverified state after a ledger's last block. A node may write to the ledger meanwhile."""
+    with reading(path) as connection:
+        return read_view(connection)
+
+
+class _StoredState(StateTree):
+    """The state in a ledger file. It reads an entry only when somebody asks for it."""
+
+    __slots__ = ("_connection",)
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__()
+        self._connection = connection
+
+    def get(self, key: bytes) -> bytes | None:
+        row = self._connection.execute("SELECT value FROM state WHERE key = ?", (key,)).fetchone()
+        return None if row is None else bytes(row[0])
+
+    def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the entries whose key starts with a prefix, sorted by key. Start after the key `after`, if given."""
+        first = prefix if after is None else after + b"\0"
+        for key, value in self._connection.execute(
+            "SELECT key, value FROM state WHERE key >= ? ORDER BY key", (first,)
+        ):
+            if not key.startswith(prefix):
+                return
+            yield key, value
+
+
+@contextmanager
+def open_view(path: Path) -> Iterator[View]:
+    """Open a ledger's latest state to read a few entries. This is fast even for a large ledger."""
+    with reading(path) as connection:
+        yield stored_view(connection)
+
+
+def stored_view(connection: Connection) -> View:
+    """Return a view that reads the entries of an open ledger as they are needed."""
+    return _view(_StoredState(connection), connection)
+
+
+def _view(stored: StateTree, connection: Connection) -> View:
+    return View(TranslatedState(stored) if is_format_2(connection) else stored)
+
+
+def is_region(path: Path) -> bool:
+    """Return whether a ledger file belongs to a region."""
+    with open_view(path) as view:
+        return any(view.items(region.INTERVAL_REGION.prefix))
+
+
+def region_ledgers(home: Home) -> list[Path]:
+    """Return the ledger files of the regions that a node validates."""
+    files = [home.chain_folder(chain.name) / LEDGER for chain in home.settings.chains]
+    return [file for file in files if file.exists() and is_region(file)]
+
+
+def node_views(home: Path) -> dict[str, View]:
+    """Return the latest state of each chain that has a ledger in a node's folder."""
+    return {path.parent.name: read_ledger(path) for path in sorted(home.glob(f"chains/*/{LEDGER}"))}
+
+
+def latest_grid_file(home: Home, name: str) -> Path:
+    """Return the grid file of one of a node's regions, under the latest terms to which a quorum has agreed."""
+    # This module loads SciPy, which most commands of operators do not need.
+    from coordinator.node.setup.interval_files import files_of_region, grid_file
+
+    folder = home.chain_folder(name)
+    if not (folder / LATER_TERMS).exists():
+        return folder / GRID
+    with open_view(home.chain_folder(hub_of(home).name) / LEDGER) as hub, open_view(folder / LEDGER) as own:
+        return grid_file(folder, own, files_of_region(hub, name, own, FOREVER_S))
+
+
+def scores_of(home: Home, owner: str) -> dict[str, int]:
+    """Return an owner's score in each region of this node. Regions that never billed the owner are left out."""
+    found = {}
+    for file in region_ledgers(home):
+        with open_view(file) as view:
+            scores = region.RegionIntervals.of(view).scores
+            if scores.knows(owner):
+                found[file.parent.name] = scores.score(owner)
+    return found
+
+
+def read_view(connection: Connection) -> View:
+    """Return the state after the last block. The caller must have opened a database transaction."""
+    return _view(tree_of(connection.execute("SELECT key, value FROM state")), connection)
+
+
+def organizations(run: Path) -> tuple[str, ...]:
+    """Return the names of the organizations with ledgers in a run. Raises RunError if there are none."""
+    if _is_home(run):
+        return (run.resolve().name,)
+    found = {home.parents[2].name for home in (run / CONSORTIUM).glob(f"*/chains/*/{LEDGER}")}
+    if not found:
+        wanted = f"{CONSORTIUM}/<organization>/chains/<chain>/{LEDGER}"
+        raise RunError(f"{run}: found no {wanted}; give the folder of a run or of a node")
+    return tuple(sorted(found))
+
+
+def _is_home(run: Path) -> bool:
+    return (run / "chains").is_dir()
+
+
+def chains_folder(run: Path, organization: str) -> Path:
+    """Return the folder with an organization's chains."""
+    return run / "chains" if _is_home(run) else run / CONSORTIUM / organization / "chains"
+
+
+def chain_files(run: Path, organization: str) -> dict[str, ChainFile]:
+    """Return an organization's chains by name. Raises RunError if a ledger cannot be read."""
+    paths = sorted(chains_folder(run, organization).glob(f"*/{LEDGER}"))
+    return {chain.name: chain for chain in map(chain_file, paths)}
+
+
+def chain_file(path: Path) -> ChainFile:
+    """Return a ledger file. Raises RunError if it cannot be read."""
+    try:
+        connection = open_database(path, read_only=True)
+        try:
+            genesis = read_genesis(connection)
+            (height,) = connection.execute("SELECT max(height) FROM blocks").fetchone()
+        finally:
+            connection.close()
+    except (StoreError, DecodeError) as error:
+        raise RunError(f"{path}: {error}") from None
+    return ChainFile(path.parent.name, path, genesis, height)
+
+
+@dataclass(frozen=True, slots=True)
+class CompleteChains:
+    """The hub and all regions in the folder of one organization. Regions are in the order in which hubs list them."""
+
+    organization: str
+    hub: ChainFile
+    regions: tuple[ChainFile, ...]
+    groups: tuple[ChainFile, ...] = ()
+    """The chains of the groups, if the regions form a tree."""
+
+    @property
+    def height(self) -> int:
+        """The number of blocks of all chains together."""
+        return sum(chain.height for chain in (self.hub, *self.groups, *self.regions))
+
+    def outcome(self) -> list[bytes]:
+        """Return the root of each chain's last state. Any transaction changes it."""
+        roots = []
+        for chain in (self.hub, *self.groups, *self.regions):
+            with chain.reading() as connection:
+                row = connection.execute("SELECT header FROM blocks WHERE height = ?", (chain.height,)).fetchone()
+            roots.append(b"")
+            with suppress(DecodeError):  # The audit reports a damaged header.
+                roots[-1] = decode_header(row[0]).state_root
+        return roots
+
+
+def complete_chains(run: Path) -> CompleteChains:
+    """Return the chains of the first organization that has reached the same states as the one with the most blocks.
+
+    Organizations that lack a chain are skipped. Raises RunError if no organization has every chain. The folder of a
+    node needs only the hub and one region, unless the regions form a tree.
+    """
+    reasons, candidates = [], []
+    for organization in organizations(run):
+        try:
+            candidates.append(_complete(organization, chain_files(run, organization), may_lack_regions=_is_home(run)))
+        except RunError as error:
+            reasons.append(f"{organization}: {error}")
+    if not candidates and _is_home(run):
+        raise RunError(
+            f"{run}: this command needs a node with the hub and a region, or with all chains of a tree ({reasons[0]});"
+            " on other nodes, use `gridaccord bills`, `gridaccord trace` and `gridaccord audit`"
+        )
+    if not candidates:
+        raise RunError(f"{run}: no organization has every ledger ({'; '.join(reasons)}); add the missing ledgers")
+    longest = max(candidates, key=lambda candidate: candidate.height)
+    return next(one for one in candidates if one is longest or one.outcome() == longest.outcome())
+
+
+def _complete(organization: str, chains: dict[str, ChainFile], *, may_lack_regions: bool) -> CompleteChains:
+    hubs = [chain for chain in chains.values() if has_module(chain, hub_books.NAME)]
+    hub = next((chain for chain in hubs if not has_module(chain, ESCROW_GROUP.name)), None)
+    if hub is None:
+        raise RunError("it has no ledger of the hub")
+    books, groups = HubIntervals.of(hub.view()), tuple(chain for chain in hubs if chain is not hub)
+    names = books.parameters.regions
+    if books.tree is not None:
+        members = [pair for one in hubs for pair in _members(HubIntervals.of(one.view()))]
+        names = tuple(name for name, is_group in members if not is_group)
+        if lacking := next((name for name, is_group in members if is_group and name not in chains), None):
+            raise RunError(f"it has no ledger of the group {lacking}")
+    missing = [name for name in names if name not in chains or not has_module(chains[name], region.NAME)]
+    regions = tuple(chains[name] for name in names if name not in missing)
+    if missing and not (may_lack_regions and regions and books.tree is None):
+        raise RunError(f"it has no ledger of region {missing[0]}, which only the region's validators get")
+    return CompleteChains(organization, hub, regions, groups)
+
+
+def _members(hub: HubIntervals) -> list[tuple[str, bool]]:
+    """Return the name of each member of a hub, and whether it is a group."""
+    return [(name, hub.member(number).levels > 0) for number, name in enumerate(hub.parameters.regions)]
+
+
+def region_files(run: Path) -> tuple[ChainFile, ...]:
+    """Return the regions of a run, or those that a node validates. Raises RunError."""
+    if not _is_home(run):
+        return complete_chains(run).regions
+    return tuple(chain for chain in chain_files(run, "").values() if has_module(chain, region.NAME))
+
+
+def has_module(chain: ChainFile, module: str) -> bool:
+    """Return whether a chain has a ledger module."""
+    modules = chain.genesis.content.get("modules")
+    return isinstance(modules, dict) and module in modules

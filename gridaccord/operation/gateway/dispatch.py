@@ -1,0 +1,239 @@
+"""Verifies and applies instructions and limits. A device without a valid instruction goes to its safe state.
+
+At a connection with limits, an interval's limits and instructions stay valid while the next schedule is a little late.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Collection, Mapping
+
+from actors.fleet.orders import (
+    DispatchOrder,
+    InstructionRefused,
+    make_order,
+    order_of_leaves,
+    verified_dispatch,
+    verified_limits,
+    verified_setpoint,
+)
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.interval.chain.region import DISPATCH_EVENT
+from coordinator.interval.chain.region.books import LIMITS_EVENT
+from coordinator.interval.chain.region_records import Parameters
+from coordinator.interval.statements.connection_limits import ConnectionLimit, LimitOrder
+from coordinator.interval.statements.schedules import Schedule, Setpoint
+from coordinator.interval.statements.signed import Statement
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.machine.genesis import Genesis
+from coordinator.node.api.alerts import Kind
+from coordinator.node.network.node_calls import event_proof
+from coordinator.node.setup.log import Log
+from gridaccord.ledgers.node_ledger import interval_at
+from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, problem_of
+from gridaccord.operation.gateway.alerts import Alerts
+from gridaccord.operation.gateway.controlled import REACTIVE, Controlled
+from gridaccord.operation.gateway.limiting import Site, limited_w
+from gridaccord.operation.gateway.store import Store
+from protos.gridaccord.v1 import service_pb2 as pb
+
+_STOP_PAUSES_S = (0, 1, 2)
+"""The pause before each attempt to reach the safe states when the gateway stops."""
+
+
+def order_of(
+    statement: Statement, proof: pb.ReceiptProof, resources: Collection[str], secret: bytes
+) -> DispatchOrder | None:
+    """Build the dispatch order for the given resources, or None if the schedule has none of them.
+
+    `proof` shows that the chain has accepted the schedule. `secret` comes from the region's genesis.
+    """
+    rows = Schedule.decode(statement.message).rows
+    if not any(row.resource in resources for row in rows):
+        return None
+    return make_order(*_proven(proof, DISPATCH_EVENT), statement.topic.interval, rows, resources, secret)
+
+
+def limits_of(
+    statement: Statement, proof: pb.ReceiptProof, resources: Collection[str], secret: bytes
+) -> DispatchOrder | None:
+    """Like `order_of`, for the limits of the resources' connections."""
+    limits = Schedule.decode(statement.message).limits
+    if limits is None:
+        return None
+    leaves = [one.encode() for one in limits.orders(statement.topic.interval, secret)]
+    place_of = {name: place for place, row in enumerate(limits.rows) for name in row.resources}
+    return order_of_leaves(*_proven(proof, LIMITS_EVENT), leaves, place_of, resources)
+
+
+def _proven(proof: pb.ReceiptProof, kind: str) -> tuple[bytes, tuple[bytes, ...]]:
+    event = [event.kind for event in Receipt.decode(proof.receipt).events].index(kind)
+    return event_proof(proof, event), tuple(proof.finality.boundaries)
+
+
+def _unit(device: str) -> str:
+    return "var" if device.endswith(REACTIVE) else "W"
+
+
+def _logged(device: str, power: int) -> dict[str, str | int]:
+    return {"resource": device, "reactive_var" if device.endswith(REACTIVE) else "power_w": power}
+
+
+class Dispatching:
+    """The controlled devices of a gateway, by resource. `sites` are the connections that its configuration lists."""
+
+    def __init__(
+        self,
+        devices: Mapping[str, Controlled],
+        parameters: Parameters,
+        genesis: Genesis,
+        store: Store,
+        sites: Mapping[str, Site] | None = None,
+        alerts: Alerts | None = None,
+    ) -> None:
+        self._alerts = alerts or Alerts()
+        self._scheduled = devices
+        self._parameters = parameters
+        self._genesis = genesis
+        self._store = store
+        self._sites = sites or {}
+        self._devices = dict(devices)
+        for site in self._sites.values():
+            self._devices |= site.devices | site.outputs
+        self._orders: dict[str, LimitOrder] = {}
+
+    @property
+    def resources(self) -> Collection[str]:
+        """The resources whose devices are controlled, and those that name a connection."""
+        return dict.fromkeys(name.removesuffix(REACTIVE) for name in (*self._scheduled, *self._sites)).keys()
+
+    def accept_limits(self, order: DispatchOrder, log: Log) -> None:
+        """Verify and save the limits of connections, as `accept` does with instructions."""
+        try:
+            event = verified_dispatch(order, self._genesis, Ed25519Scheme(), LIMITS_EVENT)
+            proven = {one.resource: verified_limits(one, event) for one in order.instructions}
+        except InstructionRefused as error:
+            log.error("limits refused", reason=f"{error.reason}: {error}")
+            return
+        for name in self._sites.keys() - proven.keys():
+            log.warning("no limits", resource=name, reason="its bus is in no feeder, so it keeps the floors")
+        for limit in {one.limit for one in proven.values() if one.limit.is_below_floor}:
+            log.warning("floor not safe", connection=limit.name, export_w=limit.export_w, import_w=limit.import_w)
+        self._store.add_limits(event.interval, proven)
+
+    def accept(self, order: DispatchOrder, log: Log) -> None:
+        """Verify an order's proof against the chain's genesis, and save the order's instructions."""
+        try:
+            dispatch = verified_dispatch(order, self._genesis, Ed25519Scheme())
+            setpoints = [verified_setpoint(instruction, dispatch) for instruction in order.instructions]
+        except InstructionRefused as error:
+            log.error("instructions refused", reason=f"{error.reason}: {error}")
+            return
+        proven = {setpoint.resource: setpoint.power_w for setpoint in setpoints} | self._reactive_var(setpoints)
+        for name in (proven.keys() & self._scheduled.keys()) - self._within_limits(proven).keys():
+            control = self._devices[name].control
+            limits = f"the limits are {control.lowest_w} to {control.highest_w} {_unit(name)}"
+            log.warning("instruction refused", **_logged(name, proven[name]), reason=limits)
+        self._store.add_instructions(dispatch.interval, proven)
+
+    def _reactive_var(self, setpoints: Collection[Setpoint]) -> dict[str, int]:
+        """Return the reactive set points by device. The voltages count on them, so report any that no device takes."""
+        wanted_var = {
+            point.resource + REACTIVE: point.reactive_var for point in setpoints if point.reactive_var is not None
+        }
+        taken = self._within_limits(wanted_var)
+        for setpoint in setpoints:
+            device = setpoint.resource + REACTIVE
+            if setpoint.reactive_var and device not in taken:
+                problem = f"{setpoint.resource} cannot be set to the {setpoint.reactive_var:,} var of its schedule"
+                self._alerts.report(
+                    Kind.UNIT, device, problem, "give it `reactive`, with the range in the region's grid"
+                )
+            else:
+                self._alerts.clear(Kind.UNIT, device)
+        return wanted_var
+
+    def _within_limits(self, instructions: Mapping[str, int]) -> dict[str, int]:
+        """Return the instructions that are within the currently configured limits."""
+        return {
+            name: instructions[name]
+            for name, device in self._scheduled.items()
+            if name in instructions and device.control.lowest_w <= instructions[name] <= device.control.highest_w
+        }
+
+    async def control(self, log: Log) -> None:
+        """Apply each device's valid instruction and limits. A device without an instruction goes to its safe state."""
+        now_s = time.time()
+        try:
+            self._orders = {name: order for name in self.resources if (order := self._store.limits(name, now_s))}
+            instructed_w = self._instructed_w(now_s)
+        except StoreError:
+            await self.stop(log)
+            raise
+        wanted_w, is_safe = self._safe_w() | instructed_w, self._scheduled.keys() - instructed_w.keys()
+        for name, site in self._sites.items():
+            wanted_w |= site.full_w
+            if name not in self._orders or now_s >= self._orders[name].until_s:
+                is_safe |= {*site.devices, *site.outputs}
+        wanted_w = await self._limited_w(wanted_w, now_s, log)
+        await asyncio.gather(*(self._set(name, power_w, name in is_safe, log) for name, power_w in wanted_w.items()))
+
+    def _instructed_w(self, now_s: float) -> dict[str, int]:
+        """Return the instructions of the present interval, or else those that came with limits that still hold."""
+        held = {name: order.interval for name, order in self._orders.items() if now_s < order.until_s}
+        stored = {one: self._store.instructions(one) for one in set(held.values())}
+        late_w = {name: stored[one][name] for name, one in held.items() if name in stored[one]}
+        return self._within_limits(late_w | self._store.instructions(interval_at(self._parameters, now_s)))
+
+    def _safe_w(self) -> dict[str, int]:
+        return {name: device.control.safe_w for name, device in self._devices.items()}
+
+    async def _limited_w(self, wanted_w: Mapping[str, int], now_s: float | None, log: Log) -> dict[str, int]:
+        """Return the wanted powers as far as the limits allow them. Without a time, use the fallback and no meter."""
+        limits = {name: site.floors for name, site in self._sites.items()}
+        for name, order in self._orders.items():
+            limits[name] = order.limit if now_s is not None and now_s < order.until_s else order.fallback
+        site_of = {limits[name]: site for name, site in self._sites.items()}
+
+        async def at_connection(limit: ConnectionLimit) -> dict[str, int]:
+            devices = {name: self._scheduled[name] for name in limit.resources if name in self._scheduled}
+            if (site := site_of.get(limit)) is None:
+                return limited_w(limit, devices, wanted_w)
+            devices |= site.devices
+            flow = None if now_s is None else await site.flow(devices, log)
+            return limited_w(limit, devices, wanted_w, flow) | site.output_w(limit)
+
+        found = await asyncio.gather(*map(at_connection, set(limits.values())))
+        return {name: power_w for part in (wanted_w, *found) for name, power_w in part.items()}
+
+    async def stop(self, log: Log) -> None:
+        """Put all devices into their safe states, because the gateway is about to stop controlling them."""
+        safe_w = await self._limited_w(self._safe_w(), None, log)
+        for pause_s in _STOP_PAUSES_S:
+            await asyncio.sleep(pause_s)
+            await asyncio.gather(*(self._set(name, power_w, True, log) for name, power_w in safe_w.items()))
+            unsafe = {name: device.problem for name, device in self._devices.items() if device.power_w is None}
+            if not unsafe:
+                return
+        for name, problem in unsafe.items():
+            log.error("safe state not reached", resource=name, reason=problem)
+
+    async def _set(self, resource: str, power_w: int, is_safe_state: bool, log: Log) -> None:
+        device = self._devices[resource]
+        is_new = power_w != device.power_w
+        if not is_new and time.monotonic() < device.written_s + REPEAT_S:
+            return
+        device.power_w, device.wanted_w = None, power_w
+        try:
+            await asyncio.to_thread(device.write)
+        except Exception as error:
+            problem = problem_of(error)
+            if device.problem != problem:
+                log.warning("device not set", **_logged(resource, power_w), reason=problem)
+            device.problem = problem
+            return
+        device.power_w, device.written_s, device.problem = power_w, time.monotonic(), ""
+        if is_new:
+            log.info("device set", **_logged(resource, power_w), is_safe_state=is_safe_state)

@@ -1,0 +1,220 @@
+"""Runs the parts of a gateway concurrently: metering, making offers, following the chain and controlling devices.
+
+A part that fails is retried, so the gateway keeps running if a node, a broker or a device is temporarily unreachable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import time
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+from coordinator.interval.statements.connection_limits import LimitRules
+from coordinator.interval.statements.schedules import Schedule
+from coordinator.interval.statements.topics import Step, Topic
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.formats.records import Device
+from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.network.reading_intake import BatchMaker
+from coordinator.node.setup.errors import CallFailed, ServiceError
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.log import Log
+from gridaccord.ledgers.meter_keys import key_transaction, meter_key, meter_secret
+from gridaccord.ledgers.node_ledger import RegionLedger
+from gridaccord.operation.gateway.adapters.connections import MeterConnection
+from gridaccord.operation.gateway.alerts import Alerts
+from gridaccord.operation.gateway.controlled import REACTIVE, Controlled
+from gridaccord.operation.gateway.day_planning import DayPlanning
+from gridaccord.operation.gateway.dispatch import Dispatching, limits_of, order_of
+from gridaccord.operation.gateway.limiting import Site
+from gridaccord.operation.gateway.metering import READERS, Meter, Metering, SigningMeter
+from gridaccord.operation.gateway.offering import Offering
+from gridaccord.operation.gateway.settings import GatewaySettings
+from gridaccord.operation.gateway.store import STORE_FILE, Store
+from gridaccord_base.errors import ConfigurationError
+
+_PAUSE_S = 1.0
+_Part = Callable[[Log], Awaitable[None]]
+
+
+def controlled_devices(
+    settings: GatewaySettings, folder: Path, rules: LimitRules | None
+) -> tuple[dict[str, Controlled], dict[str, Site]]:
+    """Connect the controls of resources and the listed connections. `plan` refuses connections without `rules`."""
+    controls = {name: device.control for name, device in settings.devices.items() if device.control}
+    sites = {name: Site(name, own, rules, folder) for name, own in settings.connections.items()} if rules else {}
+    controlled = {name: Controlled(control, control.connect(folder)) for name, control in controls.items()}
+    for name, device in settings.devices.items():
+        if device.reactive:
+            controlled[name + REACTIVE] = Controlled(device.reactive.control, device.reactive.connect(folder))
+    return controlled, sites
+
+
+class Gateway:
+    """The gateway of one organization in one region. `folder` contains the configuration file."""
+
+    def __init__(
+        self,
+        settings: GatewaySettings,
+        folder: Path,
+        state: Path,
+        log: Log,
+        *,
+        has_new_keys: bool = False,
+        pause_s: float = _PAUSE_S,
+    ) -> None:
+        """If `has_new_keys` is set, create a new key for every meter whose readings the gateway signs.
+
+        Each part rests for `pause_s` between its rounds. Raises ConfigurationError, StoreError.
+        """
+        self._log = log
+        self._alerts = Alerts(log)
+        self._pause_s = pause_s
+        self._state = state
+        self._has_new_keys = has_new_keys
+        home = folder / settings.home
+        self._calls = NodeCalls(home, settings.chain)
+        self._secret = meter_secret(home, self._calls.genesis.chain_id)
+        self._ledger = RegionLedger(Home(home), settings.chain)
+        self._store = Store(state / STORE_FILE)
+        parameters, devices = self._ledger.parameters, settings.devices
+        self._meters = [
+            self._meter(f"{name}.{register}", connection, folder)
+            for name, device in devices.items()
+            for register, connection in device.meters.items()
+        ]
+        self._unregistered = [meter for meter in self._meters if isinstance(meter, Meter)]
+        maker = BatchMaker(home, settings.chain)
+        self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls, maker, self._alerts)
+        self._offering = Offering(devices, folder, self._ledger, self._store, self._calls, self._alerts)
+        self._bidding = self._offering.bidding
+        controlled, sites = controlled_devices(settings, folder, self._ledger.limit_rules)
+        self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store, sites, self._alerts)
+        self._planning = settings.plan and DayPlanning(
+            settings.plan, folder, Home(home), self._calls, self._alerts, self._bidding
+        )
+
+    def _meter(self, device: str, connection: MeterConnection, folder: Path) -> Meter | SigningMeter:
+        if connection.public_key is not None:
+            return SigningMeter(
+                device, connection.messages(folder), bytes.fromhex(connection.public_key), connection.rollover_wh
+            )
+        key = meter_key(self._state, device, is_new=self._has_new_keys, secret=self._secret)
+        return Meter(device, connection.connect(folder), key, connection.rollover_wh)
+
+    async def run(self) -> None:
+        """Run as the only work of a process, until SIGTERM or SIGINT."""
+        loop = asyncio.get_running_loop()
+        stopping = asyncio.Event()
+        loop.set_default_executor(ThreadPoolExecutor(2 * READERS))  # Leaves spare threads to control devices.
+        for number in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(number, stopping.set)
+        await self.run_until(stopping)
+
+    async def run_until(self, stopping: asyncio.Event) -> None:
+        """Run until an event is set. Then put all devices into their safe states, and withdraw sealed offers."""
+        parts: tuple[_Part, ...] = (
+            self._dispatching.control,
+            self._metering.read,
+            self._deliver,
+            self._bidding.read_devices,
+            self._offering.seal,
+            self._follow,
+            self._publish_alerts,
+            *([self._planning.plan] if self._planning else ()),
+        )
+        running = [asyncio.create_task(self._repeat(part)) for part in parts]
+        self._log.info("started", meters=len(self._meters))
+        ending = asyncio.create_task(stopping.wait())
+        try:
+            done, _ = await asyncio.wait((ending, *running), return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()
+        finally:
+            for task in (ending, *running):
+                task.cancel()
+            await asyncio.gather(self._dispatching.stop(self._log), self._offering.stop(self._log))
+            if self._planning:
+                await self._planning.close()
+            await self._calls.close()
+            self._store.close()
+            with suppress(OSError):  # The node then finds the gateway silent.
+                self._alerts.publish_stop(self._state)
+        self._log.info("stopped")
+
+    async def _repeat(self, part: _Part) -> None:
+        """Run a part again and again. If the same failure repeats, log it only once."""
+        problem = ""
+        while True:
+            try:
+                await part(self._log)
+                problem = ""
+            except (ServiceError, StoreError, OSError) as error:
+                if str(error) != problem:
+                    self._log.warning("trying again", part=part.__name__.strip("_"), reason=str(error))
+                problem = str(error)
+            # All gateways act on the same ticks, so both ends of a tie-line are read together.
+            await asyncio.sleep(self._pause_s - time.time() % self._pause_s)
+
+    async def _publish_alerts(self, log: Log) -> None:
+        self._alerts.publish(self._state, self._pause_s)
+
+    async def _follow(self, log: Log) -> None:
+        """Follow the chain: reveal sealed offers at gate closure, and accept the instructions of each schedule."""
+        height = self._store.height
+        if height is None:
+            height = await self._calls.last_height()
+
+        def is_wanted(topic: Topic) -> bool:
+            return topic.step in (Step.GATE, Step.SCHEDULE)
+
+        async for statement, proof, found_at in self._calls.statements(is_wanted, height):
+            if statement.topic.step is Step.GATE:
+                await self._offering.open(statement.topic.interval, log)
+            else:
+                self._bidding.note_schedule(statement.topic.interval, Schedule.decode(statement.message))
+                schedule = statement, proof, self._dispatching.resources, self._calls.genesis.secret
+                if limits := limits_of(*schedule):
+                    self._dispatching.accept_limits(limits, log)
+                if order := order_of(*schedule):
+                    self._dispatching.accept(order, log)
+            self._store.set_height(found_at)
+
+    async def _deliver(self, log: Log) -> None:
+        """Register new meters, then deliver readings."""
+        try:
+            await self._register_meters(log)
+            await self._metering.deliver(log)
+        except (ServiceError, StoreError, OSError) as error:
+            self._metering.alerts.show_delivery(error)
+            raise
+        self._metering.alerts.show_delivery(None)
+
+    async def _register_meters(self, log: Log) -> None:
+        known = self._ledger.devices([meter.device for meter in self._unregistered]) if self._unregistered else {}
+        while self._unregistered:
+            meter = self._unregistered[-1]
+            await self._register(meter, known.get(meter.device), log)
+            self._unregistered.pop()
+
+    async def _register(self, meter: Meter, known: Device | None, log: Log) -> None:
+        """Register a meter's key, unless the chain has it already.
+
+        If the chain has a different key for the meter, that key is replaced only with `--new-keys`.
+        """
+        device, owner, key = meter.device, self._calls.organization, meter.public_key
+        if known is not None and (known.owner, known.public_key) == (owner, key):
+            return
+        if known is not None and (known.owner != owner or not self._has_new_keys):
+            remedy = f"put that key into {self._state / 'keys'}. If the key is lost, start once with --new-keys"
+            raise ConfigurationError(f"{device}: {known.owner} has registered this meter with another key; {remedy}")
+        reply = await self._calls.send(
+            *key_transaction(meter.signer, device, owner, self._calls.genesis.chain_id, known)
+        )
+        if reply.code:
+            raise CallFailed(f"{device}: the chain refused its key: {reply.code}: {reply.detail}")
+        log.info("meter registered", device=device)

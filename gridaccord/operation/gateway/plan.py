@@ -1,0 +1,182 @@
+"""Checks a configuration against the chain, and describes what the gateway would do."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.statements.connection_limits import LimitRules
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.readings import reading_rules
+from coordinator.node.setup.home import Home
+from gridaccord.ledgers.node_ledger import RegionLedger
+from gridaccord.ledgers.run_ledgers import latest_grid_file
+from gridaccord.operation.gateway.adapters.connections import Control, MeterConnection
+from gridaccord.operation.gateway.alerts import Alerts, when
+from gridaccord.operation.gateway.bidding.bidding import Bidding
+from gridaccord.operation.gateway.bidding.resource import offer_settings
+from gridaccord.operation.gateway.day_planning import plan_lines
+from gridaccord.operation.gateway.meter_alerts import MeterAlerts
+from gridaccord.operation.gateway.offering import checked_curve, next_open, offered_interval, own_resource
+from gridaccord.operation.gateway.settings import DeviceSettings, GatewaySettings
+from gridaccord.operation.planning.planner import planned_region
+from gridaccord.operation.planning.timetable import Timetable
+from gridaccord_base.errors import ConfigurationError
+from topology.region_files import read_region
+
+ALERT = "ALERT: "
+
+
+def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> list[str]:
+    """Return a line for each thing that the gateway would do. Raises ConfigurationError, which names the resource.
+
+    For a start, no forecast or device is read. Their problems become alerts, and must not keep the meters waiting.
+    """
+    home = Home(folder / settings.home)
+    ledger = RegionLedger(home, settings.chain)
+    resources, interval = ledger.resources(), next_open(ledger.parameters, time.time())
+    rules, lines = ledger.limit_rules, list[str]()
+    feeders = read_region(latest_grid_file(home, settings.chain)).network.feeders if rules else ()
+    limited = {bus for feeder in feeders for bus in feeder.bus_ids[1:]}
+    alerts = Alerts()
+    offered = {} if is_start else asyncio.run(_trial(settings, folder, ledger, home, alerts))
+    for name, device in settings.devices.items():
+        found = [_describe_meter(register, connection, interval) for register, connection in device.meters.items()]
+        if device.control or device.reactive or device.bids:
+            resource = own_resource(name, resources, home.settings.organization)
+            _check_limits(name, device, resource)
+            if device.offer and not (is_start and device.offer.forecast):
+                checked_curve(name, device, resource, interval, folder)
+            found += [*offered.get(name, ()), *_describe(device, resource)]
+            if device.control and rules and resource.bus in limited:
+                found.append(_describe_limit(device.control, rules))
+        _check_keys(name, device, ledger, home)
+        lines += [f"{name}  {line}" for line in found]
+    for name in settings.connections:
+        own_resource(name, resources, home.settings.organization, "connections")
+        lines += [f"{name}  {line}" for line in _describe_connection(name, settings, resources, rules)]
+        if (bus := resources[name].bus) not in limited:
+            raise ConfigurationError(
+                f"connections.{name}: its bus {bus} is in no feeder, and gets no limits; remove it"
+            )
+    if settings.plan:
+        planned_region(home, settings.chain)
+        timetable = Timetable(settings.plan, ledger.parameters)
+        lines += plan_lines(timetable, home.settings.organization, None if is_start else folder)
+    meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
+    ledger.check_meter_names(meters, home.settings.organization)
+    if meters:
+        with ledger.view() as view:
+            MeterAlerts(alerts).show_start_times(ledger.parameters, reading_rules(view))
+    return lines + [f"{ALERT}{alert.text}" for alert in alerts.current]
+
+
+async def _trial(
+    settings: GatewaySettings, folder: Path, ledger: RegionLedger, home: Home, alerts: Alerts
+) -> dict[str, list[str]]:
+    """Read the devices and make the next offers, without sending them. Return lines for each resource."""
+    bidding = Bidding(settings.devices, folder, ledger, home.settings.organization, alerts)
+    await bidding.try_devices()
+    with ledger.view() as view:
+        interval = offered_interval(RegionIntervals.of(view), time.time())
+    lines = defaultdict[str, list[str]](list)
+    with bidding.market(interval) as market:
+        bidding.observe(market)
+        for name, (_, level_wh) in bidding.levels().items():
+            lines[name].append(f"holds {level_wh:,.0f} Wh")
+        for name, curve in (await bidding.offers(market)).curves:
+            lines[name].append(f"offers {curve.lowest_w:,} to {curve.highest_w:,} W")
+            if curve.fixed_w > 0:
+                lines[name].append(f"injects {curve.fixed_w:,} W at any price")
+            if (planned_w := market.planned_w(name, interval.start_s)) is not None:
+                lines[name].append(f"has {planned_w:,} W in the plan for {when(interval.start_s)}")
+    return lines
+
+
+def _describe_connection(
+    name: str, settings: GatewaySettings, resources: Mapping[str, Resource], rules: LimitRules | None
+) -> Iterator[str]:
+    own, place, here = settings.connections[name], f"connections.{name}", resources[name]
+    if rules is None:
+        raise ConfigurationError(f"{place}: the chain gives no limits; its validators must set `connection_limits`")
+    sharing = [other for other, one in resources.items() if (one.bus, one.owner) == (here.bus, here.owner)]
+    for other in sorted((settings.connections.keys() - {name}) & set(sharing)):
+        raise ConfigurationError(f"{place}: {other} has the same owner and bus, and so the same limits; join the two")
+    scheduled = {one: control for one in sharing if (control := settings.devices.get(one, DeviceSettings()).control)}
+    controls = [*scheduled.values(), *own.devices.values()]
+    if not controls and not own.outputs:
+        raise ConfigurationError(f"{place}: nothing gets the limits; give `devices`, `export_limit` or `import_limit`")
+    if own.meter and not (controls and all(one.sunspec for one in controls)):
+        remedy = "control all its devices by sunspec, or leave the meter out"
+        raise ConfigurationError(f"{place}.meter: the gateway must also read the power of each device; {remedy}")
+    for sign, floor_w, word in ((1, rules.export_floor_w, "export"), (-1, rules.import_floor_w, "import")):
+        if (safe_w := sum(max(sign * one.safe_w, 0) for one in controls)) > floor_w:
+            problem = f"in their safe states, its devices {word} {safe_w:,} W, but the floor is {floor_w:,} W"
+            raise ConfigurationError(f"{place}: {problem}; bring `safe_w` closer to 0")
+    yield f"has one export and one import limit for {', '.join(sharing)}"
+    yield from (f"passes on the {key.removesuffix('_w')} limit" for key in own.outputs)
+    if controls:
+        measured = "at the meter" if own.meter else "without a meter, so other loads and generators come on top"
+        yield f"keeps {', '.join([*scheduled, *own.devices])} within the limits, {measured}"
+    floors = f"{rules.export_floor_w:,} W of export and {rules.import_floor_w:,} W of import"
+    yield f"falls back to {floors} if a schedule is {rules.hold_s} s late"
+
+
+def _describe_limit(control: Control, rules: LimitRules) -> str:
+    is_safe = -rules.import_floor_w <= control.safe_w <= rules.export_floor_w
+    beyond = "; its safe_w is beyond the floor, and is not safe if the gateway is killed"
+    return f"stays within the limits of its connection{'' if is_safe else beyond}"
+
+
+def _describe_meter(register: str, connection: MeterConnection, interval: Interval) -> str:
+    work = "reads and signs" if connection.public_key is None else "forwards the signed readings of"
+    return f"{work} {register} every {interval.duration_s} s"
+
+
+def _check_keys(name: str, device: DeviceSettings, ledger: RegionLedger, home: Home) -> None:
+    """Raise ConfigurationError if a meter has its own signing key, but the chain does not know this key."""
+    for register, connection in device.meters.items():
+        if connection.public_key is None:
+            continue
+        meter = f"{name}.{register}"
+        known, wanted = ledger.devices([meter]).get(meter), (home.settings.organization, connection.public_key)
+        if known is None or (known.owner, known.public_key.hex()) != wanted:
+            remedy = f"register it with `gridaccord submit {home.path} register_device`"
+            raise ConfigurationError(f"devices.{name}.meters.{register}: the chain does not have this key; {remedy}")
+
+
+def _check_limits(name: str, device: DeviceSettings, resource: Resource) -> None:
+    control = device.control
+    if control is not None and not resource.lowest_w <= control.lowest_w <= control.highest_w <= resource.highest_w:
+        limits = f"its grid connection allows {resource.lowest_w} to {resource.highest_w} W"
+        raise ConfigurationError(f"devices.{name}.control: {limits}; correct lowest_w and highest_w")
+    allowed = control or resource
+    if (store := device.store) and not allowed.lowest_w <= -store.charge_w <= store.discharge_w <= allowed.highest_w:
+        limits = f"the limits are {allowed.lowest_w} to {allowed.highest_w} W"
+        raise ConfigurationError(f"devices.{name}.store: {limits}; lower charge_w or discharge_w")
+
+
+def _describe(device: DeviceSettings, resource: Resource) -> Iterator[str]:
+    offer = offer_settings(device, resource.kind)
+    control = device.control
+    if offer.forecast:
+        yield f"takes its fixed power from {offer.forecast}"
+    if offer.available:
+        yield f"offers at most the power in {offer.available}"
+    if device.store and (ready := device.store.ready):
+        yield f"charges to {ready.level_wh:,} Wh by {ready.at:%H:%M} in {ready.time_zone}"
+    if offer.strategy:
+        yield f"asks the strategy {offer.strategy.class_path}"
+    if device.in_service:
+        yield "is offered only while it is in service"
+    if control is not None:
+        limits = f"from {control.lowest_w:,} to {control.highest_w:,} W"
+        yield f"obeys instructions {limits}; runs at {control.safe_w:,} W without a valid one"
+    if reactive := device.reactive:
+        limits = f"from {reactive.lowest_var:,} to {reactive.highest_var:,} var"
+        yield f"obeys reactive set points {limits}; gives {reactive.safe_var:,} var without a valid one"

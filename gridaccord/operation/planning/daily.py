@@ -1,0 +1,157 @@
+"""Plans each day by the clock. The chains say what is left to do, so the process may stop at any moment."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from coordinator.day_ahead.board import Board
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.topics import Interval
+from coordinator.node.network.day_ahead_calls import read_day_ahead
+from gridaccord.operation.planning.day import Request, Result, Views
+from gridaccord.operation.planning.forecast import Forecast
+from gridaccord.operation.planning.planner import Planner
+from gridaccord.operation.planning.states import Reports
+from gridaccord.operation.planning.timetable import PlanSettings, Timetable
+from gridaccord_base.errors import GridAccordError
+
+_RETRY_S = 60.0
+_NEEDED_S = 120
+"""A late plan begins with an interval whose gate stays open this long."""
+_OWNERS_WAIT_S = 30
+_WAITING_SHARE = 0.75
+"""A region waits for others for this share of the time until the gate. It needs the rest to plan by itself."""
+_TOO_LATE = "the gateway was too late for its first gate"
+
+
+class Skipped(NamedTuple):
+    """A time that stays without a plan."""
+
+    span: Interval
+    cause: str
+
+
+class DailyPlanner:
+    """The plans of one gateway. `folder` has its configuration, and `reports` returns the news from its devices."""
+
+    def __init__(self, planner: Planner, settings: PlanSettings, folder: Path, reports: Callable[[], Reports]) -> None:
+        self._planner = planner
+        self._settings = settings
+        self._folder = folder
+        self._reports = reports
+        self._retry_s = min(_RETRY_S, settings.lead_s / 8) if settings.lead_s else _RETRY_S
+        self._next_s = 0.0
+        self._finished: Interval | None = None
+        self._first_try_s: dict[Interval, float] = {}
+        self.skipped: Skipped | None = None
+        """The next time that the operator could not plan. It may be over."""
+
+    @property
+    def is_due(self) -> bool:
+        """Whether there may be work."""
+        return time.time() >= self._next_s
+
+    async def work(self) -> AsyncIterator[tuple[str, Result]]:
+        """Plan the rest of a day without a plan, and the next day once it is due. Yield each start and result.
+
+        Raises GridAccordError, and is then due again soon.
+        """
+        self._next_s = time.time() + self._retry_s
+        views = await self._planner.views()
+        region = RegionIntervals.of(views.region)
+        timetable = Timetable(self._settings, region.parameters)
+        is_operator = self._planner.calls.organization == region.parameters.operator
+        books = await read_day_ahead(self._planner.calls)
+        free_s = region.first_open_s
+        for planned in filter(None, map(books.plan, books.days()[-1:])):
+            if is_operator and planned.day != self._finished and planned.day.start_s >= free_s:
+                await self._planner.finish(planned)
+                self._finished = planned.day
+            free_s = max(free_s, planned.day.end_s)
+        now_s = int(time.time())
+        today = timetable.day_at(max(now_s, free_s))
+        timetable.check(today)
+        needed_s = min(_NEEDED_S, (timetable.gate_s(today) - timetable.due_s(today)) // 2)
+        from_s = max(free_s, now_s + region.parameters.gate_closure_s + needed_s)
+        first = timetable.day_at(from_s)
+        days = [day for day in (first, timetable.day_at(first.end_s)) if timetable.due_s(day) <= now_s]
+        unplanned_s = _unplanned_s(books.days(), max(now_s, region.parameters.opens_s)) if is_operator else range(0)
+        if not days:
+            self._skip(unplanned_s, from_s, _TOO_LATE)
+            self._next_s = timetable.due_s(first)
+            return
+        forecast = await asyncio.to_thread(self._settings.read_forecast, self._folder)
+        warnings: list[str] = []
+        # The chain keeps an owner's models for one day only.
+        for day in days if is_operator else days[-1:]:
+            fitted = forecast.fitted(day, region.parameters.duration_s)
+            span = self._span(fitted, day, range(free_s, from_s), views)
+            if day == first:
+                self._skip(unplanned_s, span.start_s if span else day.end_s, _TOO_LATE)
+            if span is None or span == self._finished:
+                continue
+            try:
+                result = await self._planner.plan(self._request(fitted, span, timetable, views))
+            except GridAccordError as error:
+                # The next day must not wait for the rest of this one, which a new forecast may lack.
+                if day == days[-1]:
+                    raise
+                self._skip(unplanned_s, day.end_s, str(error))
+                warnings.append(f"the day before stays without a plan: {error}")
+                continue
+            self._finished = span
+            yield timetable.local(span.start_s).isoformat(), replace(result, warnings=(*result.warnings, *warnings))
+        self._next_s = min(self._next_s, timetable.due_s(timetable.day_at(days[-1].end_s)))
+
+    def _skip(self, unplanned_s: range, until_s: int, cause: str) -> None:
+        """Note that no plan will begin before `until_s`. A time that is noted already keeps its cause."""
+        end_s = min(unplanned_s.stop, until_s)
+        if end_s <= unplanned_s.start:
+            self.skipped = None
+        elif self.skipped is None or self.skipped.span.end_s != end_s:
+            self.skipped = Skipped(Interval(unplanned_s.start, end_s - unplanned_s.start), cause)
+
+    @staticmethod
+    def _span(forecast: Forecast, day: Interval, close_s: range, views: Views) -> Interval | None:
+        """Return the part of a day that can still be planned. It begins in `close_s` only if others have begun so."""
+        start_s = max(day.start_s, close_s.stop)
+        start_s = next((timed.end_s for timed in forecast.intervals if timed.start_s < start_s < timed.end_s), start_s)
+        begun = (span for span in Board.of(views.hub).days() if span.end_s == day.end_s)
+        start_s = min([start_s, *(span.start_s for span in begun if span.start_s >= max(close_s.start, day.start_s))])
+        return Interval(start_s, day.end_s - start_s) if start_s < day.end_s else None
+
+    def _request(self, forecast: Forecast, span: Interval, timetable: Timetable, views: Views) -> Request:
+        now_s = time.time()
+        self._first_try_s = {day: at_s for day, at_s in self._first_try_s.items() if day.start_s > now_s}
+        first_try_s = self._first_try_s.setdefault(span, now_s)
+        left_s = timetable.gate_s(span) - first_try_s
+        give_up_s = first_try_s + _WAITING_SHARE * left_s
+        on_board = Board.of(views.hub).days()
+        is_sold = HubIntervals.of(views.hub).sales(Interval(span.start_s, timetable.parameters.duration_s)) is not None
+        have_others_gone_on = span not in on_board and (is_sold or any(day.start_s == span.end_s for day in on_board))
+        rounds = on_board.get(span)
+        return Request(
+            forecast,
+            span,
+            self._settings.without,
+            reports=self._reports(),
+            resumes=rounds is not None and rounds.round > 0 and self._planner.region in rounds.present,
+            owners_wait_s=min(_OWNERS_WAIT_S, left_s / 8),
+            give_up_s=now_s if have_others_gone_on else give_up_s,
+        )
+
+
+def _unplanned_s(planned_days: Sequence[Interval], from_s: int) -> range:
+    """Return the first time without a plan, from `from_s` on. It ends with the next plan, or never."""
+    for day in planned_days:
+        if from_s < day.start_s:
+            return range(from_s, day.start_s)
+        from_s = max(from_s, day.end_s)
+    return range(from_s, sys.maxsize)

@@ -1,0 +1,322 @@
+"""The calculations for one day: from the forecast to the models, from these to the talk, and on to the plan."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
+from typing import NamedTuple
+
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import MILLION, Assets
+from coordinator.commitment.stage import Say
+from coordinator.commitment.unit_rows import is_possible
+from coordinator.day_ahead.books import DayAhead, DayPlan, Models, names_of
+from coordinator.day_ahead.day_grids import DayGrids
+from coordinator.day_ahead.newer_records import EARLIER_INTERVALS_MAX
+from coordinator.day_ahead.selling import offers_to_register, only_registered, with_registered
+from coordinator.day_ahead.talking import Outcome, talk
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.party.own_grid import OwnGrid
+from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import View
+from coordinator.node.network.day_ahead_calls import (
+    Talk,
+)
+from gridaccord.operation.planning.course import Course
+from gridaccord.operation.planning.forecast import Forecast, RegionForecast, reservoirs
+from gridaccord.operation.planning.states import FirstStates, Reports
+from gridaccord.operation.planning.trade import expected_trades
+from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
+from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning
+from gridaccord.scenario.day_ahead.reserves import counted_for
+from gridaccord.simulation.day.positions import with_strategies
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
+from topology.ac.demand_parts import with_parts_apart
+from topology.grid import PART_OF_LOAD
+from topology.validation import counted
+from topology.varying import FEEDER_SERIES
+
+Begin = Callable[[Collection[str]], Talk[Outcome]]
+
+
+@dataclass(frozen=True)
+class Request:
+    """A day to plan. `without`, `alone` and `again` are the options of `gridaccord plan`."""
+
+    forecast: Forecast
+    day: Interval
+    without: Collection[str] = ()
+    alone: bool = False
+    again: bool = False
+    reports: Reports = field(default_factory=Reports)
+    resumes: bool = False
+    """Whether rounds have begun with the registered models, which must then stay as they are."""
+    owners_wait_s: float = 0.0
+    """How long the operator waits for other owners to register."""
+    give_up_s: float = math.inf
+    """The time at which the region stops waiting for the other regions and the hub."""
+
+
+@dataclass(frozen=True)
+class Result:
+    """The models that were `registered`, and the plan. An owner gets no new plan, and an earlier plan no models."""
+
+    registered: Models | None = None
+    planned: DayPlan | None = None
+    cost: PlanCost | None = None
+    left_out: Mapping[str, str] = field(default_factory=dict)
+    warnings: tuple[str, ...] = ()
+    misses: bool = False
+
+
+class Views(NamedTuple):
+    """The parts of the two chains' states that a plan needs."""
+
+    region: View
+    hub: View
+
+
+class DayInPlanning:
+    """`models` has what the organization registers. `known` is the region's grid at genesis."""
+
+    def __init__(
+        self, organization: str, known: RegionKnowledge, request: Request, views: Views, course: Course, say: Say
+    ) -> None:
+        self._resources = RegionIntervals.of(views.region).resources()
+        if any(name.startswith(PART_OF_LOAD) for name in self._resources):
+            request = replace(request, forecast=replace(request.forecast, case=with_parts_apart(request.forecast.case)))
+        request = replace(request, forecast=request.forecast.fitted(request.day, course.parameters.duration_s))
+        self._known = known
+        self._request = request
+        self._views = views
+        self._course = course
+        self._say = say
+        self._owned = {name: entry.bus for name, entry in self._resources.items() if entry.obeys(organization)}
+        self._horizon = request.forecast.horizon(request.day)
+        self._period_s = self._horizon[0].duration_s
+        self.warnings = list(request.forecast.warnings)
+        self._check_rules()
+        self._read_grids()
+        first = FirstStates(request.forecast, request.day, course, request.reports)
+        self._forecast = RegionForecast(
+            request.forecast,
+            request.day,
+            self._grids.versions[0].known,
+            self._sites,
+            first.levels(self._sites),
+            first.outages(),
+            has_fine_energy=self._applies(Rule.FINE_STORED_ENERGY),
+        )
+        self.models = self._models(first)
+        self.warnings += first.warnings
+
+    def _applies(self, rule: Rule) -> bool:
+        return all(map(rule.applies, self._views))
+
+    def _check_rules(self) -> None:
+        is_priced = self._request.forecast.is_priced
+        if self._request.day.duration_s > EARLIER_INTERVALS_MAX * self._period_s and not self._applies(Rule.LONG_DAYS):
+            problem = f"over {EARLIER_INTERVALS_MAX} intervals need protocol version {Rule.LONG_DAYS.since}"
+            raise ConfigurationError(f"{problem}; raise it on the region and the hub, or plan a shorter day")
+        if is_priced and not self._applies(Rule.DAY_AHEAD_MARKET):
+            problem = f"day-ahead prices need protocol version {Rule.DAY_AHEAD_MARKET.since}"
+            raise ConfigurationError(f"{problem}; raise it on the region and the hub")
+
+    def _read_grids(self) -> None:
+        region = RegionIntervals.of(self._views.region)
+        hub = HubIntervals.of(self._views.hub)
+        day = self._request.day
+        changes = [region.grids.at(timed.start_s) for timed in self._horizon]
+        summaries = hub.summaries(day.start_s)
+        if (any(changes) or summaries) and not Rule.PLANS_ON_CHANGED_GRIDS.applies(self._views.hub):
+            needed = Rule.PLANS_ON_CHANGED_GRIDS.since
+            self.warnings.append(f"the plan has the grid of genesis; raise the hub's protocol version to {needed}")
+            changes = [()] * len(changes)
+        versions = list(map(OwnGrid(self._known).version, changes))
+        unused = [":".join(key) for key in self._horizon[0].changes if key[0] in FEEDER_SERIES.values()]
+        if unused and self._known.grid.network.feeders:
+            self.warnings.append(
+                counted("series that do not change feeders (announce them with `gridaccord grid`)", unused)
+            )
+        self._grids = DayGrids(versions, summaries)
+        self._ties_out = [hub.existing(hub.outages.ties_out(timed.start_s), day) for timed in self._horizon]
+        if any(day.start_s < terms.from_s < day.end_s for terms in hub.all_terms()):
+            self.warnings.append("new terms begin during this day; the plan has the regions and tie-lines of its start")
+        sites = [{*version.known.grid.network.site_ids} for version in versions]
+        self._sites = set.intersection(*sites)
+        if passing := sorted(set.union(*sites) - self._sites):
+            self.warnings.append(counted("buses that come or go during the plan, and trade in real time only", passing))
+        self.warnings += dict.fromkeys(f"not in the plan's grid: {why}" for grid in versions for why in grid.skipped)
+
+    def _models(self, first: FirstStates) -> Models:
+        expected = self._forecast.expected
+        for unknown in (name for name in names_of(expected.assets) if name not in self._resources):
+            remedy = "remove it from the forecast, or connect it first"
+            raise ConfigurationError(f"region {expected.region} has no resource {unknown}; {remedy}")
+        reports = self._request.reports
+        stores = {store.name for store in expected.assets.stores}
+        if unplanned := sorted(stores & {*reports.available_w, *reports.strategies}):
+            self.warnings.append(counted("stores that have failed or have a strategy, and are not planned", unplanned))
+        assets = _only(expected.assets, self._owned.keys() - unplanned)
+        expected = replace(expected, assets=self._forecast.in_state(assets, first.of_units(assets)))
+
+        def ask(name: str, period: int, cost: Curve) -> Curve:
+            return reports.strategies[name](Interval(self._horizon[period].start_s, self._period_s), cost)
+
+        if self._request.forecast.is_priced and not self._request.resumes:
+            expected = with_strategies(expected, reports.strategies, ask)
+        assets = expected.assets
+        if not Rule.PLANS_LOOK_AHEAD.applies(self._views.region):
+            assets = with_refilled_stores(assets)
+        bids, holders = offers_to_register(expected, self._owned)
+        return Models(self._request.day, assets, tuple(bids), tuple(holders))
+
+    def unregistered(self, on_chain: DayAhead) -> list[str]:
+        """Return the resources of others that the forecast plans or the last plan had, and that are still missing."""
+        expected = names_of(self._forecast.expected.assets)
+        expected += (name for planned in self._course.plans[-1:] for name in planned.models.singles())
+        registered = on_chain.models(self._request.day, self._period_s).singles()
+        return sorted({*expected} - {*registered, *self._owned, *self._request.without})
+
+    def prepared(self, on_chain: DayAhead) -> Begin:
+        """Return what begins the region's talk, given the regions that have joined."""
+        request = self._request
+        hub = self._views.hub
+        day = self._region_day(on_chain)
+        looking = None
+        if Rule.PLANS_LOOK_AHEAD.applies(hub):
+            looking = cache(partial(self._forecast.looking_ahead, day))
+            if day.assets.stores:
+                self._say(f"region {day.region}: valuing the energy in its stores")
+            # This may take long, so it is done before the other regions wait.
+            looking(len(self._horizon) - day.assets.count)
+        else:
+            # The earlier messages cannot say what stored energy is worth, so no store may use up any.
+            day = replace(day, assets=with_refilled_stores(day.assets))
+        expect = cache(partial(expected_trades, self._forecast, self._course, self._known, request.day, day.assets))
+
+        def begin(joined: Collection[str]) -> Talk[Outcome]:
+            has_stand_ins = not request.alone and (len(joined) == 1 or Rule.PLANS_EXPECT_TRADE.applies(hub))
+            return talk(
+                self._known,
+                day,
+                self._ties_out,
+                joined,
+                looking,
+                Rule.DAY_AHEAD_LOSSES.applies(hub),
+                grids=self._grids if Rule.PLANS_ON_CHANGED_GRIDS.applies(hub) else None,
+                expect=expect if has_stand_ins else None,
+                say=self._say,
+            )
+
+        return begin
+
+    def _region_day(self, on_chain: DayAhead) -> RegionDay:
+        """Return the day with all that is registered and can be planned."""
+        request = self._request
+        self._registered = on_chain.models(request.day, self._period_s)
+        assets = self._first_assets(on_chain)
+        names = [*names_of(assets), *(bid.name for bid in self._registered.bids if request.forecast.is_priced)]
+        for unknown in (name for name in request.without if name not in self._resources):
+            raise ConfigurationError(f"without: the region has no resource {unknown}{suggestion(unknown, names)}")
+        foreign = (unit for unit in assets.units if unit.name not in self._owned)
+        unfit = {
+            "their owners have not registered them": self.unregistered(on_chain),
+            "the plan's grid lacks their buses": [
+                name for name in names if name not in self._resources or self._resources[name].bus not in self._sites
+            ],
+            "they cannot keep their own limits": [
+                unit.name for unit in foreign if not is_possible(unit, assets.count, assets.duration_s)
+            ],
+        }
+        self.warnings += (counted(f"not planned, because {why}", left) for why, left in unfit.items() if left)
+        left_out = {*request.without}.union(*unfit.values())
+        self._selling = {name: self._resources[name].bus for name in names if name not in left_out}
+        self._assets = _only(assets, self._selling)
+        day = self._forecast.with_assets(self._assets, {name: self._selling[name] for name in names_of(self._assets)})
+        day = with_registered(day, self._registered, self._selling, partial(counted_for, request.forecast.case, ""))
+        return replace(day, may_shed=self._applies(Rule.DAY_AHEAD_SHEDDING))
+
+    def _first_assets(self, on_chain: DayAhead) -> Assets:
+        """Return the units and stores in their registered states, or else as the plan before leaves them.
+
+        Bands hold the units of a plan without prices. Owners with an earlier release register no real states.
+        """
+        registered = self._registered.assets
+        continued = on_chain.assets(self._request.day, self._period_s)
+        is_priced = self._request.forecast.is_priced
+        if Rule.REGISTERED_LEVELS.applies(self._views.region):
+            return registered if is_priced else replace(continued, stores=registered.stores)
+        real = self._owned if is_priced else {}
+        units = zip(registered.units, continued.units, strict=True)
+        stores = list(zip(registered.stores, continued.stores, strict=True))
+        if kept := [new.name for new, old in stores if new.name not in real and new != old]:
+            problem = f"before protocol version {Rule.REGISTERED_LEVELS.since}, stores begin at their planned levels"
+            self.warnings.append(counted(problem, kept))
+        return replace(
+            registered,
+            units=tuple(new if new.name in real else old for new, old in units),
+            stores=tuple(new if new.name in real else old for new, old in stores),
+        )
+
+    def plan_of(self, outcome: Outcome) -> DayPlan:
+        """Return the plan for the chain. Raises ConfigurationError if it would price a scarcity that is not real."""
+        plan = outcome.planned.plan
+        priced = outcome.planned.priced
+        if priced and outcome.planned.misses and outcome.ignores_trade:
+            problem = f"without trade with {', '.join(outcome.left_out)}, the day would be sold at prices of scarcity"
+            raise ConfigurationError(f"{problem}; plan together with them, or let real time settle the whole day")
+        if not Rule.PLANS_LOOK_AHEAD.applies(self._views.region):
+            plan = replace(plan, units=tuple(replace(unit, end_w=None) for unit in plan.units))
+        if priced and not Rule.DAY_AHEAD_LOSSES.applies(self._views.region):
+            priced = replace(priced, loss_flows=())
+        assert outcome.day is not None
+        priced = priced and only_registered(priced, self._registered, self._selling)
+        expects_trade = outcome.expects_trade and Rule.PLANS_EXPECT_TRADE.applies(self._views.region)
+        return DayPlan(self._request.day, self._assets, plan, tuple(outcome.day.reserve_w), priced, expects_trade)
+
+    def result_of(self, outcome: Outcome, planned: DayPlan) -> Result:
+        """Return the result for the caller."""
+        assert outcome.day is not None
+        if planned.priced and planned.expects_trade:
+            self.warnings.append("regions are absent, so positions and reserve are not paid; real time settles the day")
+        return Result(
+            self.models,
+            planned,
+            PlanCost.of(self._horizon[0].time, outcome.day, outcome.planned.turn),
+            dict.fromkeys(outcome.left_out, "--alone was given") if self._request.alone else outcome.left_out,
+            (*self._doubts(outcome, outcome.day), *self.warnings),
+            outcome.planned.misses,
+        )
+
+    def _doubts(self, outcome: Outcome, day: RegionDay) -> Iterator[str]:
+        if outcome.planned.misses:
+            missing_mw = outcome.planned.turn.missing_w / MILLION
+            yield f"the plan misses demand, a limit or the reserve by up to {missing_mw:,.3f} MW"
+        if warning := gap_warning(day, outcome.planned.turn):
+            yield warning
+        if not outcome.planned.is_settled:
+            yield "limits or losses still changed in the last rehearsal"
+        if _requires_reserve(self._forecast.expected) and not _requires_reserve(day):
+            yield "the plan has no reserve, because the regions that took part cannot hold it"
+        forecast = self._request.forecast
+        emptied = sorted({store.name for store in self.models.assets.stores} - reservoirs(forecast.case))
+        if emptied and day.worth_of and forecast.intervals[-1].end_s == self._request.day.end_s:
+            yield counted("stores that keep nothing for later, because the forecast ends with the day", emptied)
+
+
+def _requires_reserve(day: RegionDay) -> bool:
+    requirements = day.reserves.requirements if day.reserves else ()
+    return any(day.reserve_w) or any(any(reserve.required_w) for reserve in requirements)
+
+
+def _only(assets: Assets, names: Collection[str]) -> Assets:
+    units = tuple(unit for unit in assets.units if unit.name in names)
+    return replace(assets, units=units, stores=tuple(store for store in assets.stores if store.name in names))

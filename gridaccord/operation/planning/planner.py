@@ -1,0 +1,162 @@
+"""Registers an owner's resources for a day. A region's operator then plans the day with the other regions.
+
+Every step is safe to repeat. Long calculations run in a thread, so that the caller's other work goes on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+from dataclasses import replace
+
+from coordinator.commitment.stage import Say, quiet
+from coordinator.day_ahead import board, books
+from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.talking import Outcome
+from coordinator.interval.chain import hub_books, region_grids
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
+from coordinator.interval.chain.region.books import GATE_KEY, PARAMETERS_PREFIX, PREFIX
+from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.ledger.formats.records import PARAMETER, PROTOCOL
+from coordinator.ledger.formats.state_tree import tree_of
+from coordinator.ledger.machine.view import View
+from coordinator.node.network.day_ahead_calls import (
+    HubRounds,
+    read_day_ahead,
+    register,
+    set_plan,
+    sign_result,
+    talk_alone,
+)
+from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.interval_files import FIRST_TERMS, files_of_region, read_terms, region_knowledge
+from gridaccord.ledgers.run_ledgers import LEDGER, open_view
+from gridaccord.operation.planning.course import Course
+from gridaccord.operation.planning.day import Begin, DayInPlanning, Request, Result, Views
+from gridaccord_base.errors import ConfigurationError
+
+_LOOK_S = 0.5
+_HUB_ANSWER_S = 3.0
+_HUB_PREFIXES = (PROTOCOL, hub_books.PREFIX, board.PREFIX + board.DAY_KEY)
+
+
+def chains_with(home: Home, module: str) -> list[str]:
+    """Return the chains of a node that have a module."""
+    chains = (*home.settings.chains, *home.settings.follows)
+    return [chain.name for chain in chains if home.genesis(chain.name).has_module(module)]
+
+
+def planned_region(home: Home, name: str) -> str:
+    """Return the region with this name, or the only one. Raises ConfigurationError unless it has a day-ahead stage."""
+    regions = chains_with(home, books.NAME)
+    if not regions:
+        remedy = "the consortium file needs the section `day_ahead`"
+        raise ConfigurationError(f"{home.path}: no region of this node has a day-ahead stage; {remedy}")
+    if name in regions or (not name and len(regions) == 1):
+        return name or regions[0]
+    raise ConfigurationError(f"--chain: give one of the regions {', '.join(regions)}")
+
+
+class Planner:
+    """An organization's part in the plans of one region. All methods raise GridAccordError."""
+
+    def __init__(self, home: Home, region: str, say: Say = quiet, calls: NodeCalls | None = None) -> None:
+        """A caller that also sends transactions to the region gives its `calls`, so that they take turns."""
+        self.home = home
+        self.region = planned_region(home, region)
+        self.say = say
+        self.calls = calls or NodeCalls(home.path, self.region)
+        self.hub = NodeCalls(home.path, chains_with(home, board.NAME)[0])
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self.calls.close()
+        await self.hub.close()
+
+    async def views(self) -> Views:
+        """Read the two chains. If no validator of the hub answers, the copy in the node's folder serves."""
+        changes = PREFIX + region_grids.PLANNED_KEY
+        of_terms = PROTOCOL, PARAMETERS_PREFIX, PARAMETER + FIRST_TERMS.encode()
+        region = await self.calls.view(*of_terms, RESOURCES_PREFIX, PREFIX + GATE_KEY, changes)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_HUB_ANSWER_S):
+                return Views(region, await self.hub.view(*_HUB_PREFIXES))
+        with open_view(self.home.chain_folder(self.hub.genesis.name) / LEDGER) as copy:
+            return Views(region, View(tree_of(sorted(entry for key in _HUB_PREFIXES for entry in copy.items(key)))))
+
+    async def finish(self, planned: DayPlan) -> None:
+        """As the operator, repeat the steps that follow a plan, in case they were interrupted."""
+        await sign_result(self.hub, planned, harmless="gate_closed")
+        await HubRounds(self.hub, self.region, planned.day).leave()
+
+    async def plan(self, request: Request) -> Result:
+        """Register for a day, and plan it if the organization is the region's operator."""
+        views = await self.views()
+        region = RegionIntervals.of(views.region)
+        is_operator = self.calls.organization == region.parameters.operator
+        on_chain = await read_day_ahead(self.calls)
+        if (existing := on_chain.plan(request.day)) and not request.again:
+            if is_operator:
+                await self.finish(existing)
+            elif existing.priced is None:
+                raise ConfigurationError("the day has its plan already; add --again, and ask the operator to do so too")
+            return Result(planned=existing)
+        course = await Course.read(self.calls, region, on_chain, request.day)
+        known = await asyncio.to_thread(self._knowledge, views, request.day.start_s)
+        day = await asyncio.to_thread(DayInPlanning, self.calls.organization, known, request, views, course, self.say)
+        if not request.resumes:
+            await register(self.calls, request.day, day.models.assets, day.models.bids, day.models.holders)
+        if not is_operator:
+            return Result(day.models, warnings=tuple(day.warnings))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(request.owners_wait_s):
+                while day.unregistered(await read_day_ahead(self.calls)):
+                    await asyncio.sleep(_LOOK_S)
+        begin = await asyncio.to_thread(day.prepared, await read_day_ahead(self.calls))
+        rounds = HubRounds(self.hub, self.region, request.day)
+        # After an interruption or a failed call, the region stays on the hub, so that it can catch up.
+        try:
+            outcome = await self._talk(request, rounds, begin)
+            planned = day.plan_of(outcome)
+            await set_plan(self.calls, planned)
+            await sign_result(self.hub, planned)
+        except CallFailed:
+            raise
+        except Exception:
+            await rounds.leave()
+            raise
+        await rounds.leave()
+        return day.result_of(outcome, planned)
+
+    def _knowledge(self, views: Views, start_s: int) -> RegionKnowledge:
+        on_hub = HubIntervals.of(views.hub)
+        terms = on_hub.terms(start_s)
+        if terms is not None and self.region not in terms.members:
+            raise ConfigurationError(f"region {self.region} does not trade at the start of this day; plan another day")
+        files = files_of_region(views.hub, self.region, views.region, start_s)
+        public = read_terms(self.home.chain_folder(self.hub.genesis.name), views.hub, files)
+        known = region_knowledge(views.region, public, self.home.chain_folder(self.region), files)
+        return replace(known, rules=on_hub.market_rules(known.rules))
+
+    async def _talk(self, request: Request, rounds: HubRounds, begin: Begin) -> Outcome:
+        def show(number: int, regions: list[str]) -> None:
+            if not (request.alone or number % 10):
+                self.say(f"round {number}: {', '.join(regions)}")
+
+        self.say(
+            f"region {self.region}: {'planning alone' if request.alone else 'waiting for the other regions to join'}"
+        )
+        talking = asyncio.create_task(rounds.talk(begin, show, alone=request.alone))
+        try:
+            while time.time() < request.give_up_s:
+                await asyncio.wait([talking], timeout=_LOOK_S)
+                if talking.done():
+                    return talking.result()
+        finally:
+            talking.cancel()
+        outcome = await talk_alone(begin([self.region]))
+        return outcome._replace(left_out=dict.fromkeys(outcome.left_out, "no joint plan could be made in time"))

@@ -1,0 +1,43 @@
+"""The page of a comparison: one HTML file that works offline."""
+
+from __future__ import annotations
+
+import pandas as pd
+
+from gridaccord.report.compare.figures import Comparison, RunFigures
+from gridaccord.report.compare.gains import gain_rows
+from gridaccord.report.page import filled
+from gridaccord.report.steps import Steps
+
+
+def page(comparison: Comparison) -> str:
+    """Return the HTML of a comparison. Charts follow each time at which an interval of any run starts."""
+    runs = comparison.runs
+    starts = pd.DatetimeIndex(sorted({start for run in runs for start in run.intervals.index}))
+    steps = Steps(starts)
+    document = {
+        **steps.document,
+        "period": f"{starts[0]:%Y-%m-%d %H:%M} to {starts[-1]:%Y-%m-%d %H:%M} UTC" if len(starts) else "",
+        "only_studies": all(run.is_study for run in runs),
+        "currency": comparison.currency,
+        "notes": comparison.notes,
+        "gains": [{"name": name, "rows": gain_rows(gains)} for name, gains in comparison.gains.items()],
+        "regions": [run.name for run in runs],
+        "mix": {},
+        "verified": [run.is_verified for run in runs],
+        "warnings": comparison.warnings,
+        "figures": [{**figure._asdict(), "cells": comparison.cells(figure)} for figure in comparison.figures],
+        **{column: [steps.values(_at(starts, run, column)) for run in runs] for column in ("price", "cost")},
+    }
+    return filled("gridaccord.report.compare", "page.html", document)
+
+
+def _at(starts: pd.DatetimeIndex, run: RunFigures, column: str) -> pd.Series[float]:
+    """Return a run's value at each time, or NaN outside its intervals."""
+    if run.intervals.empty:
+        return pd.Series(index=starts, dtype=float)
+    rows = run.intervals.assign(
+        end=run.intervals.index + pd.to_timedelta(run.intervals["hours"], unit="h").dt.round("s")
+    )
+    rows = rows.reindex(starts, method="ffill")
+    return rows[column].where(rows["end"] > starts)

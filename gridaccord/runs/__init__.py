@@ -1,0 +1,5 @@
+"""Runs: `gridaccord run` plays a scenario on real chains, and verifies the results from the ledgers.
+
+runner/   runs a scenario, interval after interval
+results/  tables and checks from the ledgers of a run
+"""

@@ -1,0 +1,22 @@
+"""The verification of a run from its ledgers alone.
+
+verdict              the results of checks
+audits               audits of all ledgers, in several processes
+ledgers              are the ledgers valid, and do the copies agree?
+completeness         do the ledgers hold every interval, offer and bill of the run?
+lines                does the dispatch survive outages, produce its losses, and keep its voltages?
+market               are the outcomes feasible, optimal and priced correctly?
+meter_rules          recomputes a meter's energy from its readings and its log, by the documented rules
+bill_rules           recomputes a resource's metered energy and bill, by the documented rules
+contract_rules       recomputes the payments of contracts, by the documented rules
+transfer_rules       recomputes the payments between regions, by the documented rules
+registers            meter readings, as they were known at any block
+energy               does the energy in bills follow from the readings?
+economy              do contracts, certificates and shipments follow from the transactions?
+day_ahead/           do units keep their limits, and are positions and side payments right?
+suspension_prices    do the schedules have the suspension price, and the price of lost load only in real scarcity?
+suspension_payments  do the regions state what they billed, and pay each other by the rule?
+money                is everything paid for, and do payments sum to zero?
+verification         all checks
+ac                   voltages, loadings and losses in an AC power flow; needs the case, and is no part of the verdict
+"""

@@ -1,0 +1,74 @@
+"""Checks that the ledgers hold the whole run. The other checks see only what is there, and would pass on a part."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from coordinator.interval.chain.region import Paid
+from coordinator.interval.chain.region.sealing import UNOPENED_EVENT
+from coordinator.interval.statements.topics import Interval
+from gridaccord.ledgers.ledger_blocks import read_blocks
+from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.runs.results.checks.verdict import Check
+from gridaccord.runs.results.collect import MANIFEST, RunRecord
+from gridaccord.runs.results.events import case_times
+from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.runs.runner.run_folder import COMPLETE, RunFolder
+from gridaccord.scenario.scenario import FaultKind
+
+
+class Completeness:
+    """In a finished run, a gap is a failure. In a market that goes on, a gap only limits what was verified."""
+
+    def __init__(self, record: RunRecord) -> None:
+        self._record = record
+        path = record.folder.path
+        self._is_finished = (path / MANIFEST).exists() and RunFolder(path).manifest().get("state") == COMPLETE
+        self._gaps = Counter[str]()
+        self.check = Check("complete", 0.0, "")
+
+    @property
+    def unchecked(self) -> list[str]:
+        """The gaps that are no failures, one line for each kind."""
+        return [f"{gap} ({count:,})" for gap, count in self._gaps.items()]
+
+    def run(self) -> None:
+        """Check every interval that the run's events or any ledger know."""
+        record = self._record
+        ended = {one.interval for one in record.hub.ended}
+        intervals = sorted(ended.union(*(region.schedules for region in record.regions)))
+        starts_ms = {interval.start_s * 1000 for interval in intervals}
+        for start_ms, start in case_times(record.events).items():
+            self._expect(start_ms in starts_ms, None, "", "an interval that no ledger has", start)
+        for interval in intervals:
+            self._expect(interval in ended, interval, "", "an interval that the hub has not ended")
+        trading = {one: {region.name for region in record.trading(one)} for one in intervals}
+        for chain, region in zip(record.folder.regions, record.regions, strict=True):
+            self._region(chain, region, [one for one in intervals if region.name in trading[one]])
+        undecided = (one for hub in record.hub.hubs.values() for one in hub.nettings.values() if one.outcome is None)
+        self._gaps.update("a payment between regions that is still under way" for _ in undecided)
+
+    def _region(self, chain: ChainFile, region: RegionHistory, intervals: list[Interval]) -> None:
+        events = (event for block in read_blocks(chain) for receipt in block.receipts for event in receipt.events)
+        unopened = {Paid.decode(event.payload).interval for event in events if event.kind == UNOPENED_EVENT}
+        billed = {bill.interval for bill in region.bills}
+        lacks_readings = any(
+            event.get("fault") in (FaultKind.LATE_READINGS, FaultKind.LYING_METERS) for event in self._record.events
+        )
+        for interval in intervals:
+            found = region.schedules.get(interval)
+            self._expect(found is not None, interval, region.name, "an interval without a schedule")
+            if found is None or not region.resources:
+                continue
+            is_whole = bool(found.schedule.rows) and interval not in unopened
+            self._expect(is_whole, interval, region.name, "demand or supply whose offers never reached the market")
+            if lacks_readings and interval not in billed:
+                self._gaps["a bill that waits for the readings of faulty meters"] += 1
+            else:
+                self._expect(interval in billed, interval, region.name, "an interval without a bill")
+
+    def _expect(self, holds: bool, interval: Interval | None, region: str, gap: str, element: str = "") -> None:
+        if self._is_finished:
+            self.check.add_condition(holds, interval, region, element, f"the run has {gap}")
+        elif not holds:
+            self._gaps[gap] += 1

@@ -1,0 +1,351 @@
+"""Computes the payment of a contract for an interval, by the rules in the documentation.
+
+The verification compares the ledgers with these amounts. To keep that check independent, this module reuses none of the
+validators' arithmetic. Its functions parse each formula into a tree and evaluate the tree with values from bills,
+schedules and offers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from itertools import pairwise
+from operator import add, and_, eq, ge, gt, le, lt, mul, ne, or_, sub
+from typing import NamedTuple
+
+from coordinator.economy.contracts import RegionContracts, id_of
+from coordinator.economy.origin import Certificates
+from coordinator.economy.sites import Site
+from coordinator.economy.terms import Terms
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.schedules import Metered, Scheduled
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
+from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO, credit_micro
+from gridaccord.runs.results.region_history import RegionHistory
+
+_TOKEN = re.compile(r"\d+|[a-z_]\w*|&&|\|\||[<>=!]=|\S")
+
+
+def _quotient(left: int, right: int) -> int:
+    whole = abs(left) // abs(right)
+    return whole if left * right >= 0 else -whole
+
+
+_LEVELS = (
+    {"||": or_},
+    {"&&": and_},
+    {"<": lt, "<=": le, ">": gt, ">=": ge, "==": eq, "!=": ne},
+    {"+": add, "-": sub},
+    {
+        "*": mul,
+        "/": _quotient,
+        "%": lambda left, right: left - right * _quotient(left, right),
+    },
+)
+"""Operators from the lowest to the highest precedence."""
+_PPM = 10**6
+_SEARCHED_DAYS = 45
+_OF_MARKET = {"scheduled_wh", "available_wh", "mean_price", "mark_price", "remaining_s"}
+_OF_MARKET |= {"earlier_mark_price", "earlier_remaining_s"}
+_Tree = str | tuple["_Tree", ...]
+
+
+def result(formula: str, values: Mapping[str, int], version: int = NEWEST_VERSION) -> int:
+    """Return the result of a formula. Raises ZeroDivisionError."""
+    return _walk(_choice(deque(_TOKEN.findall(formula))), values, version)
+
+
+def _choice(tokens: deque[str]) -> _Tree:
+    condition = _level(tokens, 0)
+    if not tokens or tokens[0] != "?":
+        return condition
+    tokens.popleft()
+    yes = _choice(tokens)
+    tokens.popleft()
+    return "?", condition, yes, _choice(tokens)
+
+
+def _level(tokens: deque[str], level: int) -> _Tree:
+    if level == len(_LEVELS):
+        return _signed(tokens)
+    tree = _level(tokens, level + 1)
+    while tokens and tokens[0] in _LEVELS[level]:
+        tree = (tokens.popleft(), tree, _level(tokens, level + 1))
+    return tree
+
+
+def _signed(tokens: deque[str]) -> _Tree:
+    token = tokens.popleft()
+    if token in ("-", "!"):
+        return token, _signed(tokens)
+    if token != "(":
+        return token
+    inner = _choice(tokens)
+    tokens.popleft()
+    return inner
+
+
+def _walk(tree: _Tree, values: Mapping[str, int], version: int) -> int:
+    if isinstance(tree, str):
+        known = {**values, "true": 1, "false": 0}
+        return int(tree) if tree.isdigit() else known[tree]
+    operator, *parts = tree
+    if operator == "?":
+        return _walk(parts[1] if _walk(parts[0], values, version) else parts[2], values, version)
+    if operator in ("&&", "||"):
+        return _decide(int(operator == "||"), parts, values, version)
+    numbers = [_walk(part, values, version) for part in parts]
+    if len(numbers) == 1:
+        return -numbers[0] if operator == "-" else int(not numbers[0])
+    (function,) = (level[str(operator)] for level in _LEVELS if operator in level)
+    return int(function(*numbers))
+
+
+def _decide(decisive: int, sides: Sequence[_Tree], values: Mapping[str, int], version: int) -> int:
+    """Return `decisive` if a side has this value. Under version 1, a failure hides the sides after it."""
+    failure = None
+    for side in sides:
+        try:
+            if _walk(side, values, version) == decisive:
+                return decisive
+        except ZeroDivisionError as error:
+            failure = error
+            if version < Rule.SYMMETRIC_LOGIC.since:
+                break
+    if failure is not None:
+        raise failure
+    return 1 - decisive
+
+
+@dataclass(frozen=True)
+class Settled:
+    """The schedule of an interval, and the latest bill of each resource. `mean_price` is in micro-units per MWh."""
+
+    interval: Interval
+    scheduled: Mapping[str, Scheduled]
+    billed: Mapping[str, Metered]
+    mean_price: int
+
+
+def settled_intervals(region: RegionHistory) -> dict[Interval, Settled]:
+    """Return the intervals of a region that have a schedule."""
+    billed: dict[Interval, dict[str, Metered]] = {}
+    for bill in region.bills:
+        billed.setdefault(bill.interval, {}).update((row.resource, row) for row in bill.rows)
+    found, sites = {}, Certificates.of(region.view)
+    electric = {name for name, one in region.resources.items() if sites.site(one.bus) == Site()}
+    for interval, plan in region.schedules.items():
+        scheduled = {row.resource: row for row in plan.schedule.rows}
+        counted = {name: row for name, row in scheduled.items() if name in electric} or scheduled
+        demand_w = {name: -row.power_w for name, row in counted.items() if row.power_w < 0}
+        weights = demand_w or dict.fromkeys(counted, 1)
+        worth = sum(weight * scheduled[name].price for name, weight in weights.items())
+        mean_price = worth // (sum(weights.values()) or 1) // PRICES_PER_MICRO
+        found[interval] = Settled(interval, scheduled, billed.get(interval, {}), mean_price)
+    return found
+
+
+def due_micro(
+    terms: Terms,
+    region: RegionHistory,
+    history: Mapping[Interval, Settled],
+    interval: Interval,
+    events: Sequence[tuple[int, int]],
+) -> int:
+    """Return what the payer owes for an interval, in micro-units. A formula that fails pays nothing.
+
+    `events` lists the payer's demand response events for this resource, each as a start and an end in seconds. Days
+    with an event do not count towards the baseline.
+    """
+    parts = _parts(terms, region, history[interval])
+    amounts = (_part_micro(terms, region, history, interval, events, parts[: count + 1]) for count in range(len(parts)))
+    try:
+        amount = sum(amounts)
+    except (ZeroDivisionError, OverflowError):
+        return 0
+    return amount if -(2**63) <= amount < 2**63 else 0
+
+
+class _Part(NamedTuple):
+    """A time that a bill covers, with what each resource injected and withdrew, and what the first one was credited."""
+
+    interval: Interval
+    gross_wh: Mapping[str, tuple[int, int]]
+    billed: int
+
+
+def _parts(terms: Terms, region: RegionHistory, now: Settled) -> list[_Part]:
+    """Return the times for which a contract pays with a bill: the interval, and any without a schedule before it."""
+    books, contracts, number = RegionIntervals.of(region.view), RegionContracts.of(region.view), id_of(terms)
+    interval, first, has_flows = now.interval, terms.resources[0], contracts.has_flows(number)
+    gaps = (
+        books.gaps(interval)
+        if has_flows and not _OF_MARKET & {*_TOKEN.findall(terms.formula)} - dict(terms.values).keys()
+        else []
+    )
+    gross_wh: list[dict[str, tuple[int, int]]] = [{} for _ in (*gaps, interval)]
+    for name in now.billed.keys() & terms.resources:
+        net_wh = now.billed[name].energy_wh
+        flows = (has_flows and books.flows(interval, name)) or [(max(net_wh, 0), max(-net_wh, 0))]
+        early = flows[: len(flows) - 1 if gaps else 0]
+        for part, flow in zip(gross_wh, early, strict=False):
+            part[name] = flow
+        gross_wh[-1][name] = sum(one[0] for one in flows[len(early) :]), sum(one[1] for one in flows[len(early) :])
+    own, spread = now.scheduled.get(first), region.schedules[interval].imbalance_spread
+    billed = [0] * len(gross_wh)
+    if own is not None:
+        nets_wh = [sub(*part.get(first, (0, 0))) for part in gross_wh]
+        billed = [
+            credit_micro(0, net_wh, gap.duration_s, own.price, spread)
+            for gap, net_wh in zip(gaps, nets_wh, strict=False)
+        ]
+        billed.append(credit_micro(own.power_w, sum(nets_wh), interval.duration_s, own.price, spread) - sum(billed))
+    until_s = (contracts.find(number) or terms).until_s
+    return [
+        one for one in map(_Part, (*gaps, interval), gross_wh, billed) if terms.from_s <= one.interval.start_s < until_s
+    ]
+
+
+def _part_micro(
+    terms: Terms,
+    region: RegionHistory,
+    history: Mapping[Interval, Settled],
+    interval: Interval,
+    events: Sequence[tuple[int, int]],
+    parts: Sequence[_Part],
+) -> int:
+    """Return the payment for the last of some parts of an interval's bill. Raises ZeroDivisionError, OverflowError."""
+    now, name, (at, gross_wh, billed) = history[interval], terms.resources[0], parts[-1]
+    own, bill, hours_s = now.scheduled.get(name), now.billed.get(name), at.duration_s
+    power_w, price = (0, now.mean_price * PRICES_PER_MICRO) if own is None else (own.power_w, own.price)
+    curve = region.offers[interval].get(name)
+    is_event = terms.baseline_days and bill is not None and not bill.substituted
+    whole = {
+        "injected_wh": gross_wh.get(name, (0, 0))[0],
+        "withdrawn_wh": gross_wh.get(name, (0, 0))[1],
+        "scheduled_wh": power_w * hours_s // 3600,
+        "available_wh": 0 if curve is None else curve.highest_w * hours_s // 3600,
+        "billed": billed,
+        "baseline_wh": _baseline_wh(terms, history, interval, events) if is_event else 0,
+        **_month_wh(terms, region, history, interval, parts[:-1]),
+    }
+    at_buses = {region.resources[one].bus: row.price for one, row in now.scheduled.items()} if terms.buses else {}
+    if any(bus not in at_buses for bus in terms.buses):
+        return 0
+    part, local = terms.covers_ppm or _PPM, _local(terms, at.start_s)
+    values = {
+        **{name: _quotient(amount * part, _PPM) for name, amount in whole.items()},
+        **_day(terms, at.start_s),
+        **dict(terms.values),
+        "price": price // PRICES_PER_MICRO,
+        "mean_price": now.mean_price,
+        "bus_price": at_buses.get(terms.bus, price) // PRICES_PER_MICRO,
+        "from_bus_price": at_buses.get(terms.from_bus, price) // PRICES_PER_MICRO,
+        **_marks(terms, history, interval),
+        "group_injected_wh": sum(one[0] for one in gross_wh.values()),
+        "group_withdrawn_wh": sum(one[1] for one in gross_wh.values()),
+        "duration_s": hours_s,
+        "weekday": local.weekday() + 1,
+        **{name: getattr(local, name) for name in ("year", "month", "day", "hour", "minute")},
+    }
+    amount = result(terms.formula, values, RegionContracts.of(region.view).version_of(interval))
+    if not -(2**63) <= amount < 2**63:
+        raise OverflowError
+    return amount
+
+
+def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: Interval) -> dict[bytes, int]:
+    """Return the payments of transmission rights. Together they get at most the region's congestion rent."""
+    plan, wanted = region.schedules[interval].schedule, sum(amount for amount in rights.values() if amount > 0)
+    charged = sum(-row.power_w * interval.duration_s * row.price for row in plan.rows)
+    received = plan.transfer - region.for_positions_micro(interval)
+    rent = min(wanted, max(0, received + charged // (3600 * 10**6 * PRICES_PER_MICRO)))
+    if region.schedules[interval].suspension is not None:
+        rent = 0
+    return {number: amount * rent // wanted if amount > 0 else amount for number, amount in rights.items()}
+
+
+def _marks(terms: Terms, history: Mapping[Interval, Settled], interval: Interval) -> dict[str, int]:
+    """Return the values that determine the margin of a forward contract, if the formula uses them."""
+    if "mark_price" not in terms.formula and "remaining_s" not in terms.formula:
+        return {}
+    means = {one: settled.mean_price for one, settled in history.items() if settled.scheduled}
+
+    def mark(at: Interval) -> int:
+        day = max((one.start_s // 86_400 for one in means if one.start_s // 86_400 < at.start_s // 86_400), default=-1)
+        prices = [price for one, price in means.items() if one.start_s // 86_400 == day] or [means[min(means)]]
+        return sum(prices) // len(prices)
+
+    earlier = max((one for one in means if terms.from_s <= one.start_s < interval.start_s), default=None)
+    return {
+        "mark_price": mark(interval),
+        "remaining_s": max(terms.until_s - interval.end_s, 0),
+        "earlier_mark_price": 0 if earlier is None else mark(earlier),
+        "earlier_remaining_s": 0 if earlier is None else terms.until_s - earlier.end_s,
+    }
+
+
+def _local(terms: Terms, at_s: int) -> datetime:
+    """Convert a time to the contract's local time."""
+    offset_s = max(((one.from_s, one.offset_s) for one in terms.offsets if one.from_s <= at_s), default=(0, 0))[1]
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=at_s + offset_s)
+
+
+def _day(terms: Terms, at_s: int) -> dict[str, int]:
+    """Return the length of the local day and the part that has passed, if the formula uses them.
+
+    The date can change only at a change of clocks, or at midnight by one of the clocks.
+    """
+    if "day_s" not in terms.formula and "day_elapsed_s" not in terms.formula:
+        return {}
+    today = _local(terms, at_s).date()
+    midnight_s = int(datetime(today.year, today.month, today.day, tzinfo=UTC).timestamp())
+    clocks_s = {0, *(one.offset_s for one in terms.offsets)}
+    cuts_s = {midnight_s + days * 86_400 - offset_s for days in (0, 1) for offset_s in clocks_s}
+    cuts_s |= {one.from_s for one in terms.offsets if min(cuts_s) < one.from_s < max(cuts_s)}
+    pieces_s = {
+        from_s: until_s - from_s
+        for from_s, until_s in pairwise(sorted({at_s, *cuts_s}))
+        if (_local(terms, max(from_s, terms.from_s)) - timedelta(seconds=max(0, terms.from_s - from_s))).date() == today
+    }
+    return {"day_s": sum(pieces_s.values()), "day_elapsed_s": sum(pieces_s[one] for one in pieces_s if one < at_s)}
+
+
+def _month_wh(
+    terms: Terms, region: RegionHistory, history: Mapping[Interval, Settled], interval: Interval, more: Sequence[_Part]
+) -> dict[str, int]:
+    """Return the energy billed under the contract earlier in this month, or zeros if the formula does not use it."""
+    names, parts = ("month_injected_wh", "month_withdrawn_wh"), list(more)
+    if not any(name in terms.formula for name in names):
+        return dict.fromkeys(names, 0)
+    now = _local(terms, interval.start_s)
+    for earlier, settled in history.items():
+        then = _local(terms, earlier.start_s)
+        if (then.year, then.month) == (now.year, now.month) and earlier.start_s < interval.start_s:
+            parts += _parts(terms, region, settled)
+    own_wh = [part.gross_wh.get(terms.resources[0], (0, 0)) for part in parts]
+    return {name: sum(one[side] for one in own_wh) for side, name in enumerate(names)}
+
+
+def _baseline_wh(
+    terms: Terms, history: Mapping[Interval, Settled], interval: Interval, events: Sequence[tuple[int, int]]
+) -> int:
+    """Return the mean consumption at this time of day, over the last `baseline_days` days without an event.
+
+    Only intervals that ended before the event was announced are used, so that customers cannot inflate their baseline.
+    Return 0 if too few days qualify.
+    """
+    event_days = {_local(terms, at_s).date() for from_s, until_s in events for at_s in range(from_s, until_s, 900)}
+    now, name, found = _local(terms, interval.start_s), terms.resources[0], list[int]()
+    for earlier in sorted(history, reverse=True):
+        then = _local(terms, earlier.start_s)
+        is_searched = then.time() == now.time() and 0 < (now - then).days <= _SEARCHED_DAYS
+        is_free = earlier.end_s <= terms.noticed_s and then.date() not in event_days
+        if is_searched and is_free and name in history[earlier].scheduled:
+            row = history[earlier].billed.get(name)
+            found.append(0 if row is None or row.substituted else max(0, -row.energy_wh))
+    return sum(found[: terms.baseline_days]) // terms.baseline_days if len(found) >= terms.baseline_days else 0

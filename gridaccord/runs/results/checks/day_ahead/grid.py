@@ -1,0 +1,287 @@
+"""Compares the day-ahead market with the whole grid, using none of the factors that regions have disclosed."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import cache, cached_property, lru_cache
+from itertools import compress, product
+from typing import NamedTuple
+
+import numpy as np
+
+from coordinator.commitment.pricing.blocks import TOLERANCE_W
+from coordinator.commitment.pricing.certificate import TOLERANCE_PRICE
+from coordinator.commitment.pricing.result import Priced
+from coordinator.commitment.rehearsal.feeder_limits import FEEDER_ROW
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.party.changed_public import changed_public
+from coordinator.interval.statements.grids import GridChange, changes_at
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import Rule
+from coordinator.market.flowgate_program import LOSS_ROW
+from coordinator.market.offers import MICRO
+from coordinator.market.outages import OutageFactors
+from coordinator.market.sites import values_at_sites
+from gridaccord.ledgers.run_ledgers import open_view
+from gridaccord.runs.results.checks.verdict import Check
+from gridaccord.runs.results.collect import RunRecord
+from gridaccord.runs.results.production import RunCase
+from gridaccord.runs.results.whole_grid import WholeGrid, join_changed
+from topology.arrays import FloatArray
+from topology.dc import DcNetwork, PowerTransferFactors
+from topology.units import WEIGHT_BITS
+
+_RELATIVE = 1e-6
+"""How far a factor may be off."""
+_PER_RESISTANCE = 2.0**-64
+_LOSS_FLOW_SHARE = 0.1
+"""How far the rehearsed flows may be from those of the positions. Each line counts by its resistance."""
+_LOSS_PRICE_SHARE = 0.01
+"""Idle lines have a small share in the price of their zone's losses."""
+_OUTAGE = "/outage/"
+_Found = Iterator[tuple[str, str, str] | str]
+"""Failures as (region, element, problem), and what could not be checked."""
+
+
+class _Row(NamedTuple):
+    """A limit on `factors @ site_w + fixed_w`."""
+
+    factors: FloatArray
+    fixed_w: float
+    min_w: int
+    max_w: int
+
+
+class _TrueGrid:
+    """The limits of one network. The factors after an outage come from the network without the failing lines."""
+
+    def __init__(self, network: DcNetwork) -> None:
+        self._network, self._row = network, cache(self._named)
+        self._site = {site: place for place, site in enumerate(network.site_ids)}
+        self._line = {line: place for place, line in enumerate(network.branch_ids)}
+        self._transfer = PowerTransferFactors(network)
+
+    @cached_property
+    def _outages(self) -> OutageFactors:
+        return OutageFactors.of(self._network)
+
+    @cached_property
+    def _in_feeders(self) -> set[str]:
+        """The buses below the heads of feeders, and the converters at these."""
+        network = self._network
+        is_inside = np.isin(network.bus_ids, [bus for feeder in network.feeders for bus in feeder.bus_ids[1:]])
+        return {*compress(network.site_ids, values_at_sites(network, is_inside.astype(np.float64)))}
+
+    def _named(self, name: str) -> _Row | None:
+        """Return the limit that has this name in the coupling, if there is one."""
+        network, text = self._network, name.removeprefix("branch/")
+        for one in (one for one in network.sums if one.label == name):
+            weights = (weight / (1 << WEIGHT_BITS) for weight in one.weights)
+            return _Row(*self._sum(dict(zip(one.branches, weights, strict=True))), one.min_w, one.max_w)
+        if (at := self._line.get(text)) is not None:
+            return _Row(*self._sum({text: 1.0}), network.flow_min_w.item(at), network.flow_max_w.item(at))
+        line, _, outage = text.partition(_OUTAGE)
+        if network.security is None or (at := self._line.get(line)) is None:
+            return None
+        rated, ids, named = network.security, network.branch_ids, {*outage.split("+")}
+        joint = (one.places(ids, choice) for one in network.joint_outages for choice in range(len(one.choices)))
+        for failing in (*np.flatnonzero(rated.can_fail)[:, None], *joint):
+            if {part for place in failing for part in ids[place].split("+")} == named:
+                after = network.without_branches(failing)
+                if np.array_equal(after.components, network.components):
+                    limits_w = rated.flow_min_w.item(at), rated.flow_max_w.item(at)
+                    return _Row(*_TrueGrid(after)._sum({line: 1.0}), *limits_w)
+        return None
+
+    def _sum(self, weight_of: dict[str, float]) -> tuple[FloatArray, float]:
+        """Return the factors of all sites on a weighted sum of flows, and what phase shifters add to it."""
+        network = self._network
+        weights = np.array([weight_of.get(line, 0.0) for line in network.branch_ids])
+        factors = self._transfer.solve(np.asarray(network.incidence.T @ (weights * network.susceptance_w_per_rad)))
+        fixed_w = factors @ network.shift_injection_w + weights @ network.shift_flow_w
+        return values_at_sites(network, factors), float(fixed_w)
+
+    def compare(self, results: Sequence[Priced], number: int, is_whole: bool) -> _Found:
+        """Check an interval of regions that share their terms. If these are all regions, the result `is_whole`."""
+        network, cleared = self._network, results[0].terms.intervals[number]
+        stated, price = results[0].terms.networks[cleared.network], np.zeros(len(self._site))
+        loss_flows_w = self._loss_flows_w(results, number)
+        limited: set[str] = set()
+        for bounds, shadow in [*zip(stated.rows, cleared.row_prices, strict=True)][stated.balances :]:
+            if not shadow:
+                continue
+            if network.feeders and bounds.name.startswith(FEEDER_ROW):
+                limited.add(bounds.name.removeprefix(FEEDER_ROW).rpartition("/")[0])
+                continue
+            if network.resistance is not None and bounds.name.startswith(LOSS_ROW):
+                slopes = network.resistance * _PER_RESISTANCE * loss_flows_w.get(bounds.name, 0)
+                price += shadow * self._sum(dict(zip(network.branch_ids, slopes, strict=True)))[0]
+                continue
+            if (row := self._row(bounds.name)) is None:
+                yield "", bounds.name, "it has a day-ahead price, but is no limit of the grid"
+                return
+            limit_w, true_w = (bounds.min_w, row.min_w) if shadow > 0 else (bounds.max_w, row.max_w)
+            if limit_w != true_w:
+                yield "", bounds.name, f"its day-ahead price is for a limit of {limit_w} W, but the grid has {true_w} W"
+            price += shadow * row.factors
+        given = [(one.book.region, site, own[number]) for one in results for site, own in one.prices]
+        if unknown := [(name, site, "the grid has no such site") for name, site, _ in given if site not in self._site]:
+            yield from unknown
+            return
+        unchecked = {
+            self._site[site]: lmp for region, site, lmp in given if region in limited and site in self._in_feeders
+        }
+        if unchecked:
+            yield "day-ahead prices inside feeders, in intervals in which a voltage or a current has a price"
+        # The factors of regions have other reference buses, which adds one constant in each AC component.
+        rest, energy = np.full(len(price), np.nan), np.zeros(network.bus_count)
+        rest[[self._site[site] for _, site, _ in given]] = [own for *_, own in given]
+        rest[[*unchecked]] = np.nan
+        rest = (rest - price)[: network.bus_count]
+        for component in np.unique(network.components[~np.isnan(rest)]):
+            energy[network.components == component] = np.nanmedian(rest[network.components == component])
+        price += values_at_sites(network, energy)
+        price[[*unchecked]] = [*unchecked.values()]
+        allowed = TOLERANCE_PRICE + _RELATIVE * sum(map(abs, cleared.row_prices))
+        for region, site, own in given:
+            if not abs(own - (true := price.item(self._site[site]))) <= allowed:
+                yield region, site, f"its day-ahead price is {own / MICRO:.6f}, but the grid gives {true / MICRO:.6f}"
+        for bounds, shadow in zip(stated.rows, cleared.row_prices, strict=True):
+            lines = np.flatnonzero(loss_flows_w.get(bounds.name, ()))
+            at_ends = price[np.append(network.from_bus[lines], network.to_bus[lines])]
+            margin = allowed + _LOSS_PRICE_SHARE * abs(shadow)
+            if lines.size and not at_ends.min() - margin <= -shadow <= at_ends.max() + margin:
+                yield "", bounds.name, f"its losses cost {-shadow / MICRO:.6f}, unlike energy at the ends of its lines"
+        if is_whole:
+            yield from self._flows(results, number, price, 2 * allowed)
+        else:
+            yield "the flows of day-ahead positions in intervals that not all regions have planned together"
+
+    def _loss_flows_w(self, results: Sequence[Priced], number: int) -> dict[str, FloatArray]:
+        """Return the stated flows on all lines, for each loss row. A malformed entry explains no price."""
+        flows_w = defaultdict[str, FloatArray](lambda: np.zeros(len(self._line)))
+        for stated in (stated for priced in results for stated in priced.loss_flows):
+            if stated.line in self._line and number < len(stated.flow_w):
+                flows_w[stated.row][self._line[stated.line]] += stated.flow_w[number]
+        return flows_w
+
+    def _line_w(self, bus_w: FloatArray) -> FloatArray:
+        network = self._network
+        across_rad = np.asarray(network.incidence @ self._transfer.angles_rad(bus_w), dtype=np.float64)
+        return across_rad * network.susceptance_w_per_rad + network.shift_flow_w
+
+    def _is_near_positions(self, end_flows_w: Iterable[FloatArray], bus_w: FloatArray) -> bool:
+        """Return whether marginal losses were taken at about the flows that these injections cause."""
+        network = self._network
+        assert network.resistance is not None
+        resistance = network.resistance * _PER_RESISTANCE
+        stated_w = sum(end_flows_w, np.zeros(len(resistance))) / 2
+        line_w = self._line_w(bus_w - abs(network.incidence).T @ (resistance * stated_w**2 / 2))
+        return bool(resistance @ (line_w - stated_w) ** 2 <= _LOSS_FLOW_SHARE**2 * resistance @ line_w**2 + TOLERANCE_W)
+
+    def _flows(self, results: Sequence[Priced], number: int, price: FloatArray, allowed_price: float) -> _Found:
+        network, terms, site_w = self._network, results[0].terms, np.zeros(len(price))
+        cleared, row_w = terms.intervals[number], terms.total(number).row_w
+        stated = terms.networks[cleared.network]
+        for position in (position for one in results for position in one.positions):
+            site_w[self._site[position.site]] += position.power_w[number]
+        allowed_w = TOLERANCE_W * len(results) + _RELATIVE * np.abs(site_w).sum()
+        link_w = {link.name: power_w for link, power_w in zip(stated.links, cleared.link_w, strict=True)}
+        for at, name in enumerate(network.link_ids):
+            ends, power_w = [network.link_from[at], network.link_to[at]], link_w.get(name, 0)
+            low_w, high_w, gain = network.link_min_w[at], network.link_max_w[at], price[ends[1]] - price[ends[0]]
+            least_w, most_w = high_w if gain > allowed_price else low_w, low_w if gain < -allowed_price else high_w
+            if not least_w - allowed_w <= power_w <= most_w + allowed_w:
+                yield "", f"link {name}", f"its position of {power_w} W does not fit its limits and the prices"
+            np.add.at(site_w, ends, [-power_w, power_w])
+        count = network.bus_count
+        bus_w = site_w[:count] + network.conversions.matrix(count) @ site_w[count:]
+        has_loss_rows = network.resistance is not None and any(row.name.startswith(LOSS_ROW) for row in stated.rows)
+        if has_loss_rows and not self._is_near_positions(self._loss_flows_w(results, number).values(), bus_w):
+            yield "day-ahead marginal losses that were taken at other flows than those of the positions"
+        if network.resistance is not None or max(map(abs, row_w[: stated.balances])) > TOLERANCE_W * len(results):
+            yield "the flows of day-ahead positions in intervals with losses or with a missed balance"
+            return
+        if (missing_w := np.abs(np.bincount(network.components, bus_w)).max()) > 2 * allowed_w:
+            yield "", "balance", f"the positions miss it by {missing_w:.0f} W"
+        for bounds, flow_w in [*zip(stated.rows, row_w, strict=True)][stated.balances :]:
+            if row := self._row(bounds.name):
+                true_w = row.factors @ site_w + row.fixed_w
+                if not abs(true_w - flow_w) <= allowed_w * (1 + 2 * np.abs(row.factors).max()):
+                    yield "", bounds.name, f"the positions load it with {true_w:.0f} W, not with {flow_w} W"
+        line_w = self._line_w(bus_w)
+        is_over = (np.maximum(line_w - network.flow_max_w, network.flow_min_w - line_w) > 4 * allowed_w).any()
+        if is_over or (network.security is not None and self._outages.overloaded(line_w, 4 * allowed_w)[0].size):
+            yield "whether day-ahead positions had to overload a line; the market knows only the rehearsed limits"
+
+
+class GridChecks:
+    """Adds the comparison with the grid to a check. `gaps` counts the intervals that it leaves open, by reason.
+
+    Only a run's case says which grid was expected a day ahead. Without it, that is the grid as announced then.
+    """
+
+    def __init__(self, record: RunRecord, case: RunCase, check: Check, gaps: Counter[str]) -> None:
+        self._record, self._check, self._gaps = record, check, gaps
+        self._case, self._genesis = case, _TrueGrid(record.study.grid.network)
+        self._ended = {one.interval.start_s: one for one in record.hub.ended}
+        self._changed = lru_cache(4)(self._with_changes)
+
+    def run(self, start_s: int, results: Sequence[Priced]) -> None:
+        """Check the day of regions that share their terms. These must have passed their certificate."""
+        record, terms = self._record, results[0].terms
+        may_differ = self._case.is_lost or record.folder.changes or record.hub.has_outages
+        for number in range(len(terms.intervals)):
+            interval = Interval(start_s + number * terms.duration_s, terms.duration_s)
+            for grid in self._grids(start_s, interval.start_s):
+                found = [*grid.compare(results, number, len(results) == len(record.regions))]
+                if not (failures := [one for one in found if not isinstance(one, str)]):
+                    break
+            if failures and may_differ and not self._case.has_forecast:
+                self._gaps["day-ahead results that fit none of the ledgers' grids, and may have expected another"] += 1
+                continue
+            self._gaps.update(one for one in found if isinstance(one, str))
+            self._check.checked += not failures
+            for failure in failures:
+                self._check.add_condition(False, interval, *failure)
+
+    def _grids(self, day_s: int, start_s: int) -> Iterator[_TrueGrid]:
+        """Yield the grids with which an interval of the day from `day_s` may have been planned."""
+        record = self._record
+        if self._case.has_forecast or not (record.folder.changes or record.hub.has_outages):
+            varied = self._case.forecast_network(start_s)
+            yield self._genesis if varied is None else _TrueGrid(varied)
+            return
+        grids = [self._changed(tuple(self._announced(day_s, start_s))) if record.folder.changes else record.study.grid]
+        if ended := self._ended.get(start_s):
+            grids.append(record.at(ended).study.grid)
+            ties_out = ended.ties_out
+        else:
+            with open_view(record.folder.hub.path) as view:
+                ties_out = HubIntervals.of(view).outages.ties_out(start_s)
+        for grid, ties in product(grids, dict.fromkeys([ties_out, ()])):
+            network = grid.network.without_branches(grid.branches_of(ties))
+            works = ~grid.interconnection.links_named(ties)
+            yield _TrueGrid(
+                replace(network, link_min_w=network.link_min_w * works, link_max_w=network.link_max_w * works)
+            )
+
+    def _announced(self, day_s: int, start_s: int) -> Iterator[tuple[GridChange, ...]]:
+        """Yield the changes that each region had announced for an interval when it planned the day."""
+        for region, (_, planned) in zip(self._record.regions, self._record.folder.changes, strict=True):
+            day = next((day for span, day in region.day_ahead.days.items() if span.start_s == day_s), None)
+            if day is None:
+                yield changes_at(planned, day_s - 1)
+            elif day.rules.has(Rule.PLANS_ON_CHANGED_GRIDS):
+                yield changes_at(planned[: day.grid_changes], start_s)
+            else:
+                yield ()
+
+    def _with_changes(self, changes: tuple[tuple[GridChange, ...], ...]) -> WholeGrid:
+        folder = self._record.folder
+        versions = [grid.version(announced) for (grid, _), announced in zip(folder.changes, changes, strict=True)]
+        public = changed_public(folder.public, tuple(enumerate(version.summary for version in versions))).network
+        grids = [version.known.grid for version in versions]
+        return join_changed(self._record.study.grid, public.interconnection, grids)

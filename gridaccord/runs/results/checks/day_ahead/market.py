@@ -1,0 +1,103 @@
+"""Checks of the day-ahead market: are positions, awards and prices its optimum, and were they paid?"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import astuple
+
+from coordinator.commitment.model import CommitmentError
+from coordinator.commitment.pricing.certificate import check_region, check_terms
+from coordinator.commitment.pricing.result import Priced
+from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.history import PlannedDay
+from coordinator.interval.statements.topics import Interval
+from gridaccord.runs.results.checks.day_ahead.grid import GridChecks
+from gridaccord.runs.results.checks.day_ahead.market_rules import lines_micro
+from gridaccord.runs.results.checks.verdict import Check
+from gridaccord.runs.results.collect import RunRecord
+from gridaccord.runs.results.interval_outcome import RULES
+from gridaccord.runs.results.production import RunCase
+from gridaccord.runs.results.region_history import RegionHistory
+
+_NOTHING = (0, 0, 0, 0, 0)
+
+
+class PositionChecks:
+    """The checks of one run. The transfers between regions are among the checks of the money."""
+
+    def __init__(self, record: RunRecord) -> None:
+        self._record, self._lapsed, self._gaps = record, set[Interval](), Counter[str]()
+        days = ((region, day) for region in record.regions for day in region.day_ahead.days.values())
+        self._days = [(region, day, day.planned.priced) for region, day in days if day.planned.priced]
+        self.positions = Check("positions", 0.0, "")
+        self.payments = Check("position_payments", 0.0, "micro-units")
+
+    @property
+    def checks(self) -> tuple[Check, ...]:
+        """The checks, or none if the run has no day-ahead prices."""
+        return (self.positions, self.payments) if self._days else ()
+
+    @property
+    def unchecked(self) -> list[str]:
+        """What these checks leave open, one line for each kind."""
+        always = "whether units keep their ramps and minimum times in real time; their owners decide what they offer"
+        lapsed = [f"intervals whose positions lapsed, so that only real time was paid ({len(self._lapsed):,})"]
+        gaps = (f"{gap} ({count:,})" for gap, count in self._gaps.items())
+        return [always, *gaps, *lapsed[: len(self._lapsed)]] if self._days else []
+
+    def run(self) -> None:
+        """Check all priced plans in the ledgers."""
+        if not self._days:
+            return
+        case = RunCase(self._record.folder.path)
+        together: dict[tuple[int, bytes], list[Priced]] = {}
+        for region, day, priced in self._days:
+            if self._optimum(region, day, priced):
+                together.setdefault((day.planned.day.start_s, priced.terms.digest), []).append(priced)
+            for interval in day.planned.intervals_of(region.parameters.duration_s):
+                if region.bills_of(interval):
+                    self._payments(region, interval, day.planned, priced)
+        if self._record.folder.is_apart:
+            self._gaps["day-ahead prices against the grid, which needs all regions"] += len(together)
+            return
+        grid = GridChecks(self._record, case, self.positions, self._gaps)
+        for (start_s, _), results in together.items():
+            grid.run(start_s, results)
+
+    def _optimum(self, region: RegionHistory, day: PlannedDay, priced: Priced) -> bool:
+        """Check a region's result, and return whether its certificate holds."""
+        planned, problem = day.planned, ""
+
+        def expect(holds: bool, element: str, problem: str) -> None:
+            self.positions.add_condition(holds, planned.intervals[0], region.name, element, problem)
+
+        try:
+            check_terms(priced.terms, RULES)
+            check_region(planned.assets, planned.plan, priced, RULES)
+        except CommitmentError as error:
+            problem = str(error)
+        expect(not problem, "certificate", problem)
+        expect(priced.book.region == region.name, "result", f"it is that of region {priced.book.region}")
+        for name, model in planned.models.singles().items():
+            offered = day.offered.get(name)
+            is_same = offered is not None and (offered.bids, offered.holders) == (model.bids, model.holders)
+            expect(is_same, name, "the result has another bid or offer of reserve than the owner registered")
+        for one in (one for one in priced.positions if one.name):
+            is_there = one.name in region.resources and region.resources[one.name].bus == one.site
+            expect(is_there, one.name, f"it is not connected at {one.site}")
+        return not problem
+
+    def _payments(self, region: RegionHistory, interval: Interval, planned: DayPlan, priced: Priced) -> None:
+        number = (interval.start_s - planned.day.start_s) // priced.duration_s
+        schedule = region.schedules[interval].schedule
+        due: Mapping[str, tuple[int, ...]] = {}
+        is_transferred = schedule.for_positions and schedule.for_positions.digest == priced.terms.digest
+        if not planned.expects_trade and (len(priced.terms.regions) == 1 or is_transferred):
+            due = lines_micro(priced, number, interval.duration_s, {row.resource: row for row in schedule.rows})
+        else:
+            self._lapsed.add(interval)
+        made = {line.resource: astuple(line)[1:] for line in region.day_ahead.settled.get(interval, ())}
+        for name in sorted(due.keys() | made.keys()):
+            pairs = zip(due.get(name, _NOTHING), made.get(name, _NOTHING), strict=True)
+            self.payments.add_deviation(max(abs(a - b) for a, b in pairs), interval, region.name, name)

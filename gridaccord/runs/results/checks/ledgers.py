@@ -1,0 +1,93 @@
+"""Checks of the ledgers: every chain is valid from its genesis on, and no copy has a different block."""
+
+from __future__ import annotations
+
+from coordinator.ledger.verification.audit_signed import FORMAT_2_SCOPE
+from gridaccord.ledgers.run_ledgers import CONSORTIUM, ChainFile, chain_files, organizations
+from gridaccord.runs.results.checks.audits import Audits
+from gridaccord.runs.results.checks.verdict import ChainProof, Check
+from gridaccord.runs.results.run_grid import RunLedgers
+
+
+class LedgerChecks:
+    """The checks of one run's ledgers. The audits are running already, and `run` waits for their results."""
+
+    def __init__(self, folder: RunLedgers, audits: Audits) -> None:
+        self._folder = folder
+        self._audits = audits
+        self.audits = Check("audits", 0.0, "")
+        self.tips = Check("tips", 0.0, "")
+        self.proofs: list[ChainProof] = []
+        self._lacking: dict[str, list[str]] = {}
+
+    @property
+    def unchecked(self) -> list[str]:
+        """A line for each organization whose copies are missing or lack transactions, and one for format 2."""
+        scope = [f"the rules of the chains ({FORMAT_2_SCOPE})"] if self._folder.hub.is_format_2 else []
+        return scope + [f"the ledgers of {name}: {', '.join(gaps)}" for name, gaps in sorted(self._lacking.items())]
+
+    @property
+    def checks(self) -> tuple[Check, ...]:
+        return self.audits, self.tips
+
+    def run(self) -> None:
+        """Check the audits, and compare the ledgers of all organizations. Raises RunError."""
+        run = self._folder.path
+        others = {name: chain_files(run, name) for name in organizations(run)}
+        for chain in self._folder.chains:
+            copies = {name: chains[chain.name] for name, chains in others.items() if chain.name in chains}
+            self.proofs.append(self._chain(chain, copies))
+            self._note_gaps(chain, copies)
+
+    def _note_gaps(self, chain: ChainFile, copies: dict[str, ChainFile]) -> None:
+        """Note the copies that lack transactions. Nodes never stop at the same moment, so empty blocks do not count."""
+        with chain.reading() as connection:
+            # An empty block has only one receipt, its own.
+            query = "SELECT coalesce(max(height), 0) FROM receipts WHERE place > 0 AND height <= ?"
+            (needed,) = connection.execute(query, (chain.height,)).fetchone()
+        for name, copy in copies.items():
+            if copy.height < needed:
+                self._lacking.setdefault(name, []).append(f"{chain.name} ends at block {copy.height} of {chain.height}")
+        for home in (self._folder.path / CONSORTIUM).glob("*"):
+            if home.name not in copies and (home / "chains" / chain.name / "genesis.json").exists():
+                self._lacking.setdefault(home.name, []).append(f"{chain.name} is missing")
+
+    def _chain(self, chain: ChainFile, copies: dict[str, ChainFile]) -> ChainProof:
+        report = self._audits[chain.name].result()
+        finding = "" if report.finding is None else str(report.finding)
+        self.audits.add_condition(report.valid, None, "", chain.name, finding)
+        if report.base_height:
+            self.audits.add_condition(
+                False, None, "", chain.name, "the ledger begins with a snapshot, not with genesis"
+            )
+        for line in report.disputed:
+            self.audits.add_condition(False, None, "", chain.name, line)
+        common = min(copy.height for copy in copies.values())
+        agreeing = []
+        for name, copy in copies.items():
+            last = min(copy.height, chain.height)
+            same = copy.genesis.chain_id == chain.genesis.chain_id and digest_at(copy, last) == digest_at(chain, last)
+            self.tips.add_condition(same, None, "", f"{chain.name} of {name}", f"a different block at height {last}")
+            agreeing += [name] if same else []
+        return ChainProof(
+            chain=chain.name,
+            role="hub" if chain is self._folder.hub else "group" if chain in self._folder.groups else "region",
+            chain_id=report.chain_id,
+            organization=self._folder.organization,
+            height=chain.height,
+            tip=digest_at(chain, chain.height),
+            finding=finding,
+            blocks=report.blocks,
+            transactions=report.transactions,
+            certificates=report.certificates,
+            readings=report.readings,
+            agreeing=tuple(agreeing),
+            common_height=common,
+        )
+
+
+def digest_at(chain: ChainFile, height: int) -> str:
+    """Return the digest of a block's header in hexadecimal, or an empty string if the file does not have the block."""
+    with chain.reading() as connection:
+        row = connection.execute("SELECT digest FROM blocks WHERE height = ?", (height,)).fetchone()
+    return "" if row is None else bytes(row[0]).hex()

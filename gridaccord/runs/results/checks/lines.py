@@ -1,0 +1,142 @@
+"""Checks that a dispatch survives its outages, produces its losses and keeps its voltages. Finds what outages cost.
+
+The checks work on the whole grid and its power flow. They do not rely on what the regions screened or published.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+import numpy as np
+
+from coordinator.interval.statements.schedules import Scheduled
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.clearing import Problem
+from coordinator.market.direct.objectives import objectives_without
+from coordinator.market.errors import CertificateError, SolverError
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed
+from coordinator.market.losses import Losses
+from coordinator.market.offers import MICRO
+from coordinator.market.outages import OutageFactors, OutageLimits
+from coordinator.market.voltages import Voltages
+from gridaccord.runs.results.checks.verdict import Check
+from gridaccord.runs.results.interval_outcome import RULES
+from gridaccord.runs.results.tables import Row
+from topology.arrays import FloatArray, IntArray
+from topology.dc import RESISTANCE_BITS, DcNetwork
+from topology.series import SECONDS_PER_HOUR
+from topology.units import W_PER_MW
+
+_LOSS_SHARE = 0.02
+_PRICED, _UNKEPT = 1 << PRICE_BITS, round(RULES.line_violation_micro_per_mwh * (1 - 1e-6)) << PRICE_BITS
+_COSTED_OUTAGES = 12
+"""Each cost takes a central program, so only the outages with the highest shadow prices get one."""
+
+
+def unkept_w(network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> float:
+    """Return the overloads after outages for which the market chose to pay the penalty."""
+    return float(_excess_w(network, limits[np.abs(limits.shadow_price) >= _UNKEPT], flow_w).sum())
+
+
+def _excess_w(network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> FloatArray:
+    if network.security is None:
+        return np.zeros(0)
+    after_w, rated = limits.matrix(len(flow_w)) @ flow_w, network.security[limits.line]
+    return np.asarray(np.maximum(after_w - rated.flow_max_w, rated.flow_min_w - after_w))
+
+
+class LineChecks:
+    """The checks of outages, losses and voltages in one run. `outage_rows` are the rows of the table `outages`."""
+
+    def __init__(self) -> None:
+        self._outages = Check("outages", float(RULES.tolerance_w), "W")
+        self._losses = Check("losses", _LOSS_SHARE, "relative to the losses")
+        self._voltages = Check("voltages", 0.0, "")
+        self.outage_rows: list[Row] = []
+
+    @property
+    def checks(self) -> tuple[Check, ...]:
+        """The checks that had something to check."""
+        return tuple(check for check in (self._outages, self._losses, self._voltages) if check.checked)
+
+    def check_outages(self, interval: Interval, network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> None:
+        """Check every line after every outage, and that only true limits that bind have a shadow price."""
+        factors, labels, size = OutageFactors.of(network), network.branch_labels, np.abs(limits.shadow_price)
+        broken = factors.screened(flow_w, limits[size >= _UNKEPT], RULES.tolerance_w).limits
+        self._outages.checked += int(factors.security.can_fail.sum()) + len(factors.joints)
+        for place, excess_w in enumerate(_excess_w(network, broken, flow_w).tolist()):
+            self._outages.add_deviation(excess_w, interval, "", broken.label(place, labels))
+        priced = limits[size >= _PRICED]
+        true = factors.with_true_factors(priced)
+        miss_w = np.abs(_excess_w(network, true, flow_w)) * (np.abs(priced.shadow_price) < _UNKEPT)
+        miss_w += abs(true.matrix(len(flow_w)) - priced.matrix(len(flow_w))) @ np.abs(flow_w)
+        for place, deviation_w in enumerate(miss_w.tolist()):
+            self._outages.add_deviation(deviation_w, interval, "", f"price of {priced.label(place, labels)}")
+
+    def check_losses(
+        self, interval: Interval, part: str, losses: Losses, flow_w: FloatArray, zones: Sequence[int]
+    ) -> None:
+        """Check that these zones produce the sum of resistance * flow**2 over their lines."""
+        at_ends_w = np.ldexp(losses.ends.resistance * flow_w[losses.ends.line] ** 2, -RESISTANCE_BITS) / 2
+        true_w = np.bincount(losses.zone_of_end, at_ends_w, len(losses.loss_w))
+        for zone in zones:
+            miss_w = max(0.0, abs(losses.loss_w[zone] - true_w[zone]) - RULES.tolerance_w)
+            self._losses.add_deviation(float(miss_w / max(true_w[zone], 1.0)), interval, "", f"{part}, zone {zone}")
+
+    def check_voltages(self, interval: Interval, network: DcNetwork, stated: Voltages | None, flow_w: IntArray) -> None:
+        """Check the stated voltages and rows of each feeder in integers. `stated` knows the dispatch."""
+        names = {one.feeder.name for one in stated.feeders} if stated else set()
+        for feeder in network.feeders:
+            self._voltages.add_condition(
+                feeder.name in names, interval, "", feeder.name, "no schedule has its voltages"
+            )
+        if stated is None:
+            return
+        self._voltages.checked += sum(len(one.feeder.bus_ids) + len(one.rows) for one in stated.feeders)
+        try:
+            stated.with_found_slopes().certified_gap(flow_w, RULES)
+        except (CertificateError, SolverError) as error:
+            self._voltages.add_condition(False, interval, "", "", str(error))
+
+    def check_set_points(self, interval: Interval, stated: Voltages, rows: Iterable[Scheduled]) -> None:
+        """Check that resources got the reactive set points to which the stated voltages belong."""
+        set_var = stated.set_points_var
+        for row in rows:
+            if row.reactive_var != set_var.get(row.resource):
+                problem = "its reactive set point is not that of the stated voltages"
+                self._voltages.add_condition(False, interval, "", row.resource, problem)
+
+    def check_surplus(self, interval: Interval, region: str, due_exact: int, stated_micro: int) -> None:
+        """Check the surplus of loss prices that a schedule states. `due_exact` is in W * fixed-point price."""
+        miss = abs(due_exact * interval.duration_s / (SECONDS_PER_HOUR * MICRO << PRICE_BITS) - stated_micro)
+        problem = f"the schedule states {stated_micro} micro-units, which is off by {miss:.0f}"
+        self._losses.add_condition(miss <= 4 + abs(stated_micro) * 1e-9, interval, region, "surplus", problem)
+
+    def add_costs(
+        self, interval: Interval, problem: Problem, limits: OutageLimits, flow_w: FloatArray, optimum_micro_per_h: float
+    ) -> None:
+        """Add a row for each limit that binds, with what the market would save without its outage."""
+        network, security = problem.network, problem.network.security
+        assert security is not None, "only a secure network has outages"
+        priced = limits[np.abs(limits.shadow_price) >= _PRICED]
+        priced = priced[np.argsort(-np.abs(priced.shadow_price), kind="stable")]
+        outages = [priced.outage_name(row, network) for row in range(len(priced))]
+        costed = list(dict.fromkeys(outages))[:_COSTED_OUTAGES]
+        costs: dict[str, float] = {}
+        for outage, micro_per_h in zip(costed, objectives_without(problem, costed, limits), strict=True):
+            saved_per_h = max(0.0, optimum_micro_per_h - micro_per_h) / MICRO
+            costs[outage] = saved_per_h * interval.duration_s / SECONDS_PER_HOUR
+        after_w, rated = priced.matrix(len(flow_w)) @ flow_w, security[priced.line]
+        limit_w = np.where(priced.shadow_price > 0, -rated.flow_min_w, rated.flow_max_w)
+        numbers = np.column_stack(
+            [
+                from_fixed(priced.factor, FACTOR_BITS),
+                after_w / W_PER_MW,
+                limit_w / W_PER_MW,
+                from_fixed(np.abs(priced.shadow_price), PRICE_BITS) / MICRO,
+            ]
+        )
+        for line, outage, row in zip(priced.line.tolist(), outages, numbers.tolist(), strict=True):
+            self.outage_rows.append(
+                (interval.start_s * 1000, outage, network.branch_ids[line], *row, costs.pop(outage, None))
+            )

@@ -1,0 +1,311 @@
+"""Checks of the money: is everything paid for, and do payments sum to zero?
+
+The amounts are computed again from the schedules, readings and agreements on the chains. The checks use
+`bill_rules` and `transfer_rules`, not the validators' own functions.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from fractions import Fraction
+from functools import cached_property
+from math import floor
+
+from coordinator.day_ahead.results import Result
+from coordinator.escrow.protocol.renetting import collateral_owner
+from coordinator.escrow.protocol.types import HUB, NEUTRAL, Leg, Outcome
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_exchange import AmountsDue
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
+from coordinator.interval.statements.decisions import ROUNDED_FLOWS
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.records import ESCROW, Escrow
+from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import View
+from coordinator.treasury.balances import HUB_ACCOUNT
+from coordinator.treasury.bank import recorded_payments
+from coordinator.treasury.surplus import PaidOut
+from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.runs.results.checks.bill_rules import credit_micro
+from gridaccord.runs.results.checks.contract_rules import settled_intervals
+from gridaccord.runs.results.checks.day_ahead.market_rules import transfers_in_two_stages
+from gridaccord.runs.results.checks.economy import (
+    check_certificates,
+    check_contracts,
+    check_deliveries,
+    check_shipped_money,
+)
+from gridaccord.runs.results.checks.energy import check_energy
+from gridaccord.runs.results.checks.transfer_rules import (
+    borders,
+    exchange_micro,
+    rounding_micro,
+    tie_schedules,
+    transfers_micro,
+)
+from gridaccord.runs.results.checks.verdict import Check
+from gridaccord.runs.results.collect import RunRecord
+from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, Netting, Purpose
+from gridaccord.runs.results.region_history import Bill, RegionHistory
+
+_MICRO, _WH = "micro-units", "Wh"
+_ROUNDING_MAX = 64
+"""An interval's transfers must sum to zero, apart from rounded flows and this many micro-units per party."""
+
+
+class MoneyChecks:
+    """The money checks of one run. Call the method `run` to check all regions and intervals."""
+
+    def __init__(self, record: RunRecord) -> None:
+        self._record = record
+        self.bills = Check("bills", 0.0, _MICRO)
+        self.paid = Check("bills_paid", 0.0, _MICRO)
+        self.metered = Check("metered_energy", 0.0, _WH)
+        self.transfers = Check("transfers", 0.0, _MICRO)
+        self.exchange = Check("metered_exchange", 0.0, _MICRO)
+        self.zero_sum = Check("zero_sum", 0.0, _MICRO)
+        self.neutral = Check("neutral_accounts", 0.0, _MICRO)
+        self.contracts = Check("contracts", 0.0, _MICRO)
+        self.certificates = Check("certificates", 0.0, _WH)
+
+    @cached_property
+    def _signed(self) -> dict[bytes, list[Result]]:
+        """The day-ahead results that regions have signed, by their digest."""
+        signed: dict[bytes, list[Result]] = {}
+        for result in self._record.hub.results:
+            signed.setdefault(result.terms.digest, []).append(result)
+        return signed
+
+    @property
+    def checks(self) -> tuple[Check, ...]:
+        return (
+            self.bills, self.paid, self.metered, self.transfers, self.exchange, self.zero_sum, self.neutral,
+            self.contracts, self.certificates,
+        )  # fmt: skip
+
+    def run(self) -> None:
+        """Check all payments in the ledgers."""
+        hub = self._record.hub
+        for ended in hub.ended:
+            self._transfers(ended)
+        for exchange in hub.exchanges:
+            self._exchange(exchange)
+        for part in hub.hubs.values():
+            for netting in part.nettings.values():
+                self._legs(part, netting)
+            netted = [leg for one in part.nettings.values() if one.purpose is Purpose.SHIPMENTS for leg in one.legs]
+            check_shipped_money(self.transfers, part.shipments, netted)
+            self._debts(part)
+        for chain, region in zip(self._record.folder.regions, self._record.regions, strict=True):
+            self._region(chain, region)
+            history = settled_intervals(region)
+            check_contracts(self.contracts, region, history)
+            check_certificates(self.certificates, region, history, hub.shipments.sent)
+            check_deliveries(self.transfers, region, hub.shipments.sent)
+
+    # Between regions.
+
+    def _transfers(self, ended: EndedInterval) -> None:
+        agreement, interval = ended.agreement, ended.interval
+        if agreement is None:
+            return
+        public = ended.public(self._record.folder.public)
+        regions, owners = transfers_micro(public, agreement.outcome, ended.ties_out, interval.duration_s)
+        due = dict(regions)
+        for digest in {item.for_positions.digest for item in agreement.agreed.regions if item.for_positions}:
+            if result := self._result(digest, interval):
+                number = (interval.start_s - result.day.start_s) // result.terms.duration_s
+                at_borders = borders(public, agreement.outcome, ended.ties_out)
+                due |= transfers_in_two_stages(result.terms, number, interval.duration_s, at_borders, regions)
+        for item in agreement.agreed.regions:
+            self.transfers.add_deviation(abs(due[item.name] - item.amount), interval, item.name, "transfer")
+        of_links = [item for item in agreement.agreed.owners if item.name != ROUNDED_FLOWS]
+        items = (*agreement.agreed.regions, *of_links)
+        left = sum(item.amount for item in items)
+        of_flows = rounding_micro(public, agreement.outcome, ended.ties_out, interval.duration_s)
+        is_rounding = abs(left) <= _ROUNDING_MAX * len(items) + of_flows
+        problem = f"the sum is {left} micro-units, which is too far from zero to be a rounding error"
+        self.zero_sum.add_condition(is_rounding, interval, "", "transfers of an agreement", problem)
+        agreed = Counter({item.name: item.amount for item in of_links})
+        for owner in owners.keys() | agreed.keys():
+            self.transfers.add_deviation(abs(owners[owner] - agreed[owner]), interval, "", f"links of {owner}")
+
+    def _result(self, digest: bytes, interval: Interval) -> Result | None:
+        """Return the day-ahead result for which an interval has paid. All its regions must have signed it."""
+        signed = [one for one in self._signed.get(digest, ()) if one.day.start_s <= interval.start_s < one.day.end_s]
+        is_binding = bool(signed) and {one.region for one in signed} == {*signed[0].terms.regions}
+        problem = "regions were paid for a result that not all of them have signed"
+        self.transfers.add_condition(is_binding, interval, "", "day-ahead result", problem)
+        return signed[0] if is_binding else None
+
+    def _legs(self, hub: HubHistory, netting: Netting) -> None:
+        total = sum(leg.amount for leg in netting.legs)
+        self.zero_sum.add_deviation(abs(total), netting.interval, "", f"payments of settlement {netting.sid}")
+        due = self._due(hub, netting)
+        for leg in netting.legs:
+            if due is not None and leg.account == NEUTRAL:
+                miss = abs(leg.amount - due[leg.region])
+                self.transfers.add_deviation(miss, netting.interval, leg.region, f"payment of settlement {netting.sid}")
+
+    def _due(self, hub: HubHistory, netting: Netting) -> dict[str, int] | None:
+        """Return the amount due to each member in a netting, or None if the netting is for repayments or shipments."""
+        if netting.purpose is Purpose.COUPLING:
+            agreement = next(
+                (one.agreement for one in self._record.hub.ended if one.interval == netting.interval), None
+            )
+            of_regions = {} if agreement is None else {item.name: item.amount for item in agreement.agreed.regions}
+            return hub.transfers[netting.interval] | of_regions
+        if netting.purpose is Purpose.EXCHANGE:
+            found = next(one for one in hub.exchanges if one.interval == netting.interval)
+            return hub.by_region(found.amounts)
+        return None
+
+    def _exchange(self, found: AmountsDue) -> None:
+        """Check the amounts for metered exchange against the readings, the agreed flows and prices, and the rules."""
+        hub, interval = self._record.hub, found.interval
+        ended = next(ended for ended in hub.ended if ended.interval == interval)
+        rules = hub.tie_rules_in(interval)
+        assert rules is not None, "metered exchange needs rules"
+        assert ended.agreement is not None, "metered exchange needs an agreement"
+        schedules = tie_schedules(ended.public(self._record.folder.public), ended.agreement.outcome, ended.ties_out)
+        uncovered = [hub.parameters.regions[number] for number in found.uncovered]
+        stated = hub.tie_meters.get(interval, {})
+        due = exchange_micro(rules, schedules, stated, uncovered, interval.duration_s)
+        for name, amount in hub.by_region(found.amounts).items():
+            self.exchange.add_deviation(abs(due[name] - amount), interval, name, "metered exchange")
+        self.zero_sum.add_deviation(abs(sum(found.amounts)), interval, "", "metered exchange")
+
+    def _debts(self, hub: HubHistory) -> None:
+        """Check that settlements and bank payments explain each region's debt."""
+        if hub.view is None:
+            return
+        due = Counter(hub.first_positions)
+        committed = [netting.legs for netting in hub.nettings.values() if netting.outcome is Outcome.COMMIT]
+        for leg in (leg for legs in (*committed, *hub.payments.values()) for leg in legs):
+            party = (collateral_owner(leg.account) or HUB) if leg.region == HUB else leg.region
+            due[party, leg.asset] += leg.amount
+        for payment in (entry.payment for entry in recorded_payments(hub.view)):
+            for party, amount in ((payment.payer, payment.amount), (payment.payee, -payment.amount)):
+                due[HUB if party.startswith(HUB_ACCOUNT) else party, payment.asset] += amount
+        books = HubIntervals.of(hub.view).escrow
+        for name, asset in sorted({*due, *books.positions()}):
+            miss = abs(books.position(name, asset) - due[name, asset])
+            self.transfers.add_deviation(miss, None, name, f"debt in {asset} after bank payments")
+
+    # Within a region.
+
+    def _region(self, chain: ChainFile, region: RegionHistory) -> None:
+        view = region.view
+        books = RegionIntervals.of(view)
+        credited: dict[tuple[Interval, str], int] = {}
+        for bill in region.bills:
+            self._bill(region, bill, credited)
+        for interval in region.schedules:
+            for name, position in books.positions(interval).items():
+                own = credited.get((interval, name), 0)
+                self.bills.add_deviation(abs(position.credited - own), interval, region.name, name)
+        for bill in (bill for bill in region.bills if bill.version == 1):
+            if (losses := region.schedules[bill.interval].schedule.losses) is not None:
+                due = max(0, losses.surplus) * any(row.energy_wh < 0 for row in bill.rows)
+                refund = region.loss_refunds_micro.get(bill.interval, 0)
+                self.paid.add_deviation(abs(refund - due), bill.interval, region.name, "surplus of loss prices")
+        self._shares(region)
+        self._payouts(region)
+        check_energy(self.metered, chain, region)
+        self._neutral(view, region)
+
+    def _shares(self, region: RegionHistory) -> None:
+        """Check that the lines of shared sums add up to what was moved, and follow the energy of the latest bills."""
+        books = RegionIntervals.of(region.view)
+        for reason, moved in (
+            (Reason.DEFICIT, {interval: -amount for interval, amount in region.deficits_micro.items()}),
+            (Reason.LOSS_REFUND, region.loss_refunds_micro),
+            (Reason.SHARE_OF_SIDE_PAYMENTS, {}),
+        ):
+            retained = [
+                one for one in moved if books.applies(Rule.SHARES_FOLLOW_CORRECTIONS, one) and not books.is_settled(one)
+            ]
+            for interval in sorted({*charged_intervals(books, reason), *retained}):
+                lines = charges(books, reason, interval)
+                total = sum(line.amount for line in lines.values())
+                if interval in retained:
+                    self.paid.add_deviation(abs(total - moved[interval]), interval, region.name, reason.text)
+                from_s, energies_wh = min((line.from_s for line in lines.values()), default=0), Counter[str]()
+                spanned = (
+                    [one for one in region.schedules if from_s <= one.start_s <= interval.start_s] if total else []
+                )
+                for position in (position for one in spanned for position in books.positions(one).values()):
+                    energies_wh[position.owner] += max(
+                        -position.metered_wh, position.metered_wh * (reason is Reason.DEFICIT)
+                    )
+                is_whole = energies_wh.total() and not region.snapshot_height and not books.is_settled(spanned[0])
+                for owner in energies_wh.keys() | lines.keys() if is_whole else ():
+                    due = Fraction(total * energies_wh[owner], energies_wh.total())
+                    miss = floor(abs(due - (lines[owner].amount if owner in lines else 0)))
+                    self.paid.add_deviation(miss, interval, region.name, f"{reason.text} of {owner}")
+
+    def _payouts(self, region: RegionHistory) -> None:
+        """Check that each surplus went to the owners by the energy that had been billed by then."""
+        books = RegionIntervals.of(region.view)
+        for last in sorted({payout.last for _, payout in region.payouts if not books.is_settled(payout.last)}):
+            payouts = [(count, payout) for count, payout in region.payouts if payout.last == last]
+            paid = Counter({owner: line.amount for owner, line in charges(books, Reason.SURPLUS, last).items()})
+            miss = abs(paid.total() - sum(payout.amount for _, payout in payouts))
+            self.paid.add_deviation(miss, last, region.name, "payout of the surplus")
+            first = Interval(min(payout.from_s for _, payout in payouts), last.duration_s)
+            if region.snapshot_height or books.is_settled(first):
+                continue  # The owners of that time are no longer known.
+            shares = [_surplus_shares(region, region.bills[:count], payout) for count, payout in payouts]
+            for owner in sorted(set(paid).union(*shares)):
+                due = sum((share[owner] for share in shares if owner in share), Fraction())
+                miss = abs(due - paid[owner]) // len(payouts)
+                self.paid.add_deviation(miss, last, region.name, f"surplus of {owner}")
+
+    def _bill(self, region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> None:
+        """Check the money paid for a bill. A corrected bill must pay only the difference from its previous version."""
+        interval, moved = bill.interval, 0
+        plans = {row.resource: row for row in region.schedules[interval].schedule.rows}
+        for row in bill.rows:
+            plan, key = plans[row.resource], (interval, row.resource)
+            spread = region.schedules[interval].imbalance_spread
+            amount = credit_micro(plan.power_w, row.energy_wh, interval.duration_s, plan.price, spread)
+            moved += amount - credited.get(key, 0)
+            credited[key] = amount
+        self.paid.add_deviation(abs(moved - bill.paid_micro), interval, region.name, f"bill, version {bill.version}")
+
+    def _neutral(self, view: View, region: RegionHistory) -> None:
+        """Check the balance of the region's neutral account, including its money in escrow.
+
+        The balance must equal the money received from other regions, minus the net payments to the owners of resources.
+        """
+        hub, owner, asset = self._record.hub.hub_of(region.name), NEUTRAL.decode(), region.parameters.asset
+        committed = {
+            netting.sid: netting.legs for netting in hub.nettings.values() if netting.outcome is Outcome.COMMIT
+        } | hub.payments
+        received = sum(_amount(legs, region.name) for sid, legs in committed.items() if sid in region.applied)
+        books = RegionIntervals.of(view)
+        paid = sum(bill.paid_micro for bill in region.bills) - books.total_owed() - region.recovered_micro
+        paid += sum(map(region.for_positions_micro, region.day_ahead.settled))
+        held = balance(view, owner, asset) + _in_escrow(view, owner, asset)
+        self.neutral.add_deviation(abs(held - (received - paid)), None, region.name, "neutral account")
+
+
+def _surplus_shares(region: RegionHistory, bills: list[Bill], payout: PaidOut) -> dict[str, Fraction]:
+    spanned = (bill for bill in bills if bill.interval.start_s >= payout.from_s)
+    latest_wh = {(bill.interval, row.resource): row.energy_wh for bill in spanned for row in bill.rows}
+    energies_wh = Counter[str]()
+    for (interval, resource), energy_wh in latest_wh.items():
+        energies_wh[region.owner_in(interval, resource)] += abs(energy_wh)
+    total_wh = energies_wh.total()
+    return {owner: Fraction(payout.amount * energy_wh, total_wh) for owner, energy_wh in (+energies_wh).items()}
+
+
+def _amount(legs: tuple[Leg, ...], region: str) -> int:
+    return sum(leg.amount for leg in legs if leg.region == region and leg.account == NEUTRAL)
+
+
+def _in_escrow(view: View, owner: str, asset: str) -> int:
+    found = (Escrow.decode(value) for _, value in view.items(ESCROW))
+    return sum(escrow.amount for escrow in found if (escrow.owner, escrow.asset) == (owner, asset))

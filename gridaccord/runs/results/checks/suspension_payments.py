@@ -1,0 +1,213 @@
+"""Recomputes the payments between regions for suspended intervals, in fractions, by the documented rules."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from fractions import Fraction
+
+from coordinator.escrow.protocol.renetting import collateral_account
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
+from coordinator.interval.chain.region.suspension import open_micro
+from coordinator.interval.chain.suspension.matching import Stake
+from coordinator.interval.statements.shipments import Cargo, Shipment
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.offers import MICRO
+from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
+from gridaccord.runs.results.checks.verdict import Check
+from gridaccord.runs.results.collect import RunRecord
+from gridaccord.runs.results.hub_history import HubHistory, Purpose
+from gridaccord.runs.results.region_history import RegionHistory
+
+_ROUNDING_MICRO = 2
+_Totals = Counter[tuple[Cargo, Interval]]
+
+
+class SuspensionPayments:
+    """The check `suspension_payments` of one run."""
+
+    def __init__(self, record: RunRecord) -> None:
+        self._record = record
+        self.check = Check("suspension_payments", 0.0, "micro-units")
+        self.unchecked: list[str] = []
+
+    def run(self) -> None:
+        """Follow the money from the bills to the hub, and back to the regions."""
+        for region in self._record.regions:
+            self._region(region, self._record.hub.hub_of(region.name))
+        for hub in self._record.hub.hubs.values():
+            if hub.suspensions.stakes:
+                self._hub(hub)
+
+    def _region(self, region: RegionHistory, hub: HubHistory) -> None:
+        books = RegionIntervals.of(region.view)
+        arrived = [shipment for sender, shipment in hub.shipments.sent if sender == region.name]
+        count = books.shipments.counts.sent
+        if any(shipment.cargo.is_of_bill for shipment in arrived[count:]):
+            self.unchecked.append(
+                f"sums of suspended intervals that the hub has from {region.name}, but its ledger lacks"
+            )
+        shipped = (*arrived[:count], *books.shipments.queued(len(arrived)))
+        if books.ties.owners() and not region.snapshot_height:
+            stated = _totals(shipment for shipment in shipped if shipment.cargo.is_of_bill)
+            billed = _billed(region)
+            for key in sorted(stated.keys() | billed.keys()):
+                cargo, interval = key
+                problem = f"it has stated {stated[key]}, but its bill gives {billed[key]}"
+                element = "export in Wh" if cargo is Cargo.EXPORTED else "sum in micro-units"
+                self.check.add_condition(stated[key] == billed[key], interval, region.name, element, problem)
+            self._owners(region)
+        forwarded = Counter(hub.shipments.forwarded.get(region.name, ()))
+        for shipment, times in Counter(region.delivered).items():
+            if shipment.cargo.is_of_suspension:
+                is_sent = times <= forwarded[shipment]
+                self.check.add_condition(is_sent, shipment.interval, region.name, "award", "the hub did not make it")
+        if open_sum := round(open_micro(books) / MICRO, 2):
+            state = "still expects" if open_sum > 0 else "holds back"
+            reason = "; groups do not settle this with each other" if self._record.hub.parts else ""
+            amount_text = f"{abs(open_sum):,.2f} {region.parameters.asset}"
+            self.unchecked.append(f"{amount_text} that {region.name} {state} for suspended intervals{reason}")
+
+    def _owners(self, region: RegionHistory) -> None:
+        """Check that each adjustment has reached the owners, by the energy of the latest bills."""
+        books = RegionIntervals.of(region.view)
+        delivered = _totals(shipment for shipment in region.delivered if shipment.cargo is Cargo.ADJUSTMENT)
+        for interval in sorted({*charged_intervals(books, Reason.ADJUSTMENT), *(at for _, at in delivered)}):
+            positions = books.positions(interval).values()
+            is_gap = region.schedules[interval].schedule.suspension is None
+            exported_wh = 0 if is_gap else sum(position.metered_wh for position in positions)
+            energies_wh = Counter[str]()
+            for position in positions:
+                energies_wh[position.owner] += abs(position.metered_wh) * (position.metered_wh * exported_wh >= 0)
+            paid = Counter({owner: line.amount for owner, line in charges(books, Reason.ADJUSTMENT, interval).items()})
+            for owner in sorted({*energies_wh, *paid}) if energies_wh.total() else ():
+                due = Fraction(delivered[Cargo.ADJUSTMENT, interval] * energies_wh[owner], energies_wh.total())
+                self.check.add_deviation(int(abs(paid[owner] - due)), interval, region.name, f"adjustment of {owner}")
+
+    def _hub(self, hub: HubHistory) -> None:
+        names = hub.parameters.regions
+        sums = {name: _totals(hub.shipments.forwarded.get(name, ())) for name in names}
+        for sender, shipment in hub.shipments.sent:
+            if shipment.cargo.is_of_bill:
+                sums[sender][shipment.cargo, shipment.interval] += shipment.amount
+        received = Counter[str]()
+        billed = {shipment.interval for _, shipment in hub.shipments.sent if shipment.cargo.is_of_bill}
+        forgotten = len(billed - hub.suspensions.stakes.keys())
+        for interval, stored in hub.suspensions.stakes.items():
+            has_coupling = any(stake.was_coupled or stake.prepaid for stake in stored)
+            prepaid = _prepaid(hub, interval) if has_coupling else Counter[str]()
+            stakes = {
+                name: _shipped_stake(sums[name], interval, stake.was_coupled, prepaid[name])
+                for name, stake in hub.by_region(stored).items()
+            }
+            if any(
+                (shipped.stated, shipped.shifted) != (stake.stated, stake.shifted)
+                for shipped, stake in zip(stakes.values(), stored, strict=True)
+            ):
+                forgotten += 1
+                continue
+            self._results(interval, stakes)
+            received.update({name: stake.received for name, stake in stakes.items()})
+        if forgotten:
+            self.unchecked.append(
+                f"payments for suspensions, because sums came after the hub's deadline ({forgotten:,})"
+            )
+            return
+        legs = [
+            leg for netting in hub.nettings.values() if netting.purpose is Purpose.SUSPENSION for leg in netting.legs
+        ]
+        for name, unpaid in hub.suspensions.unpaid_micro.items():
+            paid = sum(leg.amount for leg in legs if leg.account == collateral_account(name))
+            self.check.add_deviation(abs(paid + unpaid - received[name]), None, name, "nettings and debts")
+
+    def _results(self, interval: Interval, by_name: Mapping[str, Stake]) -> None:
+        """Check how an interval's difference is borne, as far as the other intervals have not made up for it."""
+        stakes = [*by_name.values()]
+        excess = sum(stake.claim for stake in stakes)
+        has_sums = any(stake.stated is not None for stake in stakes)
+        waits = has_sums and any(stake.stated is None and not stake.was_coupled for stake in stakes)
+        carried = 0 if waits else sorted((0, sum(stake.received for stake in stakes), excess))[1]
+        shortfall = excess - carried
+        adjustments = _adjustments(stakes, 0 if waits or self._record.hub.parts else shortfall)
+        lacking = [stake.claim + adjustment for stake, adjustment in zip(stakes, adjustments, strict=True)]
+        unpaid = _divided(shortfall + sum(adjustments), [amount * shortfall for amount in lacking])
+        for place, (name, stake) in enumerate(by_name.items()):
+            misses = {
+                "adjustment": stake.adjustment - adjustments[place],
+                "award": stake.received - lacking[place] + unpaid[place],
+            }
+            for element, miss in misses.items():
+                self.check.add_deviation(float(abs(miss)), interval, name, element, _ROUNDING_MICRO)
+
+
+def _totals(shipments: Iterable[Shipment]) -> _Totals:
+    totals = _Totals()
+    for shipment in shipments:
+        totals[shipment.cargo, shipment.interval] += shipment.amount
+    return totals
+
+
+def _billed(region: RegionHistory) -> _Totals:
+    """Return the sums that a region must state by its latest bills."""
+    metered_wh: defaultdict[Interval, dict[str, int]] = defaultdict(dict)
+    for bill in region.bills:
+        if region.schedules[bill.interval].schedule.suspension is not None or bill.interval in region.gaps:
+            metered_wh[bill.interval].update((row.resource, row.energy_wh) for row in bill.rows)
+    totals = _Totals()
+    for interval, energies_wh in metered_wh.items():
+        signed = region.schedules[interval]
+        covered_h = Fraction(interval.duration_s if signed.suspension is None else 0, 3600)
+        rows = (row for row in signed.schedule.rows if row.resource in energies_wh)
+        exact = sum((energies_wh[row.resource] - row.power_w * covered_h) * row.price for row in rows)
+        worth = round(Fraction(exact, 10**6 * PRICES_PER_MICRO))
+        if signed.schedule.suspension is None:
+            totals[Cargo.SHIFTED, interval] = worth - region.exchanged_micro.get(interval, 0)
+        else:
+            totals[Cargo.BILLED, interval] = worth + signed.schedule.transfer
+            totals[Cargo.EXPORTED, interval] = sum(energies_wh.values())
+    return totals
+
+
+def _shipped_stake(sums: _Totals, interval: Interval, was_coupled: bool, prepaid: int) -> Stake:
+    """Return a region's stake as its shipments to and from the hub give it."""
+    stated = sums.get((Cargo.BILLED, interval))
+    adjustment = sums[Cargo.ADJUSTMENT, interval]
+    received = sums[Cargo.AWARD, interval] + adjustment - (0 if stated is None else prepaid)
+    exported_wh = sums[Cargo.EXPORTED, interval]
+    shifted = sums.get((Cargo.SHIFTED, interval))
+    return Stake(was_coupled, prepaid, stated, exported_wh, shifted or 0, received, adjustment, shifted is not None)
+
+
+def _prepaid(hub: HubHistory, interval: Interval) -> Counter[str]:
+    """Return the sum that each region has received from the coupling and for metered exchange."""
+    prepaid = Counter(hub.transfers.get(interval))
+    for exchange in hub.exchanges:
+        if exchange.interval == interval:
+            prepaid.update(hub.by_region(exchange.amounts))
+    return prepaid
+
+
+def _adjustments(stakes: Sequence[Stake], shortfall: int) -> list[Fraction]:
+    """Return the sum that the owners of each region get, if the claims exceed the debts by `shortfall`."""
+    exporters = [stake for stake in stakes if stake.exported_wh > 0]
+    if shortfall < 0 and exporters:
+        worth = sum(stake.stated or 0 for stake in exporters) - shortfall
+        price = Fraction(worth, sum(stake.exported_wh for stake in exporters))
+        lacking = [stake.exported_wh * price - (stake.stated or 0) if stake in exporters else 0 for stake in stakes]
+        return _divided(-shortfall, lacking)
+    sign = 1 if shortfall > 0 else -1
+    had_market = any(stake.was_coupled for stake in stakes)
+    limits = []
+    for stake in stakes:
+        is_suspended = stake.stated is not None and not stake.was_coupled
+        rest = stake.claim if stake.has_gap or (is_suspended and had_market) else 0
+        imports = -(stake.stated or 0) if is_suspended and shortfall > 0 else 0
+        limits.append(max(0, sign * rest, imports))
+    return _divided(-sign * min(abs(shortfall), sum(limits)), limits)
+
+
+def _divided(amount: Fraction | int, weights: Sequence[Fraction | int]) -> list[Fraction]:
+    """Divide an amount in proportion to the positive weights."""
+    total = sum(weight for weight in weights if weight > 0)
+    return [Fraction(amount * weight, total) if weight > 0 else Fraction() for weight in weights]

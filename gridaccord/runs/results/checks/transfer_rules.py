@@ -1,0 +1,242 @@
+"""Computes what regions pay each other for scheduled and for metered exchange, by the rules in the documentation.
+
+The verification compares the ledgers with these amounts. To keep that check independent, this module reuses none of the
+validators' arithmetic. Its functions go through tie-lines, boundary buses and links one by one, in whole numbers and
+fractions. They round each amount once, half to even, like Python's `round`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from fractions import Fraction
+from math import floor
+
+from coordinator.escrow.protocol.netting import MeterRules
+from coordinator.interval.chain.exchange import TieRules
+from coordinator.interval.statements.schedules import Metered
+from coordinator.market.coupling.agreement import PublicOutcome
+from coordinator.market.coupling.public import TIE, PublicNetwork
+from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
+from topology.regions import tie_name
+
+_ANGLES_PER_RAD = _FACTORS_PER_ONE = 2**40
+_LAPLACIANS_PER_W = 2**10
+
+
+@dataclass(frozen=True, slots=True)
+class Tie:
+    """A tie-line in an interval. `near` and `far` are the positions of its ends among the boundary buses.
+
+    `flow_w` is positive from `near` to `far`, and includes `shift_w`, the part that a phase shifter adds.
+    """
+
+    name: str
+    near: int
+    far: int
+    flow_w: int
+    shift_w: int
+    shadow_price: int
+
+
+def ties_in_service(public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str]) -> Iterator[Tie]:
+    """Yield the tie-lines in service. Flows follow from the angles at their ends, rounded half up to whole watts."""
+    grid, angle = public.interconnection.without_ties(ties_out), outcome.boundary_angle.tolist()
+    columns = (grid.tie_from, grid.tie_to, grid.tie_susceptance_w_per_rad, grid.tie_shift_flow_w)
+    rows = zip(*(column.tolist() for column in (*columns, outcome.tie_shadow_price)), strict=True)
+    for name, (near, far, w_per_rad, shift_w, shadow_price) in zip(grid.tie_names, rows, strict=True):
+        flow_w = floor(Fraction(w_per_rad * (angle[near] - angle[far]), _ANGLES_PER_RAD) + Fraction(1, 2))
+        yield Tie(name, near, far, flow_w + shift_w, shift_w, shadow_price)
+
+
+def transfers_micro(
+    public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str], duration_s: int
+) -> tuple[Counter[str], Counter[str]]:
+    """Return the amounts that each region and each owner of links receives for a coupled interval."""
+    grid, price = public.interconnection, outcome.boundary_price.tolist()
+    region_of = [grid.region_names[number] for number in grid.boundary_region]
+    exported: Counter[str] = Counter()
+    regions: Counter[str] = Counter()
+    owners: Counter[str] = Counter()
+    ties, after_outages = list(ties_in_service(public, outcome, ties_out)), _further_prices(public, outcome)
+    for gate, shadow_price in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True):
+        if gate.is_own_sum:
+            slopes = zip(ties, gate.tie_slope.tolist(), strict=True)
+            worth = sum(_times(slope, shadow_price) * (tie.shift_w - tie.flow_w) for tie, slope in slopes)
+            regions[grid.region_names[gate.owner]] += _micro(worth, duration_s)
+    for tie in ties:
+        near, far = region_of[tie.near], region_of[tie.far]
+        exported[near] += price[tie.near] * tie.flow_w
+        exported[far] -= price[tie.far] * tie.flow_w
+        shadow_price = tie.shadow_price + after_outages[TIE, tie.name]
+        shifter = tie.shift_w * (price[tie.near] - price[tie.far] - shadow_price)
+        rent = _micro(-shadow_price * tie.flow_w - shifter, duration_s)
+        regions[far] += rent // 2
+        regions[near] += rent - rent // 2
+    for number, name in enumerate(grid.region_names):
+        regions[name] += _micro(exported[name], duration_s) + _micro(_loop_flow(public, outcome, number), duration_s)
+    for end, lmp in zip(public.link_ends, outcome.link_end_price.tolist(), strict=True):
+        amount = _micro(end.sign * lmp * int(outcome.link_w[end.link]), duration_s)
+        regions[grid.region_names[end.region]] -= amount
+        owners[grid.link_owners[end.link] or f"link {grid.link_ids[end.link]}"] += amount
+    return regions, owners
+
+
+def borders(public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str]) -> dict[str, tuple[int, int]]:
+    """Return each region's net export in W, and the mean price at its ends of tie-lines and links."""
+    grid, price = public.interconnection, outcome.boundary_price.tolist()
+    ends = [
+        (int(grid.boundary_region[bus]), flow_w, price[bus])
+        for tie in ties_in_service(public, outcome, ties_out)
+        for bus, flow_w in ((tie.near, tie.flow_w), (tie.far, -tie.flow_w))
+    ]
+    for end, lmp in zip(public.link_ends, outcome.link_end_price.tolist(), strict=True):
+        ends.append((end.region, -end.sign * int(outcome.link_w[end.link]), lmp))
+    found = {}
+    for number, name in enumerate(grid.region_names):
+        own = [end for end in ends if end[0] == number]
+        found[name] = sum(end[1] for end in own), round(Fraction(sum(end[2] for end in own), len(own) or 1))
+    return found
+
+
+def rounding_micro(public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str], duration_s: int) -> int:
+    """Return what one watt on every tie-line is worth. Rounded flows leave a smaller remainder in the transfers."""
+    price, after_outages = outcome.boundary_price.tolist(), _further_prices(public, outcome)
+    worth = sum(
+        abs(price[tie.near] - price[tie.far]) + abs(tie.shadow_price + after_outages[TIE, tie.name])
+        for tie in ties_in_service(public, outcome, ties_out)
+    )
+    return _micro(worth, duration_s)
+
+
+def _further_prices(public: PublicNetwork, outcome: PublicOutcome) -> Counter[tuple[int, str]]:
+    """Return `_prices_after_outages`, plus the shadow price that the public sums of flows put on each tie-line."""
+    found, ties = _prices_after_outages(outcome), set(public.interconnection.tie_ids)
+    for one, shadow_price in zip(public.interconnection.sums, outcome.sum_price.tolist(), strict=True):
+        for branch, weight in zip(one.branches, one.weights, strict=True):
+            if branch in ties:
+                found[TIE, tie_name(branch)] += _times(weight, shadow_price)
+    return found
+
+
+def _prices_after_outages(outcome: PublicOutcome) -> Counter[tuple[int, str]]:
+    """Return the shadow price that the limits after outages put on each line, by its owner and name."""
+    names = [(one.owner, tie_name(one.branch) if one.owner == TIE else one.branch) for one in outcome.flowgates]
+    limits, found = outcome.outages, Counter[tuple[int, str]]()
+    columns = (limits.line, limits.outage, limits.factor, limits.shadow_price)
+    for line, outage, factor, shadow_price in zip(*(column.tolist() for column in columns), strict=True):
+        found[names[line]] += shadow_price
+        found[names[outage]] += _times(factor, shadow_price)
+    for row in zip(limits.more.tolist(), limits.more_factor.tolist(), limits.shadow_price.tolist(), strict=True):
+        for outage, factor in zip(*row[:2], strict=True):
+            found[names[outage]] += _times(factor, row[2])
+    return found
+
+
+def _times(factor: int, price: int) -> int:
+    """Return a price times a factor, rounded half up."""
+    return (2 * factor * price + _FACTORS_PER_ONE) // (2 * _FACTORS_PER_ONE)
+
+
+def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fraction:
+    """Return the payment to a region for power that flows through its grid from one boundary bus to another.
+
+    payment = sum(LMP * inflow) - sum(shadow price * flow)
+
+    The first sum is over the region's boundary buses. The inflow is the power that enters the boundary equivalent
+    there. The second sum is over the region's flowgates, and its parts in the public sums of flows. All flows are
+    computed from the boundary angles alone.
+    """
+    buses = public.interconnection.boundary_of(region)
+    price, angle = outcome.boundary_price[buses].tolist(), outcome.boundary_angle[buses].tolist()
+    worth, after_outages = 0, _prices_after_outages(outcome)
+    for lmp, row in zip(price, public.laplacians_fine[region].tolist(), strict=True):
+        worth += lmp * _product(row, angle)
+    for gate, shadow_price in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True):
+        if gate.owner == region:
+            worth -= (shadow_price + after_outages[region, gate.branch]) * _product(
+                gate.published_row_fine.tolist(), angle
+            )
+    for row, shadow_price in zip(public.sum_rows_fine[:, buses].tolist(), outcome.sum_price.tolist(), strict=True):
+        worth -= shadow_price * _product(row, angle)
+    return Fraction(worth, _LAPLACIANS_PER_W * _ANGLES_PER_RAD)
+
+
+def _product(row: Sequence[int], angle: Sequence[int]) -> int:
+    return sum(entry * value for entry, value in zip(row, angle, strict=True))
+
+
+def _micro(worth: Fraction | int, duration_s: int) -> int:
+    """Convert `worth` (power times price) to the micro-units earned in `duration_s` seconds."""
+    return round(Fraction(worth) * duration_s / (3600 * 10**6 * PRICES_PER_MICRO))
+
+
+# Metered exchange.
+
+
+def tie_schedules(
+    public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str]
+) -> dict[str, tuple[int, int]]:
+    """Return each tie-line's scheduled power in W, and the price at which deviations from the schedule are settled.
+
+    The power of a tie-line out of service is 0.
+    """
+    grid, lmp = public.interconnection, outcome.boundary_price.tolist()
+    flow_w = {tie.name: tie.flow_w for tie in ties_in_service(public, outcome, ties_out)}
+    ends = zip(grid.tie_names, grid.tie_from.tolist(), grid.tie_to.tolist(), strict=True)
+    return {name: (flow_w.get(name, 0), round(Fraction(lmp[near] + lmp[far], 2))) for name, near, far in ends}
+
+
+def exchange_micro(
+    rules: TieRules,
+    schedules: Mapping[str, tuple[int, int]],
+    stated: Mapping[str, Sequence[Metered]],
+    uncovered: Collection[str],
+    duration_s: int,
+) -> Counter[str]:
+    """Return the amount that each region receives for the difference between metered and scheduled exchange.
+
+    The regions in `uncovered` had too little collateral, so nothing is paid for their tie-lines.
+    """
+    shown_wh = {(region, row.resource): row.energy_wh for region, rows in stated.items() for row in rows}
+    received: Counter[str] = Counter()
+    for line in rules.lines:
+        if {line.from_region, line.to_region} & set(uncovered):
+            continue
+        scheduled_w, price = schedules[line.name]
+        scheduled_wh = Fraction(scheduled_w * duration_s, 3600)
+        into_near, into_far = (shown_wh.get((region, line.name)) for region in (line.from_region, line.to_region))
+        ends_wh = (None if into_near is None else -into_near, into_far)
+        most_wh = Fraction(line.limit_w * duration_s, 3600)
+        deviation_wh = _exchanged_wh(rules.meters, ends_wh, most_wh, scheduled_wh) - scheduled_wh
+        amount = round(deviation_wh * price / (10**6 * PRICES_PER_MICRO))
+        received[line.from_region] += amount
+        received[line.to_region] -= amount
+    return received
+
+
+def _exchanged_wh(
+    rules: MeterRules, ends_wh: tuple[int | None, int | None], most_wh: Fraction, scheduled_wh: Fraction
+) -> Fraction:
+    """Return the energy to pay for, given the readings at both ends of a tie-line.
+
+    The energy is positive if it flows from the first end to the second.
+    """
+    shown = [Fraction(end_wh) for end_wh in ends_wh if end_wh is not None and abs(end_wh) <= most_wh]
+    if len(shown) < 2:
+        return shown[0] if shown else scheduled_wh
+    near, far = shown
+    mean_wh = (near + far) / 2
+    if abs(near - far) <= rules.tolerance_wh:
+        return mean_wh
+    smaller, larger = sorted(shown, key=lambda end_wh: (abs(end_wh), end_wh))
+    by_rule = {
+        "mean": mean_wh,
+        "smaller": smaller if near * far > 0 else Fraction(0),
+        "larger": larger,
+        "from_end": near,
+        "to_end": far,
+        "schedule": scheduled_wh,
+    }
+    return by_rule[rules.disagreement.name.lower()]

@@ -1,0 +1,112 @@
+"""The results of a verification. Each check records its number of conditions, its worst deviation and its failures."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from coordinator.interval.statements.topics import Interval
+from gridaccord.runs.results.tables import Row
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """A condition that does not hold. Fields that do not apply are empty, or None for `interval`."""
+
+    check: str
+    interval: Interval | None
+    region: str
+    element: str
+    problem: str
+
+    def __str__(self) -> str:
+        start = "" if self.interval is None else datetime.fromtimestamp(self.interval.start_s, UTC).isoformat()
+        place = [start, f"region {self.region}" if self.region else "", self.element]
+        return f"{self.check}: {', '.join(part for part in place if part)}: {self.problem}"
+
+
+@dataclass(slots=True)
+class Check:
+    """A check with its results. Deviations are in `unit` and never negative."""
+
+    name: str
+    tolerance: float
+    unit: str
+    checked: int = 0
+    worst: float = 0.0
+    failures: list[Failure] = field(default_factory=list)
+
+    def add_deviation(
+        self, deviation: float, interval: Interval | None, region: str, element: str, tolerance: float | None = None
+    ) -> None:
+        """Add a deviation to the results. If `tolerance` is given, it replaces the check's own tolerance."""
+        self.checked += 1
+        self.worst = max(self.worst, deviation)
+        accepted = self.tolerance if tolerance is None else tolerance
+        # Written this way, the condition fails for NaN.
+        if not deviation <= accepted:
+            problem = f"off by {deviation:.9g} {self.unit}; at most {accepted:.9g} is accepted"
+            self.failures.append(Failure(self.name, interval, region, element, problem))
+
+    def add_condition(
+        self, condition: bool, interval: Interval | None, region: str, element: str, problem: str
+    ) -> None:
+        """Add a condition to the results. `problem` describes the failure if the condition does not hold."""
+        self.checked += 1
+        if not condition:
+            self.failures.append(Failure(self.name, interval, region, element, problem))
+
+
+@dataclass(frozen=True, slots=True)
+class ChainProof:
+    """The result of auditing one organization's ledger of a chain.
+
+    `common_height` is the last height that all copies have reached. `agreeing` lists the organizations whose copy
+    matches the audited one, as far as both go.
+    """
+
+    chain: str
+    role: str
+    chain_id: str
+    organization: str
+    height: int
+    tip: str
+    finding: str
+    blocks: int
+    transactions: int
+    certificates: int
+    readings: int
+    agreeing: tuple[str, ...]
+    common_height: int
+
+
+@dataclass(frozen=True, slots=True)
+class Verification:
+    """The results of all checks."""
+
+    checks: tuple[Check, ...]
+    chains: tuple[ChainProof, ...]
+    unchecked: tuple[str, ...] = ()
+    """The things that could not be checked, such as a ledger that is missing. They are no failures."""
+    outages: tuple[Row, ...] = ()
+    """The rows of the table `outages`, which take the same central programs as the checks."""
+    limits: tuple[Row, ...] = ()
+    unseen: tuple[str, ...] = ()
+    """The regions whose ledgers were not there."""
+    is_apart: bool = False
+    """True if each region was checked against the hub's agreements only, and not on one grid with the others."""
+
+    @property
+    def failures(self) -> Iterator[Failure]:
+        """All failures, check by check."""
+        return (failure for check in self.checks for failure in check.failures)
+
+    @property
+    def passed(self) -> bool:
+        """True if no check has failed and at least one chain was audited."""
+        return bool(self.chains) and not any(check.failures for check in self.checks)
+
+    def check(self, name: str) -> Check:
+        """Return the check with this name."""
+        return next(check for check in self.checks if check.name == name)

@@ -1,0 +1,109 @@
+"""Independent verification of a run: is it feasible, optimal, paid for to the micro-unit, and proven?
+
+The verification uses only the ledgers and the files of the grid. `verify` returns its results, and `write_verification`
+writes them beside the run's tables.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from gridaccord.runs.results.checks.audits import Auditors, audits
+from gridaccord.runs.results.checks.completeness import Completeness
+from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
+from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
+from gridaccord.runs.results.checks.day_ahead.stores import StoreChecks
+from gridaccord.runs.results.checks.ledgers import LedgerChecks
+from gridaccord.runs.results.checks.market import MarketChecks
+from gridaccord.runs.results.checks.money import MoneyChecks
+from gridaccord.runs.results.checks.suspension_payments import SuspensionPayments
+from gridaccord.runs.results.checks.suspension_prices import SuspensionPrices
+from gridaccord.runs.results.checks.verdict import Verification
+from gridaccord.runs.results.collect import RunRecord, complete_manifest, read_run
+from gridaccord.runs.results.tables import FOLDER, PROOFS, Row, write_tables
+
+
+def verify(run: Path) -> Verification:
+    """Verify a run from the current state of its ledgers. Raises RunError if there is nothing to read."""
+    return verify_record(read_run(run))
+
+
+def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verification:
+    """Verify a run that has already been read. Raises RunError if a ledger has disappeared meanwhile."""
+    with audits(record.folder.chains, auditors) as under_way:
+        market, money, ledgers = MarketChecks(record), MoneyChecks(record), LedgerChecks(record.folder, under_way)
+        whole = Completeness(record)
+        for part in (market, money, whole, ledgers):
+            part.run()
+    planned = DayAheadChecks(record, is_finished=whole.check.checked > 0)
+    planned.run()
+    sold = PositionChecks(record)
+    sold.run()
+    stores = StoreChecks(record)
+    stores.run()
+    suspension_prices = SuspensionPrices(record)
+    suspension_prices.run()
+    suspension_payments = SuspensionPayments(record)
+    suspension_payments.run()
+    checks = (
+        *market.checks,
+        *money.checks,
+        *(check for check in (suspension_prices.check, suspension_payments.check) if check.checked),
+        *planned.checks,
+        *sold.checks,
+        *stores.checks,
+        *ledgers.checks,
+        whole.check,
+    )
+    unchecked = (*whole.unchecked, *planned.unchecked, *sold.unchecked, *stores.unchecked, *ledgers.unchecked)
+    unchecked += (*suspension_prices.unchecked, *suspension_payments.unchecked)
+    if any(one.schedule.limits is not None for region in record.regions for one in region.schedules.values()):
+        unchecked += ("whether the limits of connections follow from the grid; they rest on the quorum's signatures",)
+    if abandoned := len(market.abandoned):
+        unchecked += (f"the optimum and the flows of a coupling that a region left after agreeing ({abandoned:,})",)
+    if unseen := record.folder.unseen:
+        unchecked += (
+            f"the offers, grids and bills of {', '.join(unseen)}, which only their validators have; totals lack them",
+        )
+    if is_apart := record.folder.is_apart:
+        unchecked += (
+            "the optimum of all regions, prices at inner buses, outages, losses and voltages;"
+            " they rest on the quorums' signatures",
+        )
+        if alone := sum(schedule.is_alone for region in record.regions for schedule in region.schedules.values()):
+            unchecked += (f"the dispatch and the flows in an interval without coupling ({alone:,})",)
+    rows = tuple(market.lines.outage_rows), tuple(market.limit_rows)
+    return Verification(checks, tuple(ledgers.proofs), unchecked, *rows, unseen, is_apart)
+
+
+def write_verification(run: Path, verification: Verification) -> dict[str, int]:
+    """Write the tables `chains`, `checks`, `failures`, `outages` and `limits`.
+
+    Add their row counts to the manifest, and return the counts.
+    """
+    rows: dict[str, list[Row]] = {
+        "chains": [
+            (
+                proof.chain, proof.role, proof.chain_id, proof.organization, proof.height, proof.tip,
+                not proof.finding, proof.finding or None, proof.blocks, proof.transactions, proof.certificates,
+                proof.readings, list(proof.agreeing), proof.common_height,
+            )
+            for proof in verification.chains
+        ],
+        "checks": [
+            (check.name, check.checked, len(check.failures), check.worst, check.tolerance, check.unit)
+            for check in verification.checks
+        ],
+        "failures": [
+            (
+                failure.check, None if failure.interval is None else failure.interval.start_s * 1000,
+                failure.region or None, failure.element, failure.problem,
+            )
+            for failure in verification.failures
+        ],
+        "outages": list(verification.outages),
+        "limits": list(verification.limits),
+    }  # fmt: skip
+    counts = write_tables(run / FOLDER, PROOFS, rows)
+    complete_manifest(run, counts)
+    return counts

@@ -1,0 +1,13 @@
+"""Collects the history and the tables of a run from its ledgers.
+
+record     reads the history of a run
+own_flows  the flows in one region, for an organization that lacks the ledgers of others
+own_rows   the rows of prices and flows that such an organization knows
+figure_rows  the figures of a run
+rows       builds all tables and writes them
+"""
+
+from gridaccord.runs.results.collect.record import MANIFEST, RunRecord, complete_manifest, read_run
+from gridaccord.runs.results.collect.rows import collect, table_rows, write_record
+
+__all__ = ["MANIFEST", "RunRecord", "collect", "complete_manifest", "read_run", "table_rows", "write_record"]

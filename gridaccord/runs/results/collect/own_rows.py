@@ -1,0 +1,105 @@
+"""The rows of prices and flows for an organization that lacks some regions. Values that it cannot know are null."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from actors.fleet.area_price import scheduled_lmp
+from actors.fleet.production import per_mwh
+from actors.fleet.roles import Identity
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.offers import MICRO
+from coordinator.market.sites import electric_shares
+from gridaccord.runs.results.collect.own_flows import RegionFlows, region_flows
+from gridaccord.runs.results.hub_history import EndedInterval, HubHistory
+from gridaccord.runs.results.interval_outcome import flow_columns, suspended_outcome
+from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.runs.results.run_grid import RunLedgers
+from gridaccord.runs.results.tables import Row
+from topology.dc import DcNetwork
+from topology.grid import ELECTRICITY, INSIDE
+from topology.units import W_PER_MW
+
+Identities = Mapping[str, Mapping[str, Identity]]
+"""What each resource is, by its region and name."""
+
+
+class TieFlow(NamedTuple):
+    """A tie-line with its two ends, and the `flow_columns` of an interval."""
+
+    name: str
+    buses: tuple[str, str]
+    regions: tuple[str, str]
+    flow: Row
+
+
+def own_rows(
+    folder: RunLedgers, hub: HubHistory, regions: Sequence[RegionHistory], identities: Identities
+) -> dict[str, list[Row]]:
+    """Return the tables `regions`, `prices` and `flows`. Only buses with a resource have a price."""
+    rows: dict[str, list[Row]] = {"regions": [], "prices": []}
+    for first, region in zip(folder.grids, regions, strict=True):
+        for interval, stated in sorted(region.schedules.items()):
+            grid = folder.grid_in(first.index, interval)
+            network = grid.network
+            prices = {region.resources[row.resource].bus: per_mwh(row.price) for row in stated.schedule.rows}
+            if stated.suspension is not None:
+                _, at_buses = suspended_outcome(grid, region, interval, stated.suspension)
+                prices = dict(zip(network.bus_ids, at_buses.tolist(), strict=True))
+            carriers = dict(zip(network.bus_ids, network.carriers, strict=True))
+            rows["prices"] += (
+                (interval.start_s * 1000, region.name, bus, carrier, prices[bus], None, None, None, None)
+                for bus, carrier in carriers.items()
+                if bus in prices and carrier != INSIDE
+            )
+            electric = [price for bus, price in prices.items() if carriers.get(bus) == ELECTRICITY]
+            rows["regions"].append(
+                region_row(region, network, interval, electric or [*prices.values()], identities[region.name])
+            )
+    rows["flows"] = [row for flows in region_flows(folder, hub, regions) for row in _flow_rows(flows)]
+    return rows
+
+
+def region_row(
+    region: RegionHistory,
+    network: DcNetwork,
+    interval: Interval,
+    lmps: Sequence[float],
+    identities: Mapping[str, Identity],
+) -> Row:
+    """Return a region's row in the table `regions`, given the prices at its buses."""
+    schedule = region.schedules[interval].schedule
+    of_site = electric_shares(network)
+    shares = {name: of_site.get(resource.bus, 1.0) for name, resource in region.resources.items()}
+    price = scheduled_lmp(schedule.rows, shares, identities)
+    extremes = (min(lmps, default=None), max(lmps, default=None))
+    loss_mw = sum(schedule.losses.loss_w if schedule.losses else ()) / W_PER_MW
+    refund = region.loss_refunds_micro.get(interval, 0) / MICRO
+    return (interval.start_s * 1000, region.name, price.lmp, *extremes, price.demand, loss_mw, refund)
+
+
+def agreed_ties(first: PublicNetwork, ended: EndedInterval) -> Iterator[TieFlow]:
+    """Yield each tie-line in service with its agreed flow."""
+    if ended.agreement is None:
+        return
+    public = ended.public(first).without_ties(ended.ties_out)
+    ties = public.interconnection
+    agreed = ended.agreement.outcome
+    for tie, flow_w in enumerate(public.tie_flow_w(agreed.boundary_angle).tolist()):
+        ends = [ties.tie_from[tie], ties.tie_to[tie]]
+        from_region, to_region = (ties.region_names[number] for number in ties.boundary_region[ends])
+        shadow_price = abs(per_mwh(int(agreed.tie_shadow_price[tie])))
+        columns = flow_columns(flow_w, ties.tie_flow_min_w[tie], ties.tie_flow_max_w[tie], shadow_price)
+        from_bus, to_bus = (ties.boundary_ids[end] for end in ends)
+        yield TieFlow(ties.tie_ids[tie], (from_bus, to_bus), (from_region, to_region), columns)
+
+
+def _flow_rows(flows: RegionFlows) -> Iterator[Row]:
+    network = flows.grid.network
+    for branch, name in enumerate(network.branch_ids):
+        buses = (network.bus_ids[network.from_bus[branch]], network.bus_ids[network.to_bus[branch]])
+        limits_w = (network.flow_min_w[branch], network.flow_max_w[branch])
+        columns = flow_columns(flows.flow_w[branch], *limits_w, flows.shadow_price[branch])
+        yield (flows.interval.start_s * 1000, name, *buses, flows.region.name, *columns)

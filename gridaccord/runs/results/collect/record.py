@@ -1,0 +1,103 @@
+"""Reads the history of a run from its ledgers, and keeps its manifest."""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from coordinator.interval.statements.topics import Interval
+from gridaccord.ledgers.errors import RunError
+from gridaccord.runs.results.events import Event, read_events
+from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, read_hub_history
+from gridaccord.runs.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome
+from gridaccord.runs.results.region_history import RegionHistory, read_region_history
+from gridaccord.runs.results.run_grid import RunLedgers, open_run
+from gridaccord.runs.results.whole_grid import join, side_by_side
+from gridaccord.runs.runner.run_folder import FORMAT
+from gridaccord_base.stamps import FormatError
+
+MANIFEST = "manifest.json"
+
+
+@dataclass(frozen=True)
+class RunRecord:
+    """The history of a run, read from its ledgers. `outcomes` has the intervals that every region has scheduled.
+
+    If the folder `is_apart`, there are no outcomes, and `study` has only the grids of its own regions.
+    """
+
+    folder: RunLedgers
+    study: GridStudy
+    hub: HubHistory
+    regions: tuple[RegionHistory, ...]
+    outcomes: dict[Interval, IntervalOutcome]
+    events: list[Event]
+
+    def trading(self, interval: Interval) -> list[RegionHistory]:
+        """Return the regions that trade under an interval's terms."""
+        names = {self.hub.parameters.regions[number] for number in self.hub.members(interval)}
+        return [region for region in self.regions if region.name in names]
+
+    def at(self, ended: EndedInterval, *, as_coupled: bool = False) -> RunRecord:
+        """Return the record with the grid of an interval as its `study`, which is otherwise the grid of genesis.
+
+        With `as_coupled`, the grid and the outcome lack the changes that did not reach the hub.
+        """
+        if not self.folder.changes or self.folder.is_apart:
+            return self
+        found = ChangedStudy.of(self.folder, self.study.grid, ended, self.regions)
+        if as_coupled and found.coupled is not found.real and (outcome := found.coupled.outcome(ended, found.regions)):
+            return replace(self, study=found.coupled, regions=found.regions, outcomes={ended.interval: outcome})
+        return replace(self, study=found.real, regions=found.regions)
+
+
+def read_run(run: Path) -> RunRecord:
+    """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
+    _manifest(run)  # Refuses the run of a later release.
+    folder = open_run(run)
+    # The regions are read first, so that the hub's ledger is never older than theirs.
+    regions = tuple(read_region_history(chain) for chain in folder.regions)
+    hub = read_hub_history(folder)
+    _add_suspended(hub, regions)
+    if folder.is_apart:
+        study = GridStudy(side_by_side(folder.public.interconnection, folder.grids))
+        return RunRecord(folder, study, hub, regions, {}, [])
+    study = GridStudy(join(folder.public.interconnection, folder.grids))
+    found = ((ended.interval, study.outcome(ended, regions)) for ended in hub.ended)
+    if folder.changes:
+        found = ((one.interval, ChangedStudy.of(folder, study.grid, one, regions).outcome(one)) for one in hub.ended)
+    outcomes = {interval: outcome for interval, outcome in found if outcome is not None}
+    return RunRecord(folder, study, hub, regions, outcomes, read_events(run))
+
+
+def _add_suspended(hub: HubHistory, regions: Sequence[RegionHistory]) -> None:
+    """List the intervals that regions went through without the hub as not coupled, on the hub's last known grid."""
+    schedules = [item for region in regions for item in region.schedules.items()]
+    known = {ended.interval for ended in hub.ended} | {at for at, signed in schedules if not signed.is_alone}
+    times_ms = {at: signed.time_ms for at, signed in schedules if signed.suspension is not None and at not in known}
+    for interval, time_ms in sorted(times_ms.items()):
+        ended = EndedInterval(interval, False, hub.members(interval), None, time_ms, ())
+        if place := bisect(hub.ended, interval, key=lambda earlier: earlier.interval):
+            before = hub.ended[place - 1]
+            ended = replace(ended, ties_out=before.ties_out, summaries=before.summaries, of_terms=before.of_terms)
+        hub.ended.insert(place, ended)
+
+
+def complete_manifest(run: Path, counts: dict[str, int]) -> None:
+    """Add row counts to manifest.json, under `tables`. Raises RunError if the file is not JSON."""
+    path, manifest = run / MANIFEST, FORMAT.stamped(_manifest(run))
+    manifest["tables"] = {**manifest.get("tables", {}), **counts}
+    partial = path.with_name(f"{MANIFEST}.partial")
+    partial.write_text(json.dumps(manifest, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
+    partial.replace(path)
+
+
+def _manifest(run: Path) -> dict[str, Any]:
+    try:
+        return FORMAT.read_json(run / MANIFEST) if (run / MANIFEST).is_file() else {}
+    except FormatError as error:
+        raise RunError(str(error)) from None

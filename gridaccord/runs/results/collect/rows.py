@@ -1,0 +1,434 @@
+"""Collects the tables of a run from its ledgers, and writes them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+
+from actors.fleet.production import per_mwh, profit
+from actors.fleet.roles import Identity
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.conduct.scores import resource_entry
+from coordinator.interval.metering.energy import suspected_resources
+from coordinator.interval.metering.grid_check import Blame
+from coordinator.interval.statements.schedules import credit
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.block import decode_payload
+from coordinator.ledger.formats.receipt import DONE
+from coordinator.market.offers import MICRO
+from coordinator.market.voltages import Voltages
+from gridaccord.ledgers.ledger_blocks import read_blocks, validator_names
+from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.runs.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
+from gridaccord.runs.results.collect.figure_rows import figure_rows, run_figures
+from gridaccord.runs.results.collect.own_rows import Identities, TieFlow, agreed_ties, own_rows, region_row
+from gridaccord.runs.results.collect.record import RunRecord, complete_manifest, read_run
+from gridaccord.runs.results.economy_rows import (
+    certificate_rows,
+    commitment_rows,
+    contract_rows,
+    position_rows,
+    reserve_rows,
+    response_rows,
+    side_payment_rows,
+)
+from gridaccord.runs.results.events import PHASES, case_times, fault_rows, phase_seconds
+from gridaccord.runs.results.hub_history import EndedInterval, HubHistory
+from gridaccord.runs.results.interval_outcome import IntervalOutcome, flow_columns, stated_voltages
+from gridaccord.runs.results.production import (
+    Costs,
+    RunCase,
+    identities_of,
+    offers_at_cost,
+    sites_of,
+    store_rows,
+    true_costs,
+)
+from gridaccord.runs.results.region_history import Bill, RegionHistory
+from gridaccord.runs.results.scheduled_tables import production_columns
+from gridaccord.runs.results.settlement_rows import settlement_rows, tie_rents
+from gridaccord.runs.results.suspects import misfit_rows, read_registers, suspect_rows
+from gridaccord.runs.results.tables import (
+    DAY_AHEAD_TABLES,
+    FOLDER,
+    OPTIONAL_TABLES,
+    PRODUCTION,
+    TABLES,
+    Row,
+    write_tables,
+)
+from gridaccord.runs.runner.run_folder import RunFolder
+from topology.ac.feeder_flow import ONE_PU
+from topology.dc import Control
+from topology.grid import ELECTRICITY, INSIDE
+from topology.regions import tie_name
+from topology.units import W_PER_MW
+
+_WH_PER_MWH = 10**6
+
+
+def collect(run: Path) -> dict[str, int]:
+    """Write RUN/tables/*.parquet from the run's ledgers. Return the number of rows of each table.
+
+    The row counts are also written to the manifest. Raises RunError if there is nothing to read.
+    """
+    return write_record(read_run(run))
+
+
+def write_record(record: RunRecord) -> dict[str, int]:
+    """Write the tables of a run that has already been read. Return the number of rows of each table."""
+    run = record.folder.path
+    planned = DAY_AHEAD_TABLES if any(region.day_ahead.days for region in record.regions) else ()
+    rows = table_rows(record)
+    counts = write_tables(
+        run / FOLDER, (*TABLES, *planned, *(one for one in OPTIONAL_TABLES if rows.get(one.name))), rows
+    )
+    complete_manifest(run, counts)
+    return counts
+
+
+def table_rows(record: RunRecord) -> dict[str, list[Row]]:
+    """Return the rows of every table by its name."""
+    costs, case = true_costs(record.folder.path), RunCase(record.folder.path)
+    stores = RunFolder(record.folder.path).stores()
+    identities = {one.name: identities_of(one, record.study.grid.network, stores) for one in record.regions}
+    rows: dict[str, list[Row]] = {
+        "blocks": [row for chain in record.folder.chains for row in _block_rows(chain)],
+        "rounds": list(_round_rows(record.hub)),
+        "offers": [row for region in record.regions for row in _offer_rows(region)],
+        "connection_limits": [row for region in record.regions for row in _connection_rows(region)],
+        **_feeder_rows(record),
+        "bills": [row for region in record.regions for row in _bill_rows(region)],
+        "contracts": [row for region in record.regions for row in contract_rows(region)],
+        "responses": [row for region in record.regions for row in response_rows(region)],
+        "certificates_of_origin": [row for region in record.regions for row in certificate_rows(region)],
+        "scores": [
+            row for region in record.regions if not record.folder.hub.is_format_2 for row in _score_rows(region)
+        ],
+        "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
+        "commitment": [row for region in record.regions for row in commitment_rows(region)],
+        "side_payments": [row for region in record.regions for row in side_payment_rows(region)],
+        "positions": [
+            row for one in record.regions for row in position_rows(one, case.true_days, identities[one.name])
+        ],
+        "forecasts": list(case.forecast_rows(record.regions)),
+        "emissions": list(case.emission_rows(record.regions)),
+        "reserves": [row for region in record.regions for row in reserve_rows(region)],
+        "stores": list(store_rows(record.folder.path, record.regions, [ended.interval for ended in record.hub.ended])),
+        "faults": list(fault_rows(record.events)),
+    }
+    rows |= {name: [] for name in ("regions", "prices", "dispatch", "flows", "tie_lines", "suspects", "misfits")}
+    for chain, region, grid in zip(record.folder.regions, record.regions, record.folder.grids, strict=True):
+        registers_wh = read_registers(chain)
+        rows["suspects"] += suspect_rows(registers_wh, region)
+        rows["misfits"] += misfit_rows(
+            registers_wh, region, grid, record.folder.public.interconnection, record.hub, record.folder
+        )
+    cleared = {row[:3] for row in rows["misfits"] if row[-1] is Blame.OTHER_END}
+    for ended in record.hub.ended:
+        rows["dispatch"] += (
+            row for one in record.regions for row in _dispatch_rows(one, ended.interval, costs, identities[one.name])
+        )
+        outcome = record.outcomes.get(ended.interval)
+        if outcome is not None:
+            then = record.at(ended)
+            rows["regions"] += _region_rows(then, outcome, identities)
+            rows["prices"] += _price_rows(then, outcome)
+            rows["flows"] += _flow_rows(then, outcome)
+            rows["tie_lines"] += _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
+    if record.folder.is_apart:
+        rows |= own_rows(record.folder, record.hub, record.regions, identities)
+        for ended in record.hub.ended:
+            ties = list(agreed_ties(record.folder.public, ended))
+            rows["flows"] += ((_start_ms(ended.interval), tie.name, *tie.buses, None, *tie.flow) for tie in ties)
+            rows["tie_lines"] += _tie_rows(record, ended, ties, cleared)
+    if record.hub.ended:
+        values = run_figures(record, costs, rows, has_case=case.is_known)
+        produced = production_columns(values, [ended.interval for ended in record.hub.ended])
+        rows |= {"figures": list(figure_rows(record, values)), "intervals": list(_interval_rows(record, produced))}
+    return {"intervals": []} | rows | _rows_of_carriers(record, costs or {}, identities)
+
+
+def _rows_of_carriers(record: RunRecord, costs: Costs, identities: Identities) -> dict[str, list[Row]]:
+    rows: dict[str, list[Row]] = {"carriers": [], "balances": [], "coupling": []}
+    grid = record.study.grid
+    if grid.network.markets == (ELECTRICITY,) and not grid.network.conversions.ids:
+        return rows
+    for ended in (ended for ended in record.hub.ended if ended.interval in record.outcomes):
+        interval, then = ended.interval, record.at(ended)
+        grid, outcome = then.study.grid, record.outcomes[interval]
+        for region, own in zip(then.regions, grid.regions, strict=True):
+            rows["carriers"] += carrier_rows(region, own, outcome, identities[region.name])
+            rows["balances"] += balance_rows(region, own, outcome, identities[region.name])
+        variants = coupling_rows(grid, sites_of(then.regions), offers_at_cost(then.regions, interval, costs))
+        rows["coupling"] += ((_start_ms(interval), *row) for row in variants)
+    return rows
+
+
+def _start_ms(interval: Interval) -> int:
+    return interval.start_s * 1000
+
+
+def _mw(power_w: float) -> float:
+    return power_w / W_PER_MW
+
+
+# Chains.
+
+
+def _block_rows(chain: ChainFile) -> Iterator[Row]:
+    names = validator_names(chain)
+    for found in read_blocks(chain):
+        header, certificate = found.header, found.certificate
+        count = len(decode_payload(found.block.payload))
+        rejected = sum(receipt.code != DONE for receipt in found.receipts)
+        yield (
+            chain.name,
+            header.height,
+            None if certificate is None else certificate.view,
+            header.epoch,
+            header.time_ms,
+            count,
+            rejected,
+            len(found.block.payload),
+            None if certificate is None else [names[header.epoch][signer] for signer in certificate.signers],
+            header.digest.hex(),
+        )
+
+
+def _round_rows(hub: HubHistory) -> Iterator[Row]:
+    for message in hub.messages:
+        topic = message.topic
+        place = (_start_ms(topic.interval), topic.attempt, topic.round, topic.step.name.lower())
+        yield (*place, message.sender, message.size_bytes, message.time_ms, message.height)
+
+
+# Market.
+
+
+def _offer_rows(region: RegionHistory) -> Iterator[Row]:
+    for interval in sorted(region.offers):
+        for name, curve in region.sorted_offers(interval).items():
+            resource = region.resources[name]
+            place = (_start_ms(interval), region.name, name, resource.bus, resource.kind)
+            yield (*place, 0, _mw(curve.fixed_w), None)
+            for number, step in enumerate(curve.steps, 1):
+                yield (*place, number, _mw(step.width_w), step.price_micro_per_mwh / MICRO)
+
+
+def _dispatch_rows(
+    region: RegionHistory, interval: Interval, costs: Costs | None, identities: Mapping[str, Identity]
+) -> Iterator[Row]:
+    found = region.schedules.get(interval)
+    if found is None:
+        return
+    offers = region.offers[interval]
+    for row in found.schedule.rows:
+        resource, curve = region.resources[row.resource], offers[row.resource]
+        powers = (_mw(row.power_w), _mw(curve.lowest_w), _mw(curve.highest_w))
+        who = (row.resource, resource.bus, resource.kind, resource.owner)
+        price, earned = per_mwh(row.price), None
+        if costs is not None and identities[row.resource].role.is_unit:
+            earned = profit(costs.get((interval, row.resource), curve), row.power_w, price)
+        yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
+
+
+def _connection_rows(region: RegionHistory) -> Iterator[Row]:
+    for interval, found in sorted(region.schedules.items()):
+        if (limits := found.schedule.limits) is not None:
+            power_w = {row.resource: row.power_w for row in found.schedule.rows}
+            for row in limits.rows:
+                first, net_w = region.resources[row.resources[0]], sum(power_w.get(name, 0) for name in row.resources)
+                powers = map(_mw, (net_w, row.export_w, row.import_w, row.beyond_w(net_w)))
+                yield (_start_ms(interval), region.name, row.name, first.bus, first.owner, *powers, row.is_below_floor)
+
+
+def _feeder_rows(record: RunRecord) -> dict[str, list[Row]]:
+    rows: dict[str, list[Row]] = {"voltages": [], "taps": [], "reactive_power": []}
+    for region, first in zip(record.regions, record.folder.grids, strict=True):
+        for interval, signed in sorted(region.schedules.items()):
+            grid = record.folder.grid_in(first.index, interval) if record.folder.later else first
+            if stated := stated_voltages(grid.network, [signed.schedule]):
+                for table, row in _stated_rows(stated):
+                    rows[table].append((_start_ms(interval), region.name, *row))
+    return rows
+
+
+def _stated_rows(stated: Voltages) -> Iterator[tuple[str, Row]]:
+    yield from (("taps", row) for row in stated.tap_positions.items())
+    for placed in stated.feeders:
+        buses = placed.feeder.bus_ids
+        limits_pu = (placed.feeder.limit_pu[::-1].T / ONE_PU).round(12).tolist()
+        for bus, size_pu, limits in zip(buses, placed.voltage_pu.tolist(), [[None] * 2, *limits_pu[1:]], strict=True):
+            yield "voltages", (buses[1], bus, size_pu, *limits)
+        for inverter, var in zip(placed.feeder.inverters, placed.settings.reactive_var, strict=True):
+            yield "reactive_power", (inverter.resource, var / W_PER_MW, inverter.control is Control.RANGE)
+
+
+def _region_rows(record: RunRecord, outcome: IntervalOutcome, identities: Identities) -> Iterator[Row]:
+    for region, grid in zip(record.regions, record.study.grid.regions, strict=True):
+        electric = [
+            place for place, carrier in zip(grid.buses, grid.network.carriers, strict=True) if carrier == ELECTRICITY
+        ]
+        lmps = outcome.price[electric or grid.buses.tolist()]
+        yield region_row(region, grid.network, outcome.interval, lmps.tolist(), identities[region.name])
+
+
+def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+    network, start = record.study.grid.network, _start_ms(outcome.interval)
+    for place, bus in enumerate(network.bus_ids):
+        if network.carriers[place] == INSIDE:
+            continue
+        region = record.regions[int(record.study.grid.region_of_bus[place])].name
+        price, energy = float(outcome.price[place]), float(outcome.energy[place])
+        parts = [0.0 if one is None else float(one[place]) for one in (outcome.loss_price, outcome.voltage_price)]
+        yield (start, region, bus, network.carriers[place], price, energy, price - energy - sum(parts), *parts)
+
+
+def _flow(record: RunRecord, outcome: IntervalOutcome, branch: int) -> Row:
+    network = record.study.grid.network
+    limits_w = (network.flow_min_w[branch], network.flow_max_w[branch])
+    return flow_columns(outcome.flow_w[branch], *limits_w, outcome.shadow_price[branch])
+
+
+def _ends(record: RunRecord, branch: int) -> tuple[str, str, str]:
+    network = record.study.grid.network
+    ends = (network.bus_ids[network.from_bus[branch]], network.bus_ids[network.to_bus[branch]])
+    return network.branch_ids[branch], *ends
+
+
+def _flow_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+    start, grid = _start_ms(outcome.interval), record.study.grid
+    for branch in range(grid.network.branch_count):
+        owner = int(grid.region_of_branch[branch])
+        region = None if record.study.is_tie(branch) else record.regions[owner].name
+        yield (start, *_ends(record, branch), region, *_flow(record, outcome, branch))
+
+
+def _scheduled_ties(record: RunRecord, outcome: IntervalOutcome) -> Iterator[TieFlow]:
+    grid = record.study.grid
+    for branch in grid.tie_branches.tolist():
+        name, from_bus, to_bus = _ends(record, branch)
+        numbers = grid.region_of_bus[[grid.network.from_bus[branch], grid.network.to_bus[branch]]]
+        from_region, to_region = (record.regions[number].name for number in numbers)
+        yield TieFlow(name, (from_bus, to_bus), (from_region, to_region), _flow(record, outcome, branch))
+
+
+def _tie_rows(record: RunRecord, ended: EndedInterval, ties: Iterable[TieFlow], cleared: set[Row]) -> Iterator[Row]:
+    """Yield a row for each tie-line in an interval.
+
+    If the meters at the two ends of a line disagree, a region may be cleared of blame. A region is cleared if the
+    reading at its end fits the other readings in its own grid. `cleared` lists these cases as (time, region, tie-line).
+    """
+    rents = tie_rents(record.folder.public, ended)
+    for tie in ties:
+        rent = rents.get(tie.name)
+        money = (rent, None if rent is None else rent / MICRO)
+        readings = _tie_readings(record, ended, tie_name(tie.name), tie.regions, cleared)
+        yield (_start_ms(ended.interval), tie.name, *tie.buses, *tie.regions, *readings, *tie.flow, *money)
+
+
+def _tie_readings(
+    record: RunRecord, ended: EndedInterval, tie: str, regions: tuple[str, str], cleared: set[Row]
+) -> Row:
+    """Return the readings at both ends of a tie-line, and the details of the dispute if they disagree.
+
+    Both readings give the energy that flowed from the first region to the second.
+    """
+    stated, rules = record.hub.tie_meters.get(ended.interval, {}), record.hub.tie_rules_in(ended.interval)
+    found = [next((row.energy_wh for row in stated.get(name, ()) if row.resource == tie), None) for name in regions]
+    sent_wh, received_wh = None if found[0] is None else -found[0], found[1]
+    energy = tuple(None if wh is None else wh / _WH_PER_MWH for wh in (sent_wh, received_wh))
+    difference_wh = 0 if sent_wh is None or received_wh is None else abs(sent_wh - received_wh)
+    if rules is None or difference_wh <= rules.meters.tolerance_wh:
+        return (*energy, False, None, None)
+    assert ended.agreement is not None, "regions report readings only for coupled intervals"
+    schedules = dict(zip((line.name for line in rules.lines), ended.agreement.agreed.ties, strict=True))
+    money = difference_wh / _WH_PER_MWH * per_mwh(abs(schedules[tie].price))
+    suspects = [name for name in regions if (_start_ms(ended.interval), name, tie) not in cleared]
+    return (
+        *energy,
+        True,
+        money,
+        suspects[0] if len(suspects) == 1 and {*regions}.isdisjoint(record.folder.unseen) else None,
+    )
+
+
+# Bills and intervals.
+
+
+def _bill_rows(region: RegionHistory) -> Iterator[Row]:
+    credited: dict[tuple[Interval, str], int] = {}
+    for bill in region.bills:
+        yield from _rows_of_bill(region, bill, credited)
+
+
+def _rows_of_bill(region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> Iterator[Row]:
+    interval = bill.interval
+    scheduled = {row.resource: row for row in region.schedules[interval].schedule.rows}
+    suspected = suspected_resources(region.view, interval)
+    for row in bill.rows:
+        plan, key, resource = scheduled[row.resource], (interval, row.resource), region.resources[row.resource]
+        spread = region.schedules[interval].imbalance_spread
+        amount = credit(plan.power_w, plan.price, row.energy_wh, interval.duration_s, spread)
+        paid, credited[key] = amount - credited.get(key, 0), amount
+        who = (row.resource, resource.kind, resource.owner, bill.version)
+        energy = (plan.power_w * interval.duration_s / WATT_SECONDS_PER_MWH, row.energy_wh / _WH_PER_MWH)
+        money = (per_mwh(plan.price), amount, amount / MICRO, paid)
+        yield (
+            _start_ms(interval), region.name, *who, *energy, row.substituted, row.resource in suspected, *money,
+            bill.time_ms, bill.height,
+        )  # fmt: skip
+
+
+def _score_rows(region: RegionHistory) -> Iterator[Row]:
+    scores = RegionIntervals.of(region.view).scores
+    for owner in sorted({resource.owner for resource in region.resources.values()}):
+        yield (region.name, owner, None, scores.score(owner))
+        for name, resource in region.resources.items():
+            if resource.owner == owner:
+                yield (region.name, owner, name, scores.score(resource_entry(name)))
+
+
+def _interval_rows(record: RunRecord, produced: Mapping[Interval, Row]) -> Iterator[Row]:
+    phases, nothing, times = phase_seconds(record.events), (None,) * len(PHASES), case_times(record.events)
+    for ended in record.hub.ended:
+        interval, start = ended.interval, _start_ms(ended.interval)
+        messages = [message for message in record.hub.messages if message.topic.interval == interval]
+        attempts = max((message.topic.attempt for message in messages), default=-1)
+        rounds = max((message.topic.round for message in messages if message.topic.attempt == attempts), default=0)
+        counts = (attempts + 1, rounds, sum(message.size_bytes for message in messages))
+        excluded = [record.hub.parameters.regions[number] for number in ended.excluded]
+        agreement = ended.agreement
+        money: Row = (None, None)
+        if agreement is not None:
+            agreed = agreement.agreed
+            money = (agreed.objective_micro_per_h / MICRO, agreed.gap_micro_per_h / MICRO)
+        yield (
+            start,
+            times.get(start),
+            interval.duration_s,
+            ended.coupled,
+            excluded,
+            *counts,
+            *money,
+            *produced.get(interval, (None,) * len(PRODUCTION)),
+            *_times(record.regions, ended),
+            *phases.get(start, nothing),
+        )
+
+
+def _times(regions: Sequence[RegionHistory], ended: EndedInterval) -> Row:
+    interval = ended.interval
+    gates = [region.gates[interval] for region in regions if interval in region.gates]
+    schedules = [region.schedules[interval].time_ms for region in regions if interval in region.schedules]
+    first_bills = [bills[0].time_ms for region in regions if (bills := region.bills_of(interval))]
+    whole = len(regions)
+    return (
+        min(gates, default=None),
+        None if ended.agreement is None else ended.agreement.time_ms,
+        ended.time_ms,
+        max(schedules) if len(schedules) == whole else None,
+        max(first_bills) if len(first_bills) == whole else None,
+    )

@@ -1,0 +1,506 @@
+"""The intervals on the hub's chain: messages, agreements, and the settlements that follow from them.
+
+This module executes the chain again from genesis and repeats the checks of a hub validator. It uses
+`coordinator.market.coupling` to verify every result, boundary state and agreement, and to compute the public outcomes.
+In a tree of groups, it reads the chain of every group too, and joins their intervals.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+import numpy as np
+
+from coordinator.day_ahead.results import RESULT, Result
+from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.protocol.types import HUB, Decided, Kind, Leg, Opened, Outcome, SettlementId
+from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
+from coordinator.format2.coupling import Couplings, nonce_topology
+from coordinator.interval.chain.exchange import TieRules
+from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
+from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
+from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
+from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
+from coordinator.interval.chain.suspension.accounts import all_accounts
+from coordinator.interval.chain.suspension.debts import suspension_nonce, unpaid_micro
+from coordinator.interval.chain.suspension.matching import Stake
+from coordinator.interval.party.changed_public import changed_public
+from coordinator.interval.party.fallback import fixed_injection_w
+from coordinator.interval.party.hub_duty import HubDuty
+from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.party.tree.audit import HubAgreement, joined, regions_in
+from coordinator.interval.party.tree.round import GroupKnowledge, Round
+from coordinator.interval.statements.decisions import SUSPENDED, Agreed, Blamed, HubMessage, decode_hub_message
+from coordinator.interval.statements.grids import Summaries
+from coordinator.interval.statements.schedules import Metered, TieMeters
+from coordinator.interval.statements.shipments import Batch, Shipment
+from coordinator.interval.statements.signed import STATEMENT, Statement
+from coordinator.interval.statements.topics import Interval, Step, Topic, exchange_nonce, netting_nonce
+from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.machine.view import View
+from coordinator.market.coupling.agreement import PublicOutcome
+from coordinator.market.coupling.excluded_region import ExcludedRegion
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.wire import from_fine
+from coordinator.market.errors import CertificateError, ProtocolError
+from coordinator.market.tree.public import PublicTree
+from coordinator.node.setup.interval_files import hub_knowledge, read_terms
+from coordinator.treasury.bank import BANK_PAYMENT
+from gridaccord.ledgers.errors import RunError
+from gridaccord.ledgers.ledger_blocks import LedgerBlock, read_blocks, replay
+from gridaccord.ledgers.run_ledgers import ChainFile
+from gridaccord.runs.results.run_grid import RunLedgers
+from topology.arrays import IntArray
+
+HUB_SENDER = "hub"
+_CLOCK_ERROR_MS = 60_000
+_Value = TypeVar("_Value")
+_TiesOut = Callable[[Interval], tuple[str, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A statement on the hub's chain, from a region or from the hub. `height` and `time_ms` refer to its block."""
+
+    topic: Topic
+    sender: str
+    size_bytes: int
+    height: int
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Agreement:
+    """The final result of a coupling, signed by a quorum of the hub, with its public prices and flows.
+
+    `held_w` maps the number of each excluded region to its assumed exports at its boundary buses. `curves` has the
+    numbers of the regions that sent one offer curve, and kept their limits to themselves.
+    """
+
+    topic: Topic
+    agreed: Agreed
+    outcome: PublicOutcome
+    held_w: Mapping[int, IntArray]
+    time_ms: int
+    curves: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class EndedInterval:
+    """An interval that the hub has ended.
+
+    `excluded` lists the excluded regions by number. `ties_out` names the tie-lines that were out of service.
+    `summaries` are what the hub knew of grids that had changed.
+    """
+
+    interval: Interval
+    coupled: bool
+    excluded: tuple[int, ...]
+    agreement: Agreement | None
+    time_ms: int
+    ties_out: tuple[str, ...]
+    summaries: Summaries = ()
+    unwatched_ties: tuple[str, ...] = ()
+    """The tie-lines inside groups that were excluded. The coupling ignored their limits."""
+    last_agreed_w: Mapping[int, IntArray] = field(default_factory=dict)
+    """With the fallback `held`, each region's exports before this interval. It may hold them without the hub."""
+    of_terms: PublicNetwork | None = None
+    """The public network of the interval's terms. None stands for that of genesis."""
+
+    def public(self, first: PublicNetwork) -> PublicNetwork:
+        """Return the interval's public network with all tie-lines, given that of genesis."""
+        return changed_public(self.of_terms or first, self.summaries).network
+
+
+class Purpose(StrEnum):
+    """The purpose of a netting."""
+
+    COUPLING = "netting"
+    """The payments between regions for the exchange that the coupling scheduled."""
+    EXCHANGE = "exchange"
+    """The difference between metered and scheduled exchange over tie-lines."""
+    SHIPMENTS = "shipments"
+    """Payments under contracts whose payer and payee are in different regions."""
+    SUSPENSION = "suspension"
+    """The debts for energy that flowed in earlier intervals, while not all regions were coupled."""
+    REPAYMENT = "repayment"
+    """Money that a region and the hub still owe each other, because earlier nettings excluded the region."""
+
+
+@dataclass(frozen=True, slots=True)
+class Netting:
+    """A settlement of an interval. Each of its `legs` changes one account.
+
+    `outcome` is None until the hub decides. An aborted netting may be followed by a new one.
+    """
+
+    interval: Interval
+    purpose: Purpose
+    sid: SettlementId
+    legs: tuple[Leg, ...]
+    opened_ms: int
+    outcome: Outcome | None = None
+    decided_ms: int | None = None
+
+
+@dataclass
+class Shipments:
+    """The money and certificates that have passed through the hub."""
+
+    sent: list[tuple[str, Shipment]] = field(default_factory=list)
+    """The shipments that reached the hub, each with the region that sent it."""
+    forwarded: dict[str, list[Shipment]] = field(default_factory=dict)
+    """The shipments that the hub has forwarded or returned to each region."""
+    unnetted_micro: dict[str, int] = field(default_factory=dict)
+    """The amount that the next netting must pay to each region."""
+
+    def follow(self, books: HubIntervals) -> None:
+        """Read the hub's outgoing queues. Call this after every block, because the hub deletes delivered shipments."""
+        for number, name in enumerate(books.parameters.regions):
+            known = self.forwarded.setdefault(name, [])
+            known += channel(books, number).queued(len(known))
+        self.unnetted_micro = unnetted_micro(books)
+
+
+class _FixedPrice(NamedTuple):
+    """The hub's `suspension_price` from a block on, or None under older rules. Intervals before `open_s` had begun."""
+
+    price: int | None
+    open_s: int
+    time_ms: int
+
+
+@dataclass
+class Suspensions:
+    """The hub's rules and accounts for the intervals in which not all regions were coupled."""
+
+    stakes: dict[Interval, tuple[Stake, ...]] = field(default_factory=dict)
+    """The last state of each account. It is empty if the hub has deleted the account at once."""
+    unpaid_micro: dict[str, int] = field(default_factory=dict)
+    declared: set[Interval] = field(default_factory=set)
+    """The intervals for which the hub's validators have suspended the market in all regions."""
+    _fixed: list[_FixedPrice] = field(default_factory=list)
+
+    def follow(self, books: HubIntervals, entry: LedgerBlock) -> None:
+        """Read the state after a block."""
+        price = books.parameters.suspension_price if Rule.SUSPENSION.applies(books.context.view) else None
+        if not self._fixed or self._fixed[-1].price != price:
+            self._fixed.append(_FixedPrice(price, books.first_open_s, entry.header.time_ms if self._fixed else 0))
+        batches = (Batch.decode(item.message) for item, _ in _statements(entry) if item.topic.step is Step.SHIPMENTS)
+        has_bills = any(item.cargo.is_of_bill for batch in batches for item in batch.shipments)
+        events = (event for receipt in entry.receipts for event in receipt.events)
+        if has_bills or any(event.kind in (END_EVENT, EXCHANGE_EVENT) for event in events):
+            self.stakes |= {interval: account.stakes for interval, account in all_accounts(books).items()}
+        if self.stakes:
+            self.unpaid_micro = {name: unpaid_micro(books, k) for k, name in enumerate(books.parameters.regions)}
+
+    def fixed_prices_between(self, coupled_s: int, until_ms: int) -> set[int | None]:
+        """Return the values of `suspension_price` from the coupling of one interval until a time."""
+        earlier = [fixed for fixed in self._fixed if fixed.open_s <= coupled_s]
+        later = [fixed for fixed in self._fixed[len(earlier) :] if fixed.time_ms <= until_ms + _CLOCK_ERROR_MS]
+        return {fixed.price for fixed in (*earlier[-1:], *later)} or {None}
+
+
+@dataclass
+class HubHistory:
+    """Everything about intervals and payments on the hub's chain, in the order of the chain."""
+
+    parameters: Parameters
+    ended: list[EndedInterval] = field(default_factory=list)
+    messages: list[Message] = field(default_factory=list)
+    nettings: dict[SettlementId, Netting] = field(default_factory=dict)
+    exchanges: list[AmountsDue] = field(default_factory=list)
+    tie_meters: dict[Interval, dict[str, tuple[Metered, ...]]] = field(default_factory=dict)
+    """The tie-line readings that the regions reported, by interval and region."""
+    unbilled: list[Unbilled] = field(default_factory=list)
+    tie_rules: TieRules | None = None
+    payments: dict[SettlementId, tuple[Leg, ...]] = field(default_factory=dict)
+    """The committed payments between accounts. Each leg changes one account."""
+    shipments: Shipments = field(default_factory=Shipments)
+    transfers: dict[Interval, dict[str, int]] = field(default_factory=dict)
+    """The amount that each of the hub's members receives by an agreement, in micro-units."""
+    parts: dict[str, HubHistory] = field(default_factory=dict)
+    """In a tree, the history of each hub's own chain, by name. Only these have nettings and payments."""
+    results: list[Result] = field(default_factory=list)
+    """The results of the day-ahead market that regions have signed."""
+    has_outages: bool = False
+    """Whether a region has announced that it disconnects or reconnects a tie-line."""
+    first_positions: dict[tuple[str, str], int] | None = None
+    view: View | None = None
+    """The state after the last block that was executed. `first_positions` are those after the first."""
+    suspensions: Suspensions = field(default_factory=Suspensions)
+
+    def follow(self, books: HubIntervals) -> None:
+        """Take note of the state after a block."""
+        self.shipments.follow(books)
+        self.view = books.context.view
+        if self.first_positions is None:
+            self.first_positions = books.escrow.positions()
+
+    @property
+    def hubs(self) -> dict[str, HubHistory]:
+        """The history of each chain that settles payments. The top hub has the name `HUB`."""
+        return self.parts or {HUB: self}
+
+    def members(self, interval: Interval) -> tuple[int, ...]:
+        """Return the numbers of the regions that trade in an interval."""
+        if self.view is None or self.parts:
+            return tuple(range(len(self.parameters.regions)))
+        return HubIntervals.of(self.view).members(interval.start_s)
+
+    def by_region(self, values: Sequence[_Value]) -> dict[str, _Value]:
+        """Return values by the names of the regions. A region that joined later has none."""
+        return dict(zip(self.parameters.regions[: len(values)], values, strict=True))
+
+    def tie_rules_in(self, interval: Interval) -> TieRules | None:
+        """Return the rules for metered exchange, with the tie-lines of an interval's terms."""
+        return self.tie_rules if self.view is None or self.parts else Exchanges.of(self.view).rules_in(interval)
+
+    def hub_of(self, region: str) -> HubHistory:
+        """Return the history of the chain that settles a region's payments."""
+        return next(one for one in self.hubs.values() if region in one.parameters.regions)
+
+
+def read_hub_history(run: RunLedgers) -> HubHistory:
+    """Read the hub's chain.
+
+    Raises InvalidBlock if a block is not valid, and RunError if an agreement does not follow from the messages.
+    """
+    if run.tree is not None:
+        return _read_tree(run, run.tree)
+    view = run.hub.view()
+    record = HubHistory(HubIntervals.of(view).parameters, tie_rules=Exchanges.of(view).rules)
+    if run.hub.is_format_2:
+        _read_format_2(run, record)
+        return record
+    transcript = Transcript()
+    duty = HubDuty(hub_knowledge(view, run.public), transcript, partial(read_terms, run.hub.path.parent, view))
+    reader = _HubReader(record, duty, record.parameters.topology)
+    held: dict[int, bytes] = {}
+    for entry, applied in replay(run.hub):
+        books = HubIntervals.of(applied.state.view)
+        transcript.add([(entry.block, applied.receipts)])
+        duty.follow(applied.state.view)
+        record.follow(books)
+        record.suspensions.follow(books, entry)
+        known = len(record.ended)
+        reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
+        for place in range(known, len(record.ended)):
+            interval = record.ended[place].interval
+            ended = replace(record.ended[place], summaries=books.summaries(interval.start_s))
+            if run.later:
+                ended = replace(ended, of_terms=run.public_in(interval))
+                held = held if not place or record.ended[place - 1].of_terms is ended.of_terms else {}
+            if held:
+                public = ended.public(run.public).without_ties(ended.ties_out)
+                held_w = {k: fixed_injection_w(k, public, record.parameters.asset, held[k]) for k in held}
+                ended = replace(ended, last_agreed_w=held_w)
+            record.ended[place] = ended
+            held |= books.held_injections()
+    return record
+
+
+def _read_tree(run: RunLedgers, tree: PublicTree) -> HubHistory:
+    """Return the history as if all regions had one hub. An interval is left out until its groups have decided too."""
+    agreements: dict[Interval, dict[str, HubAgreement]] = {}
+    parts = {chain.name: _read_part(chain, tree, agreements) for chain in (*run.groups, run.hub)}
+    top = parts.pop(run.hub.name)
+    record = HubHistory(replace(top.parameters, regions=run.public.interconnection.region_names))
+    record.parts = {HUB: top, **parts}
+    record.messages = sorted(
+        (one for part in record.parts.values() for one in part.messages), key=lambda one: one.time_ms
+    )
+    record.shipments.sent = [one for part in record.parts.values() for one in part.shipments.sent]
+    ended_in = {name: {one.interval for one in part.ended} for name, part in parts.items()}
+    for ended in top.ended:
+        interval, found = ended.interval, agreements.get(ended.interval, {})
+        if not ended.coupled:
+            excluded = regions_in(tree, (top.parameters.regions[place] for place in ended.excluded))
+            record.ended.append(replace(ended, excluded=excluded))
+            continue
+        taking_part = (
+            one for name in found for k, one in enumerate(tree.groups[name]) if k not in found[name].excluded
+        )
+        if any(name in parts and name not in found and interval not in ended_in[name] for name in taking_part):
+            continue
+        try:
+            whole = joined(tree, found, interval.duration_s)
+        except (ProtocolError, CertificateError) as error:
+            raise RunError(f"{interval}: the agreements of the groups do not fit together: {error}") from None
+        last = max(
+            (one for one in top.messages if one.topic.interval == interval and one.topic.step is Step.DECISION),
+            key=lambda one: one.height,
+        )
+        agreement = Agreement(last.topic, whole.agreed, whole.outcome, {}, last.time_ms, whole.curves)
+        record.ended.append(
+            replace(ended, excluded=whole.excluded, agreement=agreement, unwatched_ties=whole.unwatched_ties)
+        )
+    return record
+
+
+def _read_part(chain: ChainFile, tree: PublicTree, agreements: dict[Interval, dict[str, HubAgreement]]) -> HubHistory:
+    """Read the chain of one hub in a tree, and add its checked agreements."""
+    record, transcript = HubHistory(HubIntervals.of(chain.view()).parameters), Transcript()
+    reader = _HubReader(record, None, record.parameters.topology, HUB_SENDER if chain.name == tree.top else chain.name)
+    for entry, applied in replay(chain):
+        books = HubIntervals.of(applied.state.view)
+        for statement in transcript.add([(entry.block, applied.receipts)]):
+            agreed, running = transcript.hub_messages.get(statement.topic), books.running
+            if isinstance(agreed, Agreed) and running is not None:
+                try:
+                    checked = HubAgreement.checked(
+                        Round(GroupKnowledge(tree, chain.name), transcript, books, running), agreed
+                    )
+                except (ProtocolError, CertificateError) as error:
+                    place = f"{chain.name}, height {entry.header.height}"
+                    raise RunError(f"{place}: {statement.topic} does not follow from the chain: {error}") from None
+                agreements.setdefault(running.interval, {})[chain.name] = checked
+        record.follow(books)
+        record.suspensions.follow(books, entry)
+        reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
+    return record
+
+
+def _read_format_2(run: RunLedgers, record: HubHistory) -> None:
+    """Read a chain of the first release, whose blocks cannot be executed again."""
+    chains = [region.genesis.chain_id for region in run.regions]
+    couplings = Couplings(run.public, chains, holds=record.parameters.holds)
+    reader = _HubReader(record, couplings, nonce_topology(record.parameters.topology, record.parameters.asset))
+    for entry in read_blocks(run.hub):
+        for statement, receipt in _statements(entry):
+            couplings.add_statement(statement)
+            for event in receipt.events:
+                couplings.add_event(event)
+        reader.add_block(entry, chains, couplings.ties_out)
+
+
+def _statements(entry: LedgerBlock) -> Iterator[tuple[Statement, Receipt]]:
+    return ((Statement.decode(one.content), receipt) for one, receipt in entry.done() if one.kind == STATEMENT)
+
+
+class _HubReader:
+    """Reads the hub's chain block by block, and keeps the state of the current interval."""
+
+    def __init__(
+        self, record: HubHistory, duty: HubDuty | Couplings | None, topology: bytes, name: str = HUB_SENDER
+    ) -> None:
+        """Without a `duty`, the ended intervals get no agreement. `name` is the sender of the hub's own statements."""
+        self._name = name
+        self.record = record
+        self._duty = duty
+        self._topology = topology
+        self._names: dict[bytes, str] = {}
+        self._agreement: Agreement | None = None
+        self._purposes: dict[bytes, tuple[Interval, Purpose]] = {}
+        """The interval and purpose of each netting, by its nonce."""
+        self._open_payments: dict[SettlementId, tuple[Leg, ...]] = {}
+
+    def add_block(self, entry: LedgerBlock, chains: Sequence[bytes], ties_out: _TiesOut) -> None:
+        """Add the next block. `chains` has the chain id of each region."""
+        self._names = {chain: name for name, chain in self.record.by_region(chains).items()}
+        for statement, receipt in _statements(entry):
+            if statement.chain_id == entry.header.chain_id:
+                self._add_message(entry, statement, self._name)
+                self._add_agreement(entry, statement.topic, decode_hub_message(statement.message))
+            elif statement.topic.step is Step.SHIPMENTS:
+                sender = self._names[statement.chain_id]
+                self.record.shipments.sent += [(sender, one) for one in Batch.decode(statement.message).shipments]
+            elif statement.topic.step is Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
+                self.record.has_outages = True
+            else:
+                self._add_region_statement(entry, statement, receipt)
+        self.record.results += (Result.decode(one.content) for one, _ in entry.done() if one.kind == RESULT)
+        for transaction, receipt in entry.done():
+            for opened in _opened_by(receipt) if transaction.kind == BANK_PAYMENT else ():
+                self._purposes[opened.opening.open.nonce] = (max(self.record.suspensions.stakes), Purpose.SUSPENSION)
+        self.record.unbilled += unbilled_in(entry.receipts)
+        for receipt in entry.receipts:
+            for event in receipt.events:
+                self._add_event(entry, event, ties_out)
+
+    def _add_region_statement(self, entry: LedgerBlock, statement: Statement, receipt: Receipt) -> None:
+        name, interval = self._names[statement.chain_id], statement.topic.interval
+        self._add_message(entry, statement, name)
+        if statement.topic.step is Step.TIES:
+            self.record.tie_meters.setdefault(interval, {})[name] = TieMeters.decode(statement.message).rows
+        for opened in _opened_by(receipt):
+            # `_add_message` has registered all regular nettings, so an unknown nonce must belong to a repayment.
+            self._purposes.setdefault(opened.opening.open.nonce, (interval, Purpose.REPAYMENT))
+
+    def _add_message(self, entry: LedgerBlock, statement: Statement, sender: str) -> None:
+        header, topic = entry.header, statement.topic
+        self.record.messages.append(Message(topic, sender, len(statement.message), header.height, header.time_ms))
+        about = (topic.interval, self._topology, self.record.parameters.asset)
+        self._purposes[netting_nonce(*about)] = (topic.interval, Purpose.COUPLING)
+        self._purposes[exchange_nonce(*about)] = (topic.interval, Purpose.EXCHANGE)
+        self._purposes[shipments_nonce(topic.interval)] = (topic.interval, Purpose.SHIPMENTS)
+        self._purposes[suspension_nonce(topic.interval)] = (topic.interval, Purpose.SUSPENSION)
+
+    def _add_agreement(self, entry: LedgerBlock, topic: Topic, message: HubMessage) -> None:
+        if isinstance(message, Blamed) and message.reason.endswith(SUSPENDED):
+            self.record.suspensions.declared.add(topic.interval)
+        if not isinstance(message, Agreed):
+            return
+        self.record.transfers[topic.interval] = {one.name: one.amount for one in message.regions}
+        if self._duty is None:
+            return
+        outcome = self._duty.outcome
+        if outcome is None:
+            raise RunError(
+                f"hub, height {entry.header.height}: {topic} does not follow from the chain: {self._duty.fault}"
+            )
+        held = {region.index: _whole_w(region) for region in self._duty.stand_ins}
+        self._agreement = Agreement(topic, message, outcome, held, entry.header.time_ms)
+
+    def _add_event(self, entry: LedgerBlock, event: Event, ties_out: _TiesOut) -> None:
+        if event.kind == END_EVENT:
+            self._end_interval(entry, event, ties_out)
+        elif event.kind == EXCHANGE_EVENT:
+            self.record.exchanges.append(AmountsDue.decode(event.payload))
+        elif event.kind == ESCROW_EVENT:
+            change = decode_escrow_event(event.payload)
+            if isinstance(change, Opened):
+                self._add_opened(change, entry.header.time_ms)
+            elif isinstance(change, Decided):
+                self._add_decided(change, entry.header.time_ms)
+
+    def _add_opened(self, opened: Opened, time_ms: int) -> None:
+        sid, opening = opened.sid, opened.opening.open
+        if opening.kind is Kind.NETTING:
+            self.record.nettings[sid] = Netting(*self._purposes[opening.nonce], sid, opening.legs, time_ms)
+        else:
+            self._open_payments[sid] = opening.legs
+
+    def _add_decided(self, decided: Decided, time_ms: int) -> None:
+        record, netting = self.record, self.record.nettings.get(decided.sid)
+        if netting is not None:
+            record.nettings[decided.sid] = replace(netting, outcome=decided.outcome, decided_ms=time_ms)
+        elif decided.outcome is Outcome.COMMIT:
+            record.payments[decided.sid] = self._open_payments[decided.sid]
+
+    def _end_interval(self, entry: LedgerBlock, event: Event, ties_out: _TiesOut) -> None:
+        ended = Ended.decode(event.payload)
+        interval, coupled, excluded = ended.interval, ended.coupled, ended.excluded
+        agreement = self._agreement if coupled else None
+        if coupled and self._duty is not None and (agreement is None or agreement.topic.interval != interval):
+            raise RunError(f"hub, height {entry.header.height}: {interval} is coupled, but has no agreed result")
+        time_ms = entry.header.time_ms
+        self.record.ended.append(EndedInterval(interval, coupled, excluded, agreement, time_ms, ties_out(interval)))
+        self._agreement = None
+
+
+def _opened_by(receipt: Receipt) -> Iterator[Opened]:
+    for event in receipt.events:
+        change = decode_escrow_event(event.payload) if event.kind == ESCROW_EVENT else None
+        if isinstance(change, Opened):
+            yield change
+
+
+def _whole_w(region: ExcludedRegion) -> IntArray:
+    return from_fine(region.fixed_injection_fine).round().astype(np.int64)

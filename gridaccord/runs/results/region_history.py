@@ -1,0 +1,282 @@
+"""The intervals on a region's chain: offers, schedules, and all versions of the bills."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.day_ahead.books import FITTED_EVENT
+from coordinator.day_ahead.history import DayAheadHistory
+from coordinator.economy import origin
+from coordinator.economy.remittances import REMITTED_EVENT, Remitted
+from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.protocol.types import NEUTRAL, SettlementId, Verdict
+from coordinator.escrow.protocol.types import Event as EscrowEvent
+from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
+from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
+from coordinator.format2 import predecessor
+from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
+from coordinator.interval.chain.region.books import LOSS_REFUND_EVENT, OFFER_KEY
+from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
+from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
+from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT
+from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
+from coordinator.interval.statements.schedules import Bill as MeteredBill
+from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule, Scheduled
+from coordinator.interval.statements.shipments import Batch, Shipment
+from coordinator.interval.statements.signed import STATEMENT, Statement
+from coordinator.interval.statements.suspension import Suspension
+from coordinator.interval.statements.topics import ALONE, FILLS_GAP, Amount, Interval, Step, Topic
+from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.formats.state_tree import tree_of
+from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, machine_of, start
+from coordinator.ledger.machine.meter_log import logs
+from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.database import snapshot_height
+from coordinator.node.setup.modules import MODULES
+from coordinator.treasury.surplus import SURPLUS_EVENT, PaidOut
+from gridaccord.ledgers.ledger_blocks import LedgerBlock, blocks_of
+from gridaccord.ledgers.run_ledgers import ChainFile, read_view
+from protos.gridaccord.v1 import ledger_pb2 as pb
+
+CertificateUse = origin.Transfer | origin.Claim | origin.Reissue
+_USES: Mapping[str, type[CertificateUse]] = {
+    origin.TRANSFER: origin.Transfer,
+    origin.CLAIM: origin.Claim,
+    origin.REISSUE: origin.Reissue,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleSet:
+    """A schedule that the region's validators have signed, with the height and time of its block."""
+
+    schedule: Schedule
+    attempt: int
+    height: int
+    time_ms: int
+    imbalance_spread: int
+    """The margin between LMP and imbalance price when the schedule was set. All bills of the interval use it."""
+
+    @property
+    def is_alone(self) -> bool:
+        """True if the region cleared its own market."""
+        return self.attempt == ALONE
+
+    @property
+    def suspension(self) -> Suspension | None:
+        """The terms on which the region's market was suspended, or None if it was not."""
+        return self.schedule.suspension if self.is_alone else None
+
+    @property
+    def has_dispatch(self) -> bool:
+        """False if the schedule only gives the suspension price to an interval that was missed or had no offers."""
+        return self.suspension is None or bool(self.suspension.exports)
+
+
+@dataclass(frozen=True, slots=True)
+class Bill:
+    """A version of an interval's bill. `paid_micro` is the money that this version moved, as recorded on the chain.
+
+    The rows follow from the readings in the region's blocks up to `readings_height`.
+    """
+
+    interval: Interval
+    version: int
+    rows: tuple[Metered, ...]
+    paid_micro: int
+    readings_height: int
+    height: int
+    time_ms: int
+    operator: str | None = None
+    """The operator of the grid at that time, whose feeder meters count."""
+
+
+@dataclass
+class RegionHistory:
+    """A region's history. Offers, gate closures and schedules are keyed by interval. Bills are listed oldest first."""
+
+    name: str
+    view: View
+    """The state after the last block."""
+    parameters: Parameters
+    """The region's parameters as of the last block passed to `add_block`."""
+    resources: Mapping[str, Resource]
+    offers: dict[Interval, dict[str, Curve]] = field(default_factory=dict)
+    gates: dict[Interval, int] = field(default_factory=dict)
+    """The times of gate closure in ms."""
+    schedules: dict[Interval, ScheduleSet] = field(default_factory=dict)
+    bills: list[Bill] = field(default_factory=list)
+    recovered_micro: int = 0
+    """The net sum that owners paid to the neutral account, apart from their bills.
+
+    The sum includes money that covered the account's deficits, and penalties for sealed offers that were never opened.
+    It also includes payments for transmission rights and for contracts between regions.
+    """
+    applied: set[SettlementId] = field(default_factory=set)
+    """The settlements for which this chain has applied the hub's decision."""
+    certificate_uses: list[tuple[str, CertificateUse]] = field(default_factory=list)
+    """The transactions about certificates of origin, each with its signer."""
+    delivered: list[Shipment] = field(default_factory=list)
+    """The shipments from other regions."""
+    gaps: set[Interval] = field(default_factory=set, kw_only=True)
+    """The intervals with a bill that is marked as `FILLS_GAP`."""
+    exchanged_micro: dict[Interval, int] = field(default_factory=dict, kw_only=True)
+    """The amounts that the region has accepted for metered exchange."""
+    registered: dict[str, int] = field(default_factory=dict)
+    """The heights at which devices were registered after genesis."""
+    loss_refunds_micro: dict[Interval, int] = field(default_factory=dict)
+    """The surplus of loss prices that consumers got back."""
+    day_ahead: DayAheadHistory = field(default_factory=DayAheadHistory)
+    snapshot_height: int = 0
+    """If the ledger began as a snapshot, the history has only what is needed to check the bills after this height."""
+    deficits_micro: dict[Interval, int] = field(default_factory=dict)
+    """The deficit of the neutral account that the owners of each interval have covered."""
+    payouts: list[tuple[int, PaidOut]] = field(default_factory=list)
+    """The payouts of a surplus, each after the number of bills that came before it."""
+
+    @staticmethod
+    def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
+        """Return a history without blocks. `view` is the state after the last block."""
+        modules = genesis.content["modules"]
+        assert isinstance(modules, dict), "genesis has been decoded"
+        books = RegionIntervals.of(view)
+        # The rules of a chain of format 2 never changed.
+        first = books.parameters if isinstance(genesis, Format2Genesis) else read_parameters(modules[NAME], NAME)
+        return RegionHistory(name, view, first, books.resources())
+
+    def take_over(self, first: LedgerState) -> None:
+        """Begin with the offers, unbilled schedules and neutral account that genesis took from an earlier chain."""
+        books = RegionIntervals.of(first.view)
+        self._take_offers(books)
+        for interval in books.scheduled():
+            rows = tuple(Scheduled(name, one.power_w, one.price) for name, one in books.positions(interval).items())
+            spread = books.parameters.imbalance_spread
+            self.schedules[interval] = ScheduleSet(Schedule(0, rows), 0, 0, first.header.time_ms, spread)
+        self.recovered_micro += balance(first.view, NEUTRAL.decode(), books.parameters.asset) - books.total_owed()
+
+    def resume(self, height: int, first: View) -> None:
+        """Begin with the state of a snapshot."""
+        books = RegionIntervals.of(first)
+        self.snapshot_height, self.parameters = height, books.parameters
+        self.registered = {name: log.registered_height for name, log in logs(first).items()}
+        self._take_offers(books)
+
+    def _take_offers(self, books: RegionIntervals) -> None:
+        for interval in {Interval.of_key(key.removeprefix(OFFER_KEY)) for key, _ in books.records.items(OFFER_KEY)}:
+            self.offers[interval] = books.offers(interval)
+
+    def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
+        """Return the offers of an interval, sorted by resource name as in the chain's state."""
+        found = self.offers.get(interval, {})
+        return {name: found[name] for name in sorted(found, key=str.encode)}
+
+    def owner_in(self, interval: Interval, name: str) -> str:
+        """Return who is billed for a resource in an interval: its present owner, if the chain has forgotten it."""
+        position = RegionIntervals.of(self.view).position(interval, name)
+        return self.resources[name].owner if position is None else position.owner
+
+    def bills_of(self, interval: Interval) -> list[Bill]:
+        """Return all versions of an interval's bill."""
+        return [bill for bill in self.bills if bill.interval == interval]
+
+    def for_positions_micro(self, interval: Interval) -> int:
+        """Return what the neutral account has paid for the positions and reserves of an interval."""
+        return sum(line.total for line in self.day_ahead.settled.get(interval, ()))
+
+    def add_block(self, found: LedgerBlock) -> None:
+        """Add the next block."""
+        for transaction, receipt in found.done():
+            if not self.snapshot_height:
+                self.day_ahead.add(transaction, receipt)
+            if transaction.kind == OFFERS:
+                self._add_offers(Offers.decode(transaction.content))
+            elif transaction.kind == OPEN:
+                self._add_offers(counted_offers(transaction.content, receipt))
+            elif transaction.kind in _USES:
+                self.certificate_uses.append((transaction.signer, _USES[transaction.kind].decode(transaction.content)))
+            elif transaction.kind == "register_device":
+                self.registered[pb.NewDevice.FromString(transaction.content).device] = found.header.height
+            elif transaction.kind == STATEMENT:
+                self._add_statement(found, Statement.decode(transaction.content), receipt)
+            for payout in (PaidOut.decode(event.payload) for event in receipt.events if event.kind == SURPLUS_EVENT):
+                self.payouts.append((len(self.bills), payout))
+                self.recovered_micro -= payout.amount
+            for change in (event for event in receipt.events if event.kind == NEW_RULES_EVENT):
+                self.parameters = NewRules.decode(change.payload).after
+        for event in (event for receipt in found.receipts for event in receipt.events):
+            if event.kind == ESCROW_EVENT:
+                self._add_escrow_event(decode_escrow_event(event.payload))
+            elif event.kind == FITTED_EVENT:
+                self._add_offers(Offers.decode(event.payload))
+            elif event.kind == REMITTED_EVENT:
+                self.recovered_micro += Remitted.decode(event.payload).amount
+            elif event.kind == LOSS_REFUND_EVENT:
+                refund = Paid.decode(event.payload)
+                self.loss_refunds_micro[refund.interval] = -refund.amount
+                self.recovered_micro += refund.amount
+            elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT, ADJUSTED_EVENT):
+                paid = Paid.decode(event.payload)
+                self.recovered_micro += paid.amount
+                if event.kind == RECOVERED_EVENT:
+                    self.deficits_micro[paid.interval] = self.deficits_micro.get(paid.interval, 0) + paid.amount
+
+    def _add_offers(self, given: Offers) -> None:
+        self.offers.setdefault(given.interval, {}).update(given.curves)
+
+    def _add_escrow_event(self, event: EscrowEvent) -> None:
+        if isinstance(event, EscrowReceipt) and event.verdict is Verdict.APPLIED:
+            self.applied.add(event.sid)
+
+    def _add_statement(self, found: LedgerBlock, statement: Statement, receipt: Receipt) -> None:
+        header, topic, interval = found.header, statement.topic, statement.topic.interval
+        if topic.step is Step.GATE:
+            self.gates[interval] = header.time_ms
+        elif topic.step is Step.SCHEDULE:
+            schedule, spread = Schedule.decode(statement.message), self.parameters.imbalance_spread
+            if topic.attempt == ALONE and schedule.suspension is not None:
+                spread = 0
+            # For tables and checks, a resource without an offer is one that has offered nothing.
+            nothing = {row.resource: Curve(0, ()) for row in schedule.unoffered}
+            rows = sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource)
+            schedule = replace(schedule, rows=tuple(rows), unoffered=())
+            self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms, spread)
+            # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
+            # owner's score is too low.
+            own = self.offers.get(interval, {}) | nothing
+            self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
+        elif topic.step is Step.SHIPMENTS:
+            self.delivered += Batch.decode(statement.message).shipments
+        elif topic.step is Step.ACCEPT:
+            self.exchanged_micro[interval] = Amount.decode(statement.message).amount
+        elif topic.step is Step.METERED:
+            if topic.attempt == FILLS_GAP:
+                self.gaps.add(interval)
+            bill = MeteredBill.decode(statement.message)
+            (paid,) = (event for event in receipt.events if event.kind == BILLED_EVENT)
+            at = (bill.readings_height, header.height, header.time_ms)
+            self.bills.append(Bill(interval, topic.round, bill.rows, _paid(paid, topic), *at, self.parameters.operator))
+
+
+def _paid(event: Event, topic: Topic) -> int:
+    """Return the amount paid for a bill, as recorded in its `billed` event."""
+    billed = Billed.decode(event.payload)
+    assert (billed.interval, billed.version) == (topic.interval, topic.round), "the event belongs to the bill"
+    return billed.paid
+
+
+def read_region_history(chain: ChainFile) -> RegionHistory:
+    """Read a region's chain as it is now."""
+    with chain.reading() as connection:
+        record = RegionHistory.empty(chain.name, chain.genesis, read_view(connection))
+        if height := snapshot_height(connection):
+            record.resume(height, View(tree_of(connection.execute("SELECT key, value FROM snapshot_state"))))
+        elif chain.genesis.has_module(predecessor.NAME):
+            record.take_over(start(chain.genesis, machine_of(chain.genesis, MODULES, Ed25519Scheme())))
+        for found in blocks_of(connection):
+            if found.header.height > height:
+                record.add_block(found)
+    return record

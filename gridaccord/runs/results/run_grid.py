@@ -1,0 +1,148 @@
+"""The ledgers of a run together with its grid.
+
+Everything is read from the folder of one organization: the hub's chain and the chains of regions, from genesis on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import GRID_CHANGE, GRID_EVENT, RegionIntervals
+from coordinator.interval.party.own_grid import OwnGrid, Version, without_secret
+from coordinator.interval.statements.grids import Announced, GridChange, Planned, changes_at
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.tree.public import PublicTree
+from coordinator.node.setup.interval_files import PublicFiles, first_files, grid_file, read_terms
+from gridaccord.ledgers.ledger_blocks import read_blocks
+from gridaccord.ledgers.run_ledgers import ChainFile, chains_folder, complete_chains, open_view
+from gridaccord.runs.results.whole_grid import numbered_together
+from topology.region_files import check_same_cut, read_region
+from topology.regions import RegionGrid
+
+
+@dataclass(frozen=True, slots=True)
+class LaterGrids:
+    """The grids under new terms. `own` has those of the organization's regions that trade, by their numbers."""
+
+    from_s: int
+    public: PublicNetwork
+    own: Mapping[int, OwnGrid]
+
+
+@dataclass(frozen=True, slots=True)
+class RunLedgers:
+    """The chains of one organization in a run, and the grid. `regions` are in the order of the interconnection.
+
+    `public` and `grids` are those of genesis. `changes` has an entry for each region, unless no grid has changed and
+    the market has no new terms.
+    """
+
+    path: Path
+    organization: str
+    hub: ChainFile
+    regions: tuple[ChainFile, ...]
+    public: PublicNetwork
+    grids: tuple[RegionGrid, ...]
+    changes: tuple[tuple[OwnGrid, tuple[Planned, ...]], ...] = ()
+    groups: tuple[ChainFile, ...] = ()
+    tree: PublicTree | None = None
+    later: tuple[LaterGrids, ...] = ()
+    """One entry for each of the market's new terms, in the order of time."""
+
+    @property
+    def chains(self) -> tuple[ChainFile, ...]:
+        """The hub's chain, then those of the groups, then those of the regions."""
+        return self.hub, *self.groups, *self.regions
+
+    @property
+    def unseen(self) -> tuple[str, ...]:
+        """The regions whose ledgers and grids the organization lacks."""
+        seen = {chain.name for chain in self.regions}
+        latest = self.later[-1].public if self.later else self.public
+        return tuple(name for name in latest.interconnection.region_names if name not in seen)
+
+    @property
+    def is_apart(self) -> bool:
+        """True if the grids do not join into one for all intervals. Each region is then checked against the hub."""
+        sites = [site for grid in self.grids for site in grid.network.site_ids]
+        branches = [branch for grid in self.grids for branch in grid.network.branch_ids]
+        return bool(self.unseen or self.later) or any(len({*ids}) < len(ids) for ids in (sites, branches))
+
+    def public_in(self, interval: Interval) -> PublicNetwork:
+        """Return the public grid of an interval's terms."""
+        return next((one.public for one in reversed(self.later) if one.from_s <= interval.start_s), self.public)
+
+    def version(self, number: int, interval: Interval) -> Version:
+        """Return a region's grid in an interval, as its validators derive it. The run must have `changes`."""
+        own, planned = self.changes[self._place(number)]
+        for later in self.later:
+            own = later.own.get(number, own) if later.from_s <= interval.start_s else own
+        return own.version(changes_at(planned, interval.start_s))
+
+    def grid_in(self, number: int, interval: Interval) -> RegionGrid:
+        """Return a region's grid in an interval."""
+        return self.version(number, interval).known.grid if self.changes else self.grids[self._place(number)]
+
+    def earlier_grids(self, number: int, interval: Interval) -> list[RegionGrid]:
+        """Return a region's grid in an interval under each of the terms before, the latest first."""
+        begun = [one for one in self.later if one.from_s <= interval.start_s]
+        earlier = (replace(self, later=tuple(begun[:count])) for count in reversed(range(len(begun))))
+        return [one.grid_in(number, interval) for one in earlier]
+
+    def _place(self, number: int) -> int:
+        return [grid.index for grid in self.grids].index(number)
+
+
+def open_run(run: Path) -> RunLedgers:
+    """Return the ledgers and the grid of a run. Raises RunError if no organization has every chain."""
+    found = complete_chains(run)
+    folder = chains_folder(run, found.organization)
+    view, files = found.hub.view(), PublicFiles()
+    parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(folder / found.hub.name, view)
+    for group in found.groups:
+        files.read(folder / group.name, group.view())
+    names = public.interconnection.region_names if tree else parameters.regions
+    regions = tuple(sorted(found.regions, key=lambda chain: names.index(chain.name)))
+    public_under = cache(lambda files: read_terms(folder / found.hub.name, view, files) if files else public)
+    firsts = [_grid_under(chain, None, public_under) for chain in regions]
+    grids = numbered_together([grid for grid, _ in firsts], len(public.interconnection.tie_ids))
+    later = []
+    for terms in (one for one in HubIntervals.of(view).all_terms() if one.files):
+        members = (_grid_under(chain, terms.files, public_under) for chain in regions if chain.name in terms.members)
+        own = {grid.index: without_secret(grid, under, parameters.asset) for grid, under in members}
+        later.append(LaterGrids(terms.from_s, public_under(terms.files), own))
+    planned = [tuple(_planned(chain)) for chain in regions]
+    versions = (without_secret(grid, under, parameters.asset) for grid, (_, under) in zip(grids, firsts, strict=True))
+    changes = tuple(zip(versions, planned, strict=True)) if any(planned) or later else ()
+    return RunLedgers(
+        run, found.organization, found.hub, regions, public, grids, changes, found.groups, tree, (*later,)
+    )
+
+
+def _grid_under(
+    chain: ChainFile, files: bytes | None, public_under: Callable[[bytes], PublicNetwork]
+) -> tuple[RegionGrid, PublicNetwork]:
+    """Return a region's own and the public grid under some terms. None stands for the region's first terms."""
+    with open_view(chain.path) as view:
+        files = first_files(view) if files is None else files
+        file = grid_file(chain.path.parent, view, files)
+    grid = read_region(file)
+    check_same_cut(grid, public_under(files).interconnection, str(file))
+    return grid, public_under(files)
+
+
+def _planned(chain: ChainFile) -> Iterator[Planned]:
+    """Yield all changes of a region's grid. They come from the blocks, because the state forgets old ones."""
+    with open_view(chain.path) as view:
+        if not RegionIntervals.of(view).grids.count:
+            return
+    for block in read_blocks(chain):
+        for transaction, receipt in block.done():
+            if transaction.kind == GRID_CHANGE:
+                (event,) = (event for event in receipt.events if event.kind == GRID_EVENT)
+                yield Planned(Announced.decode(event.payload), GridChange.decode(transaction.content))

@@ -1,0 +1,233 @@
+"""Fills the tables of `gridaccord.figures` from the offers, schedules and payments on the regions' chains.
+
+Energy counts as scheduled, not as metered. So a run has the figures of a study of the same market.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from math import isnan
+from pathlib import Path
+
+import numpy as np
+
+from actors.fleet.production import per_mwh
+from actors.fleet.roles import Identity, Role
+from actors.fleet.storage import UNITS_PER_WH
+from actors.look_ahead.inventory import Inventory
+from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.offers import MICRO
+from coordinator.market.sites import electric_shares
+from gridaccord.figures.definitions import all_figures
+from gridaccord.figures.tables import Resources, Tables
+from gridaccord.runs.results.economy_rows import switching
+from gridaccord.runs.results.production import (
+    Costs,
+    identities_of,
+    offers_at_cost,
+    sites_of,
+    store_steps,
+    trusted_market,
+)
+from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.runs.results.tables import PRODUCTION_FIGURES, Row
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.runs.runner.run_market import stored_choices
+from gridaccord.scenario.forecast import expected_prices
+from gridaccord.simulation.book import Book
+from gridaccord.simulation.operation import tables_of_offers
+from topology.arrays import BoolArray, FloatArray
+from topology.dc import DcNetwork
+from topology.series import SECONDS_PER_HOUR
+from topology.units import W_PER_MW
+
+Members = Callable[[Interval], Sequence[RegionHistory]]
+"""Returns the regions that trade in an interval."""
+_NO_OFFER = Curve(0, ())
+
+
+class ScheduledTables:
+    """`tables` has a row for each of `intervals`. `column` has the place of each resource, by its region and name."""
+
+    def __init__(
+        self,
+        run: Path,
+        network: DcNetwork,
+        costs: Costs,
+        regions: Sequence[RegionHistory],
+        intervals: Sequence[Interval],
+        members: Members | None = None,
+    ) -> None:
+        self._regions = regions
+        self.intervals = intervals
+        self.row = {interval: row for row, interval in enumerate(intervals)}
+        self._stores = {store.name: store for store in RunFolder(run).stores()}
+        identities = self._identities(run, network)
+        self.column = {key: place for place, key in enumerate(identities)}
+        names = [region.name for region in regions]
+        self.resources = Resources([*identities.values()], [region for region, _ in identities], names)
+        self.lacks_schedule = np.zeros((len(intervals), len(regions)), np.bool_)
+        for row, interval in enumerate(intervals):
+            for region in regions if members is None else members(interval):
+                self.lacks_schedule[row, names.index(region.name)] = interval not in region.schedules
+        power_w = self.zeros()
+        lmp = self.zeros() + np.nan
+        for row, interval, region in self._schedules():
+            for scheduled in region.schedules[interval].schedule.rows:
+                cell = row, self.column[region.name, scheduled.resource]
+                power_w[cell] = scheduled.power_w
+                lmp[cell] = per_mwh(scheduled.price)
+        self.is_scheduled = ~np.isnan(lmp)
+        hours = np.array([interval.duration_s / SECONDS_PER_HOUR for interval in intervals]).reshape(-1, 1)
+        offered = tables_of_offers(self.resources, (self._book(one, costs) for one in intervals), power_w, hours)
+        switching_cost = self._switching_cost()
+        side_payment = self._side_payments(offered.withdrawn_mwh)
+        loss_refund = self._loss_refunds(offered.withdrawn_mwh)
+        for_energy = np.nan_to_num(lmp) * offered.power_mw * hours
+        self.tables = replace(
+            offered,
+            lmp=lmp,
+            electric_share=self.electric_shares(network),
+            cost=offered.cost + switching_cost,
+            switching_cost=switching_cost,
+            payment=for_energy + self._position_payments() + side_payment + loss_refund,
+            side_payment=side_payment,
+            loss_refund=loss_refund,
+            stored_value=self._stored_values(run, network, costs),
+            line_loss_mw=np.array([[_loss_mw(region, one) for region in regions] for one in intervals]),
+        )
+
+    def figures(self, tables: Tables) -> dict[str, FloatArray]:
+        """Return the values of each figure. They are unknown for a region that lacks its schedule."""
+        unknown: Mapping[int, BoolArray] = {1: self.lacks_schedule.any(axis=1), 2: self.lacks_schedule}
+        return {name: np.where(unknown[cells.ndim], np.nan, cells) for name, cells in all_figures(tables).items()}
+
+    def zeros(self) -> FloatArray:
+        return np.zeros((len(self.intervals), len(self.column)))
+
+    def electric_shares(self, network: DcNetwork) -> FloatArray:
+        of_site = electric_shares(network)
+        return np.array([of_site.get(one.bus, 1.0) for region in self._regions for one in region.resources.values()])
+
+    def _identities(self, run: Path, network: DcNetwork) -> dict[tuple[str, str], Identity]:
+        """Only the case tells what a unit is that withdraws, or has the kind of a store. It is read only for these."""
+        registered = {
+            (region.name, name): identity
+            for region in self._regions
+            for name, identity in identities_of(region, network, self._stores.values()).items()
+        }
+        is_in_doubt = any(
+            row.power_w < 0 and registered[region.name, row.resource].role is Role.PRODUCER
+            for _, interval, region in self._schedules()
+            for row in region.schedules[interval].schedule.rows
+        ) or any(one.role is Role.STORE and name not in self._stores for (_, name), one in registered.items())
+        known = market.identities if is_in_doubt and (market := trusted_market(run)) else {}
+        return {(region, name): known.get(name, identity) for (region, name), identity in registered.items()}
+
+    def _book(self, interval: Interval, costs: Costs) -> Book:
+        scheduling = [region for region in self._regions if interval in region.schedules]
+        curves = {region.name: offers_at_cost([region], interval, costs) for region in scheduling}
+        return Book.of_curves([curves.get(region, {}).get(name, _NO_OFFER) for region, name in self.column])
+
+    def _schedules(self) -> Iterator[tuple[int, Interval, RegionHistory]]:
+        for interval, row in self.row.items():
+            yield from ((row, interval, region) for region in self._regions if interval in region.schedules)
+
+    def _switching_cost(self) -> FloatArray:
+        cost = self.zeros()
+        for region in self._regions:
+            for day in region.day_ahead.days.values():
+                for name, interval, _, cost_micro in switching(region, day):
+                    if interval in self.row and day.binds(name, interval):
+                        cost[self.row[interval], self.column[region.name, name]] += cost_micro / MICRO
+        return cost
+
+    def _position_payments(self) -> FloatArray:
+        payment = self.zeros()
+        for row, interval, region in self._schedules():
+            for line in region.day_ahead.settled.get(interval, ()):
+                if (place := self.column.get((region.name, line.resource))) is not None:
+                    payment[row, place] = line.total / MICRO
+        return payment
+
+    def _side_payments(self, withdrawn_mwh: FloatArray) -> FloatArray:
+        """A day's payments count in its last interval. The resources of a consumer share its part by their energy."""
+        payment = self.zeros()
+        owners = np.array([one.owner for region in self._regions for one in region.resources.values()], object)
+        for number, region in enumerate(self._regions):
+            for day, planned in region.day_ahead.days.items():
+                rows = [row for interval, row in self.row.items() if day.start_s <= interval.start_s < day.end_s]
+                of_day_mwh = withdrawn_mwh[rows].sum(axis=0) * (self.resources.region == number)
+                for line in (planned.lines or ()) if rows else ():
+                    if line.resource:
+                        payment[rows[-1], self.column[region.name, line.resource]] += line.amount / MICRO
+                    else:
+                        payment[rows[-1]] += _shared(line.amount / MICRO, of_day_mwh * (owners == line.owner))
+        return payment
+
+    def _loss_refunds(self, withdrawn_mwh: FloatArray) -> FloatArray:
+        refund = self.zeros()
+        for number, region in enumerate(self._regions):
+            for interval, refund_micro in region.loss_refunds_micro.items():
+                if (row := self.row.get(interval)) is not None:
+                    refund[row] += _shared(refund_micro / MICRO, withdrawn_mwh[row] * (self.resources.region == number))
+        return refund
+
+    def _stored_values(self, run: Path, network: DcNetwork, costs: Costs) -> FloatArray:
+        """Return the value that each store gains. It is unknown for a store whose limits the run's folder lacks."""
+        regions = self._regions
+        known = [interval for interval, row in self.row.items() if not self.lacks_schedule[row].any()]
+        has_limits = np.array([name in self._stores for _, name in self.column], np.bool_) & bool(known)
+        gained = np.where(self.is_scheduled & self.resources.is_store & ~has_limits, np.nan, 0.0)
+        if not has_limits.any():
+            return gained
+        choices = stored_choices(RunFolder(run))
+        site_of = sites_of(regions)
+        if choices is None or choices.forecast is None:
+            offers = (offers_at_cost([one for one in regions if at in one.schedules], at, costs) for at in known)
+            prices = expected_prices(network, site_of, offers)
+        else:
+            prices = {name: choices.forecast.get(site, ()) for name, site in site_of.items()}
+        inventories = {
+            name: Inventory.of(store, prices.get(name, ()), store.targets, known[0].duration_s)
+            for name, store in self._stores.items()
+        }
+        for step in store_steps(self._stores.values(), regions, self.intervals):
+            value_at = inventories[step.store.name].gained
+            change = value_at(step.after / UNITS_PER_WH) - value_at(step.before / UNITS_PER_WH)
+            gained[step.number, self.column[step.region.name, step.store.name]] = change
+        return gained
+
+
+def _shared(amount: float, weights: FloatArray) -> FloatArray:
+    return np.asarray(amount * weights / (weights.sum() or 1))
+
+
+def _loss_mw(region: RegionHistory, interval: Interval) -> float:
+    signed = region.schedules.get(interval)
+    return sum(signed.schedule.losses.loss_w) / W_PER_MW if signed and signed.schedule.losses else 0.0
+
+
+def production_columns(values: Mapping[str, FloatArray], intervals: Sequence[Interval]) -> dict[Interval, Row]:
+    """Return the columns `PRODUCTION` of each interval for which every region has a schedule."""
+    sums = np.array([values[name].sum(axis=1) for name in PRODUCTION_FIGURES]).T.tolist()
+    return {
+        interval: tuple(None if isnan(total) else total * SECONDS_PER_HOUR / interval.duration_s for total in totals)
+        for interval, totals in zip(intervals, sums, strict=True)
+        if not isnan(totals[0])
+    }
+
+
+def production_rows(
+    run: Path,
+    network: DcNetwork,
+    costs: Costs,
+    regions: Sequence[RegionHistory],
+    intervals: Sequence[Interval],
+    members: Members | None = None,
+) -> dict[Interval, Row]:
+    """Return the `production_columns` of some regions' histories."""
+    scheduled = ScheduledTables(run, network, costs, regions, intervals, members)
+    return production_columns(scheduled.figures(scheduled.tables), intervals) if intervals else {}

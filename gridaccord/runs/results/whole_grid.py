@@ -1,0 +1,222 @@
+"""The whole grid, put together from the regions' own grids and the public tie-lines, to verify a run."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, fields, replace
+from typing import Any
+
+import numpy as np
+
+from coordinator.interval.party.changed_grid import NEW
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.wire import from_fine, integers
+from gridaccord.ledgers.errors import RunError
+from topology.arrays import IntArray
+from topology.dc import UNLIMITED_W, Conversions, DcNetwork, Security
+from topology.regions import Interconnection, RegionGrid
+
+TIE = -1
+
+
+@dataclass(frozen=True, slots=True)
+class WholeGrid:
+    """The grid of all regions.
+
+    `region_of_bus` and `region_of_branch` hold region indices, or TIE for a tie-line.
+    """
+
+    network: DcNetwork
+    region_of_bus: IntArray
+    region_of_branch: IntArray
+    regions: tuple[RegionGrid, ...]
+    interconnection: Interconnection
+    tie_branches: IntArray
+
+    @property
+    def boundary_bus(self) -> IntArray:
+        """The positions of all boundary buses in the whole grid, region by region."""
+        return np.concatenate([region.buses[region.boundary] for region in self.regions])
+
+    def branches_of(self, ties: Collection[str]) -> IntArray:
+        """Return the positions of these tie-lines among all branches."""
+        places = zip(self.interconnection.tie_names, self.tie_branches.tolist(), strict=True)
+        return np.array([place for name, place in places if name in ties], dtype=np.int64)
+
+
+def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
+    """Return the grid as it was before `topology.regions.cut_network` divided it."""
+    buses = sum(region.network.bus_count for region in regions)
+    branches = sum(region.network.branch_count for region in regions) + len(public.tie_ids)
+    region_of_bus = np.zeros(buses, dtype=np.int64)
+    region_of_branch = np.full(branches, TIE, dtype=np.int64)
+    for region in regions:
+        region_of_bus[region.buses] = region.index
+        region_of_branch[region.branches] = region.index
+    boundary = np.concatenate([region.buses[region.boundary] for region in regions])
+    ties = np.flatnonzero(region_of_branch == TIE)
+    network = DcNetwork(
+        name="whole grid",
+        bus_ids=_texts(buses, regions, "bus_ids"),
+        branch_ids=_texts(branches, regions, "branch_ids", ties, public.tie_ids),
+        branch_labels=_texts(branches, regions, "branch_labels", ties, public.tie_labels),
+        from_bus=_numbers(branches, regions, "from_bus", ties, boundary[public.tie_from]),
+        to_bus=_numbers(branches, regions, "to_bus", ties, boundary[public.tie_to]),
+        susceptance_w_per_rad=_numbers(
+            branches, regions, "susceptance_w_per_rad", ties, public.tie_susceptance_w_per_rad
+        ),
+        shift_flow_w=_numbers(branches, regions, "shift_flow_w", ties, public.tie_shift_flow_w),
+        flow_min_w=_numbers(branches, regions, "flow_min_w", ties, public.tie_flow_min_w),
+        flow_max_w=_numbers(branches, regions, "flow_max_w", ties, public.tie_flow_max_w),
+        link_ids=public.link_ids,
+        link_owners=public.link_owners,
+        link_from=_link_buses(public, regions, -1),
+        link_to=_link_buses(public, regions, +1),
+        link_min_w=public.link_min_w,
+        link_max_w=public.link_max_w,
+        conversions=_conversions(regions),
+        carriers=_texts(buses, regions, "carriers"),
+        measures=regions[0].network.measures,
+        security=_security(public, regions, ties),
+        resistance=None
+        if public.tie_resistance is None
+        else _numbers(branches, regions, "resistance", ties, public.tie_resistance),
+        sums=public.sums,
+        joint_outages=(*public.joint_outages, *(one for region in regions for one in region.network.joint_outages)),
+        feeders=tuple(one for region in regions for one in region.network.feeders),
+    )
+    return WholeGrid(network, region_of_bus, region_of_branch, tuple(regions), public, ties)
+
+
+def numbered_together(regions: Sequence[RegionGrid], ties: int) -> tuple[RegionGrid, ...]:
+    """Return the regions with positions in one whole grid. Regions that prepared their own parts had none so far."""
+    numbered = list(regions)
+    for name, room in (("buses", 0), ("branches", ties), ("converters", 0)):
+        positions = [getattr(region, name) for region in regions]
+        joined = np.concatenate(positions)
+        if len(np.unique(joined)) < len(joined) or joined.max(initial=-1) >= len(joined) + room:
+            ranks: list[Any] = _ranks(positions)
+            numbered = [replace(one, **{name: own}) for one, own in zip(numbered, ranks, strict=True)]
+    return tuple(numbered)
+
+
+def join_changed(first: WholeGrid, public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
+    """Return the grid of regions that have changed since `first`. New elements come last. Raises RunError."""
+    buses = _ranks([region.buses for region in regions])
+    branches = _ranks([*(region.branches for region in regions), first.tie_branches])
+    whole = join(public, [replace(one, buses=buses[one.index], branches=branches[one.index]) for one in regions])
+    for kind, names in (("bus", whole.network.site_ids), ("branch", whole.network.branch_ids)):
+        for name, count in Counter(names).most_common(1):
+            if count > 1:
+                raise RunError(f"two regions have a {kind} {name}; a report on all regions needs different names")
+    return whole
+
+
+def side_by_side(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
+    """Return only the buses, lines and converters of these regions, which may belong to different terms."""
+    bare = [
+        replace(region, link_ends=(), network=replace(region.network, security=None))
+        for region in numbered_together(regions, 0)
+    ]
+    apart = public.without_ties((*public.tie_names, *public.joining_links))
+    return join(replace(apart, tie_security=None, tie_resistance=None), bare)
+
+
+def _ranks(positions: Sequence[IntArray]) -> list[IntArray]:
+    """Return positions in the same order, but without gaps and without two that are equal."""
+    ranks = np.argsort(np.argsort(np.concatenate(positions), kind="stable"))
+    return np.split(ranks, np.cumsum([len(part) for part in positions])[:-1])
+
+
+def as_published(region: RegionGrid, public: PublicNetwork) -> RegionGrid:
+    """Return a region as the hub sees it: its only branches are those of its boundary equivalent, without limits."""
+    own, names = region.network, public.interconnection.boundary_ids[public.interconnection.boundary_of(region.index)]
+    place = {bus: place for place, bus in enumerate(dict.fromkeys((*own.bus_ids, *names)))}
+    boundary, added = integers(place[bus] for bus in names), len(place) - own.bus_count
+    susceptance = -np.rint(np.triu(from_fine(public.laplacians_fine[region.index]), 1)).astype(np.int64)
+    near, far = np.nonzero(susceptance)
+    ids = tuple(
+        f"equivalent of {region.name} ({names[one]}-{names[other]})" for one, other in zip(near, far, strict=True)
+    )
+    none, unlimited = np.zeros(len(ids), dtype=np.int64), np.full(len(ids), UNLIMITED_W)
+    network = replace(
+        own,
+        bus_ids=tuple(place),
+        carriers=own.carriers + own.carriers[:1] * added,
+        angle_scales=own.angle_scales + own.angle_scales[:1] * added,
+        branch_ids=ids,
+        branch_labels=ids,
+        from_bus=boundary[near],
+        to_bus=boundary[far],
+        susceptance_w_per_rad=susceptance[near, far],
+        shift_flow_w=none,
+        flow_min_w=-unlimited,
+        flow_max_w=unlimited,
+        security=None if own.security is None else Security(none != 0, -unlimited, unlimited),
+        resistance=None if own.resistance is None else none,
+        feeders=(),
+    )
+    buses = np.pad(region.buses, (0, added), constant_values=NEW)
+    return replace(region, network=network, boundary=boundary, buses=buses, branches=none + NEW)
+
+
+def _texts(
+    count: int,
+    regions: Sequence[RegionGrid],
+    name: str,
+    ties: IntArray | None = None,
+    of_ties: Sequence[str] = (),
+) -> tuple[str, ...]:
+    values = [""] * count
+    for region in regions:
+        places = region.buses if name in ("bus_ids", "carriers") else region.branches
+        for place, value in zip(places.tolist(), getattr(region.network, name), strict=True):
+            values[place] = value
+    for place, value in zip([] if ties is None else ties.tolist(), of_ties, strict=True):
+        values[place] = value
+    return tuple(values)
+
+
+def _numbers(count: int, regions: Sequence[RegionGrid], name: str, ties: IntArray, of_ties: IntArray) -> IntArray:
+    """Return one column of values for all branches. Bus positions in a region become positions in the whole grid."""
+    values = np.zeros(count, dtype=np.int64)
+    for region in regions:
+        own = getattr(region.network, name)
+        values[region.branches] = region.buses[own] if name in ("from_bus", "to_bus") else own
+    values[ties] = of_ties
+    return values
+
+
+def _security(public: Interconnection, regions: Sequence[RegionGrid], ties: IntArray) -> Security | None:
+    parts = [one for one in (*(region.network.security for region in regions), public.tie_security) if one is not None]
+    if not parts:
+        return None
+    order = np.argsort(np.concatenate([*(region.branches for region in regions), ties]))
+    return Security(*(np.concatenate([getattr(one, field.name) for one in parts]) for field in fields(Security)))[order]
+
+
+def _conversions(regions: Sequence[RegionGrid]) -> Conversions:
+    """Return the converters of all regions, in their order in the whole grid."""
+    position = {
+        name: int(place)
+        for region in regions
+        for name, place in zip(region.network.conversions.ids, region.converters, strict=True)
+    }
+    parts = [
+        np.stack([region.converters[own.converter], region.buses[own.bus], own.ratio])
+        for region in regions
+        for own in [region.network.conversions]
+    ]
+    columns = np.concatenate(parts, axis=1)
+    order = np.argsort(columns[0], kind="stable")
+    return Conversions(tuple(sorted(position, key=position.__getitem__)), *columns[:, order])
+
+
+def _link_buses(public: Interconnection, regions: Sequence[RegionGrid], sign: int) -> IntArray:
+    buses = np.zeros(len(public.link_ids), dtype=np.int64)
+    for region in regions:
+        for end in region.link_ends:
+            if end.sign == sign:
+                buses[end.link] = region.buses[end.bus]
+    return buses

@@ -1,0 +1,17 @@
+"""Run a scenario, interval after interval, and keep everything that is needed to resume the run later.
+
+events         the events of a run, one JSON object per line
+run_folder     the folder of a run
+run_market     stores the case and the market of a run, and rebuilds them
+network        delays and cuts the links between organizations
+real_time      the rehearsal of a run with two stages, and what its devices take from it
+day_ahead      makes and keeps the day-ahead plans of a run
+audit_worker   a process that audits the ledgers of a run, also while they grow
+driver         runs the intervals one after another, and causes the faults
+groups         the tree of groups that a scenario's regions form
+grid_changes   the changes of the grid that regions announce in a run
+agreements     the contracts of households, communities and events
+consortium     the chains, and the organizations that validate them
+prepare        creates the consortium and the fleets
+first_release  resumes a run with ledgers of format 2
+"""

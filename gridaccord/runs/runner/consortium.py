@@ -1,0 +1,269 @@
+"""The consortium of a scenario: a hub, a chain for each region, and organizations that validate all these chains."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from actors.fleet.plan import BATTERY, LOAD, drawn
+from actors.fleet.roles import HOUSEHOLD
+from coordinator.consensus.signing import Ed25519Signer
+from coordinator.escrow.protocol.types import REGION_BYTES_MAX
+from coordinator.interval.chain.region.books import GATES_FOR_READINGS
+from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO
+from coordinator.market.tree.layout import Groups
+from coordinator.node.setup.consortium import (
+    AccountSettings,
+    AssetSettings,
+    Consortium,
+    ConsortiumChain,
+    DeviceSettings,
+    ParticipantSettings,
+    create_consortium,
+)
+from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
+from coordinator.node.setup.home import checked_chain_name
+from coordinator.node.setup.interval_genesis import (
+    RENEWABLE_KINDS,
+    Connection,
+    ExtraResource,
+    IntervalSettings,
+    TieMeters,
+)
+from coordinator.node.setup.members import Organization
+from coordinator.node.setup.roles import ChainRole
+from coordinator.settings.contract_file import ContractTerms
+from gridaccord.runs.runner.agreements import contracts_of
+from gridaccord.scenario.case_plan import case_intervals
+from gridaccord.scenario.cases import MarketInterval, price_seed
+from gridaccord.scenario.scenario import Scenario, meters_ties, owner_of
+from gridaccord.scenario.stores import Store
+from gridaccord_base.errors import ConfigurationError
+from topology.grid import Case, load_name
+from topology.units import W_PER_MW
+
+HUB = "hub"
+CREDIT = 10**15
+"""Credit limit of resource owners, in micro-units. Owners start without money, so they pay their bills on credit."""
+_LIMIT = 10**15
+_ANY_TIME_S = 10**11
+"""About 3,000 years. This disables the time limits for readings, because a run may simulate any date."""
+_FEW_RESOURCES = 400
+_RESOURCES_PER_WAITED_S = 2
+_EXTRA_WAIT_MAX_S = 3600
+_DELAY_MS_PER_RESOURCE = 1
+_DELAY_MAX_MS = 3_000
+"""Each lost message of consensus costs a few delays, as when the nodes start."""
+
+
+def _of_households(
+    scenario: Scenario, region_of_bus: Mapping[str, str], owners: Mapping[str, str]
+) -> list[ExtraResource]:
+    """Return the resources of households. The organization that owns the region's units bids for the households."""
+    found = []
+    for group in scenario.households:
+        kinds = {LOAD: HOUSEHOLD, **({BATTERY: "battery"} if group.battery_kwh else {})}
+        for name, bus in group.places.items():
+            agent = owners[region_of_bus[bus]]
+            found += [
+                ExtraResource(name=prefix + name, bus=bus, kind=kind, owner=name, agent=agent)
+                for prefix, kind in kinds.items()
+            ]
+    return found
+
+
+def _interval_settings(
+    scenario: Scenario,
+    intervals: Sequence[MarketInterval],
+    owners: dict[str, str],
+    extra: tuple[ExtraResource, ...],
+    contracts: tuple[ContractTerms, ...],
+    ratings_w: Mapping[str, int],
+) -> IntervalSettings:
+    market, first = scenario.market, intervals[0]
+    return IntervalSettings(
+        grid=scenario.case,
+        allow_unread=scenario.allow_unread,
+        convention=scenario.convention,
+        security=scenario.security,
+        losses=scenario.losses,
+        connection_limits=scenario.connection_limits,
+        voltage=scenario.voltage,
+        split_loads=scenario.splits_loads,
+        regions=scenario.regions,
+        asset=market.asset,
+        opens=datetime.datetime.fromtimestamp(first.start_s, datetime.UTC),
+        duration_s=first.duration_s,
+        stepper=owners,
+        owners=owners,
+        resources=extra,
+        connections={name: Connection(injects_mw=rating_w / W_PER_MW) for name, rating_w in ratings_w.items()},
+        renewable_kinds=(*RENEWABLE_KINDS, HOUSEHOLD),
+        collateral=market.collateral,
+        step_s=market.step_s,
+        absent_s=market.absent_s,
+        round_limit=market.round_limit,
+        fallback=market.fallback,
+        suspects=market.suspects,
+        contracts=contracts,
+        tie_meters=TieMeters() if meters_ties(scenario.faults) else None,
+        price_seed=price_seed(scenario.seed).hex(),
+        imbalance_spread=round(market.imbalance_spread_per_mwh * MICRO) << PRICE_BITS,
+    )
+
+
+def _other_participants(scenario: Scenario, region_of_bus: Mapping[str, str], region: str) -> list[str]:
+    """Return the households of a region, and all communities."""
+    places = {name: bus for group in scenario.households for name, bus in group.places.items()}
+    return [one.name for one in scenario.communities] + [n for n, bus in places.items() if region_of_bus[bus] == region]
+
+
+def _public_key(scenario: Scenario, participant: str) -> str:
+    """Return the key of a household or a community. Like the meters' keys, it is derived from the seed."""
+    return Ed25519Signer(drawn(scenario.seed, "", "account", participant, 32)).public_key.hex()
+
+
+def _devices(
+    meters: Sequence[tuple[str, bytes]], households: Mapping[str, str | None], others: str
+) -> Iterator[DeviceSettings]:
+    """Yield the meters of a region. `households` maps resources to their owners; `others` is the default owner."""
+    for name, key in meters:
+        register = parse_register_name(name)
+        owner = (households.get(register[0]) if register else None) or others
+        yield DeviceSettings(name=name, owner=owner, account=owner, public_key=key.hex())
+
+
+def _choices(scenario: Scenario) -> dict[str, str]:
+    """Return the parameters that a scenario chooses for the chains of its regions.
+
+    Readings may arrive while the next interval trades, unless there are faults. The bills of a faulty interval change
+    scores and suspects, so the next market must not overtake them.
+    """
+    batches = {GATEWAY_BATCHES: OWNERS} if scenario.devices.gateway_batches else {}
+    return batches if scenario.faults else batches | {GATES_FOR_READINGS: "2"}
+
+
+def with_patience(scenario: Scenario, resources: int) -> Scenario:
+    """Return the scenario with default timeouts that suit its number of resources. Stated timeouts stay as they are.
+
+    Busy validators answer late, and the hub excludes a region that computes too long.
+    """
+    extra = max(0, resources - _FEW_RESOURCES)
+    market = scenario.market
+    waits_s = {
+        key: getattr(market, key) + min(extra // _RESOURCES_PER_WAITED_S, _EXTRA_WAIT_MAX_S)
+        for key in ("step_s", "absent_s")
+        if key not in market.model_fields_set
+    }
+    changes: dict[str, object] = {"market": market.model_copy(update=waits_s)}
+    for key in ("pace", "hub_pace"):
+        if key not in scenario.model_fields_set:
+            pace = getattr(scenario, key)
+            delay_ms = min(pace.delay_ms + _DELAY_MS_PER_RESOURCE * extra, _DELAY_MAX_MS)
+            # The hub's waits count at most a second for each block.
+            heartbeat_ms = max(pace.heartbeat_ms, 2 * delay_ms) if key == "pace" else pace.heartbeat_ms
+            changes[key] = pace.model_copy(update={"delay_ms": delay_ms, "heartbeat_ms": heartbeat_ms})
+    return scenario.model_copy(update=changes)
+
+
+def _check_region_name(scenario: Scenario, region: str) -> None:
+    place = f"{scenario.shown_case}: area"
+    if region == HUB:
+        raise ConfigurationError(f"{place} {region!r} has the name of the chain between regions; rename the area")
+    if len(region.encode()) > REGION_BYTES_MAX:
+        raise ConfigurationError(
+            f"{place} {region[:60]!r} has over {REGION_BYTES_MAX} bytes in UTF-8; shorten its name"
+        )
+    try:
+        checked_chain_name(region)
+    except ValueError as error:
+        raise ConfigurationError(f"{place} {error}") from None
+
+
+def write_consortium(
+    scenario: Scenario,
+    region_of_bus: Mapping[str, str],
+    intervals: Sequence[MarketInterval],
+    stores: Sequence[Store],
+    meters: Mapping[str, Sequence[tuple[str, bytes]]],
+    ports: Sequence[int],
+    output: Path,
+    groups: Groups | None = None,
+    *,
+    load_buses: Sequence[str] = (),
+    ratings_w: Mapping[str, int] | None = None,
+    case: Case | None = None,
+) -> None:
+    """Write the folders of all organizations to `output`, which must not exist yet.
+
+    `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if they form
+    a tree. `load_buses` have loads that the case's files lack, and `ratings_w` replace the most power of units.
+    `case` is the scenario's case, if it has been read. Raises ConfigurationError.
+    """
+    market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
+    for region in regions:
+        _check_region_name(scenario, region)
+    owners = {region: owner_of(scenario, regions, region) for region in regions}
+    homes = _of_households(scenario, region_of_bus, owners)
+    loads = (ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in load_buses)
+    extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes, *loads)
+    contracts = contracts_of(scenario, case_intervals(intervals))
+    parties = {party for one in contracts for party in (one.payer, one.payee)} & {*scenario.organizations}
+    others = {region: _other_participants(scenario, region_of_bus, region) for region in regions}
+    assets = (AssetSettings(name=market.asset, issuer=scenario.organizations[0]),)
+    any_time = {"late_limit_s": str(_ANY_TIME_S), "early_limit_s": str(_ANY_TIME_S)}
+    hub = ConsortiumChain(
+        name=HUB,
+        role=ChainRole.HUB,
+        epoch_length=scenario.epoch_length,
+        pace=scenario.hub_pace.for_run(),
+        assets=assets,
+        parameters=any_time,
+    )
+    tree = groups or {}
+    group_of = {member: name for name, members in tree.items() for member in members if name != HUB}
+    limits = {market.asset: min(_LIMIT * len(regions), INT64_MAX)}
+    chains = {
+        name: hub.model_copy(
+            update={"name": name, "role": ChainRole.GROUP, "group": group_of.get(name), "limits": limits}
+        )
+        for name in tree
+        if name != HUB
+    } | {
+        region: ConsortiumChain(
+            name=region,
+            role=ChainRole.REGION,
+            group=group_of.get(region),
+            epoch_length=scenario.epoch_length,
+            pace=scenario.pace.for_run(),
+            assets=assets,
+            accounts=tuple(
+                AccountSettings(owner=owner, asset=market.asset, credit_limit=CREDIT)
+                for owner in sorted({owners[region], *parties, *others[region]})
+            ),
+            participants=tuple(
+                ParticipantSettings(name=name, public_key=_public_key(scenario, name)) for name in others[region]
+            ),
+            limits={market.asset: _LIMIT},
+            devices=tuple(_devices(meters[region], {one.name: one.owner for one in homes}, owners[region])),
+            parameters=any_time | _choices(scenario),
+        )
+        for region in regions
+    }
+    consortium = Consortium(
+        name="gridaccord",
+        organizations=tuple(
+            Organization(name=name, address=f"{scenario.cluster.host_of(name)}:{port}")
+            for name, port in zip(scenario.organizations, ports, strict=True)
+        ),
+        chains=(hub, *chains.values()),
+        intervals=_interval_settings(scenario, intervals, owners, extra, contracts, ratings_w or {}),
+        day_ahead=DayAheadSettings() if scenario.commitment else None,
+        tree=bool(tree),
+    )
+    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC), case=case or scenario.read_case())

@@ -1,0 +1,87 @@
+"""The day-ahead plans of a run. They are made once, before the chains start, and kept in the run's folder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from coordinator.commitment.disclosure import Turn
+from coordinator.commitment.stage import Planned, Say, Stage, quiet
+from coordinator.consensus.errors import DecodeError
+from coordinator.day_ahead.books import PLAN, DayPlan
+from coordinator.ledger.formats.codec import Int64, Record
+from coordinator.ledger.formats.sizes import LARGE
+from coordinator.ledger.storage.files import replace_file
+from coordinator.node.network.day_ahead_calls import DayAheadRefused, check_carried
+from gridaccord.runs.runner.real_time import stored_real_time
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.day_ahead.planning import plans_for_chains as plans_for_chains
+from gridaccord.scenario.market import ScenarioMarket
+from gridaccord.scenario.market_stages import DayPlanner
+from gridaccord_base.errors import ConfigurationError
+
+_FILE = "plans.bin"
+
+
+@dataclass(frozen=True, slots=True)
+class _Day(Record):
+    plans: tuple[tuple[str, DayPlan], ...]
+    turn: Turn
+    reserve_w: tuple[Int64, ...]
+    is_settled: bool
+
+
+@dataclass(frozen=True, slots=True)
+class _Days(Record):
+    MAGIC = b"gridaccord plans 1"
+    days: tuple[_Day, ...]
+
+
+def make_plans(market: ScenarioMarket, say: Say = quiet) -> list[PlannedDay]:
+    """Take all regions through the day-ahead stage in this process. Raises CommitmentError, SolverError."""
+    return list(DayPlanner(market).planned_days(say))
+
+
+def check_sizes(days: Sequence[PlannedDay]) -> None:
+    """Raise DayAheadRefused if a new chain could not carry one of these plans."""
+    for day in days:
+        for region, plan in plans_for_chains(day).items():
+            if len(plan.names) > LARGE.planned_assets:
+                problem = f"its plan has {len(plan.names):,} units and stores, and may have {LARGE.planned_assets:,}"
+                raise DayAheadRefused(f"chain {region}: {problem}; divide the grid into more regions")
+            check_carried(region, PLAN, plan.encode(), LARGE)
+
+
+def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:
+    """Write the plans, so that the run keeps them if it is resumed with another solver."""
+    common = (next(iter(day.stage.planned.values())) for day in planned)
+    stored = (
+        _Day(tuple(plans_for_chains(day).items()), one.turn, one.reserve_w, one.is_settled)
+        for day, one in zip(planned, common, strict=True)
+    )
+    replace_file(folder.path / _FILE, _Days(tuple(stored)).encode())
+
+
+def stored_plans(folder: RunFolder, market: ScenarioMarket) -> list[PlannedDay]:
+    """Return the plans with which a run began. Raises ConfigurationError."""
+    path, found, market = folder.path / _FILE, [], market.ahead or market
+    try:
+        stored = list(zip(market.days, _Days.decode(path.read_bytes()).days, strict=True))
+    except (OSError, DecodeError, ValueError):
+        raise ConfigurationError(f"{path}: the file is missing or damaged; restore it") from None
+    for numbers, day in stored:
+        given = market.region_days(numbers.start, len(numbers))
+        inputs = {region: replace(given[region], assets=own.assets) for region, own in day.plans}
+        planned = {
+            region: Planned(own.plan, day.turn, day.reserve_w, day.is_settled, own.priced) for region, own in day.plans
+        }
+        found.append(PlannedDay(market.intervals[numbers.start : numbers.stop], inputs, Stage(planned, 0)))
+    return found
+
+
+def as_planned(folder: RunFolder, market: ScenarioMarket) -> ScenarioMarket:
+    """Return the market of a stored run whose devices follow its plans. Raises ConfigurationError."""
+    if market.ahead:
+        return stored_real_time(folder).applied_to(market)
+    return market.with_plans(stored_plans(folder, market))

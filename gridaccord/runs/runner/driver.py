@@ -1,0 +1,283 @@
+"""Runs the intervals of a scenario one after another, injects its faults, and saves the progress."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass
+
+from actors.backends.backend import Backend
+from actors.cluster.machines.homes import elsewhere, set_hosts
+from actors.regions.part import Part
+from actors.regions.region_gateway import RegionGateway, RegionInterval
+from coordinator.day_ahead.books import DayPlan, Instruction
+from coordinator.interval.statements.grids import GridChange
+from coordinator.interval.statements.topics import Interval
+from coordinator.node.setup.errors import ServiceError
+from gridaccord.runs.runner.events import Events
+from gridaccord.runs.runner.network import Network
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenario, faults_at
+
+_BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
+"""How long to wait for the last interval's bills.
+
+If a chain has refused readings, the bills may never come. The run then uses the shorter timeout.
+"""
+_BILLS_S_PER_METER = 0.001
+_BILLS_S_PER_RESOURCE = 0.05
+_HUB_S = 180.0
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """A prepared run. `times` holds each interval's start as it is written in the grid case (ISO 8601)."""
+
+    scenario: Scenario
+    folder: RunFolder
+    intervals: tuple[Interval, ...]
+    times: tuple[str, ...]
+    parts: tuple[Part, ...]
+    warnings: tuple[str, ...] = ()
+    """Warnings about the case, one line each."""
+    outages: tuple[Fault, ...] = ()
+    """The outages in the series of the case."""
+    grid_changes: tuple[tuple[str, GridChange], ...] = ()
+    """The other changes of the network, each with the region that announces it."""
+    plans: tuple[Mapping[str, DayPlan], ...] = ()
+    """The day-ahead plans of each day, by region."""
+    instructions: tuple[Instruction, ...] = ()
+    """What the operators of all regions tell their units in real time."""
+
+
+class Driver:
+    """Runs a prepared scenario on a backend."""
+
+    def __init__(self, run: Run, backend: Backend, events: Events) -> None:
+        self._run = run
+        self._backend = backend
+        self._events = events
+        self._regions: Mapping[str, RegionGateway] = {}
+        self._lacks_readings = False
+        self._overlaps = False
+        self._ending: asyncio.Future[None] | None = None
+        """The end of the previous interval, whose readings are delivered while the next one trades."""
+        self._network = Network(run.scenario, backend, events)
+        self._homes = {name: run.folder.home(name) for name in run.scenario.organizations}
+
+    async def run(self) -> None:
+        """Run the remaining intervals. Stop the backend at the end, even if the run fails."""
+        run, progress = self._run, self._run.folder.progress()
+        heights = dict(progress.heights) or {part.region: 1 for part in run.parts}
+        try:
+            await self._start()
+            opens = time.monotonic()
+            for number in range(progress.next_interval, len(run.intervals)):
+                await asyncio.sleep(max(0.0, opens - time.monotonic()))
+                opens += self._pace_s()
+                heights = await self._interval(number, heights)
+            await self._end_previous()
+            await self._network.enter(len(run.intervals))
+            await self._bills(heights)
+            await self._settlement()
+        finally:
+            if self._ending is not None:
+                self._ending.cancel()
+                await asyncio.gather(self._ending, return_exceptions=True)
+            self._network.close()
+            await self._backend.stop()
+        for name, home in self._homes.items():
+            if place := elsewhere(home):
+                self._events.add("ledgers_left", organization=name, place=str(place))
+
+    def _pace_s(self) -> float:
+        """Return the shortest time in seconds between the openings of two intervals."""
+        scenario = self._run.scenario
+        return 0.0 if scenario.clock == "simulated" else scenario.interval_s or self._run.intervals[0].duration_s
+
+    async def _start(self) -> None:
+        run, started = self._run, time.monotonic()
+        # An earlier part of the run may have used other machines.
+        for home in self._homes.values():
+            set_hosts(home, {name: run.scenario.cluster.host_of(name) for name in self._homes})
+        self._regions = await self._backend.start(self._homes, run.parts)
+        absent = await asyncio.gather(*(self._regions[name].ready() for name in self._backend.first_regions()))
+        # A resumed run announces changes of the grid again, which must happen before their gate has closed.
+        is_steady = not (run.outages or run.grid_changes)
+        self._overlaps = is_steady and all(await asyncio.gather(*(one.can_overlap() for one in self._regions.values())))
+        self._events.add("chains_ready", seconds=round(time.monotonic() - started, 3))
+        for name in sorted({name for names in absent for name in names}):
+            self._events.add("validators_absent", organization=name, log=str(run.folder.logs / f"{name}.log"))
+
+    async def _interval(self, number: int, heights: Mapping[str, int]) -> dict[str, int]:
+        run, started = self._run, time.monotonic()
+        interval, silent = run.intervals[number], self._silent(number)
+        self._events.add("interval_opened", interval=run.times[number], number=number, silent=[*silent])
+        self._report_lasting_faults(number)
+        await self._set_plans(interval)
+        await self._network.enter(number)
+        await self._announce_outages(number + 1)
+        await self._announce_grid_changes(number)
+        active = {name: region for name, region in self._regions.items() if name not in silent}
+        steps = {name: region.trade if self._overlaps else region.run_interval for name, region in active.items()}
+        with _started(step(interval, heights[name]) for name, step in steps.items()) as work:
+            await self._inject(faults_at(run.scenario.faults, number))
+            done = list(await asyncio.gather(*work))
+        for name in silent:
+            done.append(await self._regions[name].run_interval(interval, heights[name]))
+        await self._end_previous()
+        self._ending = asyncio.ensure_future(self._end(number, done, started))
+        if not self._overlaps:
+            await self._end_previous()
+        return {one.region: one.height for one in done}
+
+    async def _end_previous(self) -> None:
+        ending, self._ending = self._ending, None
+        if ending is not None:
+            await ending
+
+    async def _end(self, number: int, traded: Sequence[RegionInterval], started: float) -> None:
+        """Deliver the readings that are left. Only then is the interval saved, so a resumed run loses none."""
+        offers_first = not self._pace_s() and number + 1 < len(self._run.intervals)
+
+        async def delivered(one: RegionInterval) -> RegionInterval:
+            if not one.undelivered:
+                return one
+            return one.after(await self._regions[one.region].deliver(one.undelivered, one.height, offers_first))
+
+        with _started(map(delivered, traded)) as work:
+            done = await asyncio.gather(*work)
+        self._lacks_readings |= any(one.refused for one in done)
+        reached, snapshots = {one.region: one.height for one in done}, {one.region: one.snapshots for one in done}
+        self._run.folder.save_interval(number, reached, snapshots)
+        self._report_interval(number, done, time.monotonic() - started)
+
+    async def _set_plans(self, interval: Interval) -> None:
+        """Put the plans that begin with this interval on the regions' chains."""
+        plans = [pair for day in self._run.plans for pair in day.items() if pair[1].day.start_s == interval.start_s]
+        await asyncio.gather(
+            *(self._regions[region].set_plan(planned, self._run.instructions) for region, planned in plans)
+        )
+
+    def _silent(self, number: int) -> list[str]:
+        """Return the regions that are silent in this interval.
+
+        Their gateways start only after those of the other regions have finished. By then the hub has excluded the
+        silent regions, so each of them clears its own market.
+        """
+        named = {
+            fault.region
+            for fault in self._run.scenario.faults
+            if fault.kind is FaultKind.SILENT and fault.lasts(number)
+        }
+        return [region for region in self._regions if region in named]
+
+    async def _announce_outages(self, number: int) -> None:
+        """Announce the outages that begin in interval `number`. Each cuts one tie-line or isolates a whole region."""
+        starts = dict(enumerate(interval.start_s for interval in self._run.intervals))
+        for fault in faults_at((*self._run.scenario.faults, *self._run.outages), number):
+            if fault.kind in OUTAGES and fault.region is not None and number in starts:
+                until_s = starts.get(number + fault.intervals)
+                await self._regions[fault.region].open_ties(starts[number], until_s, fault.line)
+
+    async def _announce_grid_changes(self, number: int) -> None:
+        """Announce the changes that begin in the next interval. Those of the first interval cannot come earlier."""
+        starts_s = [one.start_s for one in self._run.intervals[number + 1 if number else 0 : number + 2]]
+        for region, change in self._run.grid_changes:
+            if change.from_s in starts_s:
+                await self._regions[region].change_grid(change)
+
+    def _report_lasting_faults(self, number: int) -> None:
+        for fault in self._run.scenario.faults:
+            if fault.kind in LASTING and number in (fault.interval, fault.interval + fault.intervals):
+                kind = "fault" if number == fault.interval else "recovered"
+                self._events.add(kind, fault=fault.kind, target=fault.target, number=number)
+
+    async def _inject(self, faults: Sequence[Fault]) -> None:
+        backend = self._backend
+        of_validators = {
+            FaultKind.KILL_VALIDATORS: backend.kill_validators,
+            FaultKind.BYZANTINE: backend.turn_byzantine,
+        }
+        for fault in faults:
+            if fault.kind in of_validators and fault.validators is not None:
+                self._events.add("fault", fault=fault.kind, target=fault.target, number=fault.interval)
+                await of_validators[fault.kind](fault.validators)
+            elif fault.kind is FaultKind.KILL_FLEET and fault.region is not None:
+                self._events.add("fault", fault=fault.kind, target=fault.target, number=fault.interval)
+                await backend.kill_fleet(fault.region)
+            elif fault.kind is FaultKind.FALSE_BILLS and fault.region is not None and fault.factor is not None:
+                self._events.add("fault", fault=fault.kind, target=fault.target, number=fault.interval)
+                await backend.collude(fault.region, fault.factor)
+
+    def _report_interval(self, number: int, done: Sequence[RegionInterval], seconds: float) -> None:
+        run = self._run
+        for one in done:
+            for refused in one.refused:
+                self._events.add("refused_readings", region=one.region, device=refused.device, reason=refused.reason)
+            for refusal in one.not_obeyed:
+                fields = {"resource": refusal.resource, "reason": refusal.reason.value, "detail": refusal.detail}
+                self._events.add("refused_dispatch", region=one.region, number=number, **fields)
+        phases = [asdict(one.phases) for one in done]
+        slowest = {name: round(max(phase[name] for phase in phases), 3) for name in phases[0]}
+        coupled = [one for one in done if one.is_coupled]
+        self._events.add(
+            "interval_ended",
+            interval=run.times[number],
+            number=number,
+            seconds=round(seconds, 3),
+            phases=slowest,
+            rounds=max((one.rounds for one in coupled), default=0),
+            attempts=max((one.attempts for one in coupled), default=0),
+            alone=[one.region for one in done if not one.is_coupled],
+            prices_per_mwh=dict.fromkeys(self._regions) | {one.region: one.lmp for one in done},
+            demand_mw=round(sum(one.demand_mw for one in done), 3),
+            traded_mw=round(sum(max(0.0, one.exported_mw) for one in done), 3),
+            readings=sum(one.readings for one in done),
+        )
+
+    async def _settlement(self) -> None:
+        """Wait until the hub has ended the last interval. Raises ServiceError if it does not."""
+        try:
+            async with asyncio.timeout(_HUB_S + self._run.scenario.market.step_s):
+                watching = (self._regions[name] for name in self._backend.first_regions())
+                await asyncio.gather(*(region.settled(self._run.intervals[-1]) for region in watching))
+        except TimeoutError:
+            remedy = f"see {self._run.folder.logs}, and continue with --resume"
+            raise ServiceError(f"the hub has not ended the last interval; {remedy}") from None
+
+    async def _bills(self, heights: Mapping[str, int]) -> None:
+        """Wait, with a timeout, until every region has billed the last interval."""
+        last, started = self._run.intervals[-1], time.monotonic()
+        longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
+        longest_s += _BILLS_S_PER_METER * sum(len(part.meter_keys) for part in self._run.parts)
+        longest_s += _BILLS_S_PER_RESOURCE * sum(
+            len(fleet.entries) for part in self._run.parts for fleet in part.fleets
+        )
+        hint = ", perhaps because readings were refused" if self._lacks_readings else " (see the logs of its nodes)"
+        # A region that only carries power has nothing to bill.
+        billing = [part.region for part in self._run.parts if any(fleet.entries for fleet in part.fleets)]
+        waiting = {name: self._regions[name].billed(last, heights[name]) for name in billing}
+        tasks = {name: asyncio.ensure_future(one) for name, one in waiting.items()}
+        _, late = await asyncio.wait(tasks.values(), timeout=longest_s)
+        for task in late:
+            task.cancel()
+        for name, task in tasks.items():
+            if task in late:
+                self._events.add("bills_open", region=name, reason=f"no bill came within {longest_s:.0f} s{hint}")
+            else:
+                task.result()
+        self._events.add("bills_made", seconds=round(time.monotonic() - started, 3))
+
+
+@contextmanager
+def _started(steps: Iterable[Awaitable[RegionInterval]]) -> Iterator[list[asyncio.Task[RegionInterval]]]:
+    """Start the regions' steps, and cancel those that still run when the block ends."""
+    work = [asyncio.ensure_future(step) for step in steps]
+    try:
+        yield work
+    finally:
+        for task in work:
+            task.cancel()

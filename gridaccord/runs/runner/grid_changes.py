@@ -1,0 +1,121 @@
+"""The changes of the grid that the regions' operators announce on their chains in a run."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import compress, groupby
+
+from coordinator.interval.party.changed_grid import lines_of
+from coordinator.interval.statements.grids import BranchChange, GridChange, Limits, ReactiveChange
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.horizon import switches_between_regions
+from gridaccord.scenario.scenario import Fault, FaultKind
+from topology.ac.feeders import market_network, with_reactive_of
+from topology.dc import DcNetwork, build_dc_network
+from topology.errors import GridError
+from topology.grid import Grid
+from topology.series import Key
+from topology.varying import QUANTITIES, SET_POINT, Values, of_network, varied_grid
+
+
+def grid_changes(
+    grid: Grid, region_of_site: Mapping[str, str], intervals: Sequence[MarketInterval], faults: Sequence[Fault]
+) -> tuple[tuple[str, GridChange], ...]:
+    """Return the changes, each with its region. Outages between regions are not among them. Raises GridError."""
+    between = switches_between_regions(grid, region_of_site)
+    outages = [fault for fault in faults if fault.kind is FaultKind.LINE_OUTAGE]
+
+    def values_in(numbered: tuple[int, MarketInterval]) -> dict[tuple[str, str], float]:
+        number, interval = numbered
+        out = {fault.line for fault in outages if fault.lasts(number)}
+        values = of_network(interval.changes)
+        values |= {("branch_in_service", one.id): 0.0 for one in grid.branches if one.id in out}
+        values |= {("link_in_service", one.id): 0.0 for one in grid.links if one.id in out}
+        return {key: value for key, value in values.items() if key not in between and not _is_of_feeder(key)}
+
+    first, found = None, list[tuple[str, GridChange]]()
+    for values, group in groupby(enumerate(intervals), values_in):
+        if not values:
+            continue
+        same, first = [interval for _, interval in group], first or build_dc_network(grid)
+        network = build_dc_network(varied_grid(grid, values))
+        branches, links = (
+            [*_branch_changes(first, network, region_of_site)],
+            [*_link_changes(first, network, region_of_site)],
+        )
+        for region in dict.fromkeys(region for region, _ in (*branches, *links)):
+            change = GridChange(
+                same[0].time,
+                same[0].start_s,
+                same[-1].end_s,
+                branches=tuple(one for owner, one in branches if owner == region),
+                links=tuple(one for owner, one in links if owner == region),
+            )
+            found.append((region, change))
+    return tuple(found)
+
+
+def feeder_changes(
+    grid: Grid, region_of_site: Mapping[str, str], intervals: Sequence[MarketInterval]
+) -> Iterator[tuple[str, GridChange]]:
+    """Yield the changes with which feeders follow their reactive series, each with its region. Raises GridError."""
+
+    def values_in(interval: MarketInterval) -> Values:
+        return {key: value for key, value in interval.changes.items() if _is_of_feeder(key)}
+
+    first = None
+    for values, group in groupby(intervals, values_in):
+        if not values:
+            continue
+        same = list(group)
+        first = first or market_network(grid)
+        reactive = defaultdict[str, list[ReactiveChange]](list)
+        heads = defaultdict[str, dict[str, int]](dict)
+        for old, new in zip(first.feeders, with_reactive_of(first, varied_grid(grid, values)).feeders, strict=True):
+            for inverter in (inverter for inverter in new.inverters if inverter not in old.inverters):
+                problem = f"chains keep the set point of {inverter.id}, which is no head, but a series changes it"
+                remedy = f"use `couple` or `sweep`, or add `ignore_series: [{SET_POINT}]` to the scenario"
+                raise GridError(grid.name, "voltage", problem, remedy)
+            region = region_of_site[new.bus_ids[1]]
+            entries = map(ReactiveChange, new.bus_ids, new.fixed_var.tolist(), new.var_per_w.tolist())
+            differs = (new.fixed_var != old.fixed_var) | (new.var_per_w != old.var_per_w)
+            reactive[region] += compress(entries, [False, *differs[1:]])
+            if new.held_pu != old.held_pu:
+                heads[region][new.bus_ids[0]] = new.held_pu
+        span = GridChange(f"feeders at {same[0].time}", same[0].start_s, same[-1].end_s)
+        for region, buses in reactive.items():
+            if buses or heads[region]:
+                yield region, replace(span, reactive=tuple(buses), heads=tuple(heads[region].items()))
+
+
+def _is_of_feeder(key: Key) -> bool:
+    return QUANTITIES[key[0]].owner == "feeder"
+
+
+def _branch_changes(
+    first: DcNetwork, network: DcNetwork, region_of: Mapping[str, str]
+) -> Iterator[tuple[str, BranchChange]]:
+    before, after = lines_of(first), lines_of(network)
+    for name, line in (before | after).items():
+        old, regions = (
+            before.get(name),
+            dict.fromkeys(region_of[bus] for bus in (line.model.from_bus, line.model.to_bus)),
+        )
+        limits = None if old and old.limits == line.limits else line.limits
+        model = None if len(regions) > 1 or (old and old.model == line.model) else line.model
+        change = BranchChange(name, None, limits, model) if name in after else BranchChange(name, in_service=False)
+        if change != BranchChange(name):
+            yield from ((region, change) for region in regions)
+
+
+def _link_changes(
+    first: DcNetwork, network: DcNetwork, region_of: Mapping[str, str]
+) -> Iterator[tuple[str, tuple[str, Limits]]]:
+    for link, name in enumerate(network.link_ids):
+        before, after = ((int(one.link_min_w[link]), int(one.link_max_w[link])) for one in (first, network))
+        if before != after:
+            ends = (network.bus_ids[end[link]] for end in (network.link_from, network.link_to))
+            regions = dict.fromkeys(region_of[bus] for bus in ends)
+            yield from ((region, (name, Limits(*after, *after))) for region in regions)

@@ -1,0 +1,73 @@
+"""The groups of a scenario's regions, and the checks that its faults fit them."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+
+from coordinator.interval.chain.hub_books import HELD
+from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
+from coordinator.market.tree.feeder import feeders_of, is_feeder
+from coordinator.market.tree.layout import TOP, Groups, check_supported, grouped, named, region_outlines
+from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties, tree_of
+from gridaccord_base.combinations import Option, check_combination
+from gridaccord_base.errors import ConfigurationError
+from topology.dc import build_dc_network
+from topology.errors import GridError
+from topology.grid import Grid
+from topology.regions import RegionCut, cut_network
+
+
+def groups_of(scenario: Scenario, grid: Grid, region_of_site: Mapping[str, str]) -> Groups:
+    """Return the members of each hub of a run. Without groups, the only hub has all regions. Raises GridError."""
+    tree = tree_of(scenario)
+    if tree is None:
+        return {TOP: [*dict.fromkeys(region_of_site.values())]}
+    network = build_dc_network(grid)
+    check_supported(network, commitment=scenario.commitment, day_ahead=scenario.day_ahead)
+    whole = cut_network(network, [region_of_site[bus] for bus in network.bus_ids]).interconnection
+    return named(grouped(whole, tree) if isinstance(tree, int) else tree, whole.region_names)
+
+
+def check_fits(scenario: Scenario, groups: Groups, *, has_changes: bool) -> None:
+    """Raise ConfigurationError if a run with groups needs what their chains lack. `has_changes` is about the grid."""
+    if len(groups) > 1:
+        _check_fits_tree(scenario, has_changes)
+
+
+def runs_as_tree(scenario: Scenario, groups: Groups, cut: RegionCut, *, has_changes: bool) -> tuple[bool, list[str]]:
+    """Return whether the chains form a tree, and a warning if its feeders cannot go upward as curves.
+
+    If `groups` gives only one hub, a tree serves only for these curves. A run that no tree supports does without them.
+    """
+    if len(groups) > 1:
+        feeders_of(cut)
+        return True, []
+    if scenario.groups is None or not any(map(is_feeder, cut.regions, region_outlines(cut.interconnection))):
+        return False, []
+    try:
+        _check_fits_tree(scenario, has_changes)
+        feeders_of(cut)
+    except (ConfigurationError, GridError) as error:
+        return False, [f"the hub sees the rows and offers of feeders, not their curves: {error}"]
+    return True, []
+
+
+def _check_fits_tree(scenario: Scenario, has_changes: bool) -> None:
+    for number, fault in enumerate(scenario.faults):
+        kinds = {Option.OUTAGE_FAULTS: fault.kind in OUTAGES, Option.TIE_METER_FAULTS: meters_ties([fault])}
+        names = dict.fromkeys(kinds, f"`faults[{number}]` ({fault.kind})")
+        check_combination(ConfigurationError, {Option.GROUPS: True, **kinds}, names)
+    used = {
+        Option.GROUPS: True,
+        Option.HELD_FALLBACK: scenario.market.fallback == HELD,
+        Option.CHANGING_GRID: has_changes,
+    }
+    check_combination(ConfigurationError, used)
+
+
+def can_begin(groups: Groups, silent: Container[str | None], name: str = TOP) -> bool:
+    """Return whether a member begins an interval by itself. A hub waits until two of its members have begun."""
+    if name not in groups:
+        return name not in silent
+    begun = sum(can_begin(groups, silent, member) for member in groups[name])
+    return begun >= min(MEMBERS_TO_BEGIN, len(groups[name]))

@@ -1,0 +1,220 @@
+"""Prepare a run: the intervals of the case, the devices of each region, and the folders of the consortium."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+
+from actors.cluster.machines.ports import free_ports
+from actors.fleet.devices import device_keys
+from actors.fleet.keys import PublicKeys
+from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
+from actors.fleet.strategies import check_strategies
+from actors.regions.part import Part
+from coordinator.commitment.stage import Say, quiet
+from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
+from coordinator.market.tree.layout import Groups
+from gridaccord.runs.runner.consortium import with_patience, write_consortium
+from gridaccord.runs.runner.day_ahead import (
+    as_planned,
+    check_sizes,
+    make_plans,
+    plans_for_chains,
+    store_plans,
+    stored_plans,
+)
+from gridaccord.runs.runner.driver import Run
+from gridaccord.runs.runner.grid_changes import feeder_changes, grid_changes
+from gridaccord.runs.runner.groups import can_begin, check_fits, groups_of, runs_as_tree
+from gridaccord.runs.runner.network import check_network_faults
+from gridaccord.runs.runner.real_time import anchor_ratings_w, rehearse, store_real_time, stored_real_time
+from gridaccord.runs.runner.run_folder import RUNNING, RunFolder
+from gridaccord.runs.runner.run_market import store_case, store_market, stored_market, with_stored_targets
+from gridaccord.scenario.case_plan import case_intervals
+from gridaccord.scenario.day_ahead.planning import plan_warnings
+from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
+from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.text import suggestion
+from topology.grid import Branch, ControllableLink
+from topology.regions import tie_name
+
+
+def prepare(
+    scenario: Scenario,
+    folder: RunFolder,
+    *,
+    resume: bool,
+    begin_planning: Callable[[], Say] = lambda: quiet,
+) -> Run:
+    """Create the folder of a run, or check it if `resume` is true. Return the run, which can then start.
+
+    A new run with commitment calls `begin_planning` after all quick checks. Its result gets the progress of the plans.
+
+    Raises ConfigurationError, DayAheadRefused, GridError, OfferError, FleetError and FileExistsError.
+    """
+    if resume:
+        scenario = folder.with_kept_series(scenario, only_missing=True)
+    has_begun = resume and folder.has_chains(scenario)
+    case = None if has_begun else scenario.read_case()
+    market = stored_market(folder, scenario) if case is None else market_of(scenario, case)
+    for fleet in market.plans.values():
+        check_strategies(fleet)
+    _check_faults(scenario, market)
+    check_network_faults(scenario)
+    groups = groups_of(scenario, market.case.grid, market.region_of_site)
+    _check_silence(scenario, groups, len(market.regions), len(market.intervals))
+    changes = grid_changes(market.case.grid, market.region_of_site, market.intervals, scenario.faults)
+    has_changes, cut = bool(changes or market.outages), market.cut_of(market.network_of(market.case.grid))
+    if not market.is_before_0_5:
+        changes += tuple(feeder_changes(market.case.grid, market.region_of_site, market.intervals))
+    check_fits(scenario, groups, has_changes=has_changes)
+    is_tree, about_feeders = runs_as_tree(scenario, groups, cut, has_changes=has_changes)
+    ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
+    days = []
+    if not has_begun:
+        _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
+        folder.begin(scenario, again=resume)
+    scenario = folder.with_kept_series(scenario)
+    if scenario.commitment and case is None:
+        days, market = stored_plans(folder, market), as_planned(folder, market)
+    elif scenario.day_ahead and case is not None:
+        days, real_time, targets = rehearse(scenario, case, begin_planning())
+        store_real_time(folder, real_time)
+        market = as_planned(folder, market).with_targets(targets)
+    elif scenario.commitment:
+        market = market.with_plans(days := make_plans(market, begin_planning()))
+    if has_begun:
+        market = with_stored_targets(folder, market)
+    plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
+    keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
+    if case is not None:
+        check_sizes(days)
+        store_case(folder, scenario, case)
+        convention, relaxed = market.case.grid.convention, market.parameters.relax_minimum
+        folder.write_manifest(scenario, RUNNING, places=market.places, convention=convention, relaxed_minimum=relaxed)
+        store_market(folder, market)
+        meters = {name: list(key_of.items()) for name, key_of in keys.items()}
+        folder.write_stores([site.store for site in market.parameters.stores])
+        if days:
+            store_plans(folder, days)
+        with_grid = {store.resource for store in market.case.unit_stores}  # Genesis registers these by itself.
+        stores = [
+            store for store in stores_of(scenario, market.case, market.intervals) if store.resource not in with_grid
+        ]
+        ports, tree = _ports(scenario), groups if is_tree else None
+        write_consortium(
+            with_patience(scenario, len(market.case.grid.resources) + len(market.case.load_buses)),
+            market.region_of_site,
+            market.intervals,
+            stores,
+            meters,
+            ports,
+            folder.consortium,
+            tree,
+            load_buses=sorted({*market.case.load_buses} - {*case.load_buses}) if case and market.ahead else (),
+            ratings_w=anchor_ratings_w(market),
+            case=case,
+        )
+    return Run(
+        scenario,
+        folder,
+        case_intervals(market.intervals),
+        tuple(interval.time for interval in market.intervals),
+        tuple(
+            _part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()
+        ),
+        (*market.warnings, *about_feeders, *plan_warnings(days)),
+        market.outages,
+        grid_changes=changes,
+        plans=tuple(map(plans_for_chains, days)),
+        instructions=stored_real_time(folder).instructions if scenario.day_ahead else (),
+    )
+
+
+def _part(scenario: Scenario, folder: RunFolder, owner: str, plan: FleetPlan, keys: Mapping[str, bytes]) -> Part:
+    fleets = shards(plan, scenario.devices.fleets)
+    is_killed = any(fault.kind is FaultKind.KILL_FLEET and fault.region == plan.region for fault in scenario.faults)
+    return Part(plan.region, folder.home(owner), fleets, folder.snapshots(plan.region, len(fleets)), keys, is_killed)
+
+
+def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
+    """Raise ConfigurationError if a fault begins after the last interval, or names something that does not exist."""
+    last = len(market.intervals) - 1
+    for number, fault in enumerate(scenario.faults):
+        if fault.interval > last:
+            problem = f"{fault.interval} is after the last interval, which is {last} (the first is 0)"
+            raise ConfigurationError(f"faults[{number}].interval: {problem}; start the fault earlier, or remove it")
+        ties = _joining(market, fault.region, market.case.grid.branches)
+        if fault.kind is FaultKind.LINE_OUTAGE:
+            lines: list[Branch | ControllableLink] = [*market.case.grid.branches, *market.case.grid.links]
+            ends = ((one.id, (one.from_bus, one.to_bus)) for one in lines if one.in_service)
+            ties = [name for name, buses in ends if fault.region in map(market.region_of_site.get, buses)]
+        if fault.line is not None and ties.count(fault.line) > 1:
+            raise ConfigurationError(f"faults[{number}].line: {fault.line} is both a branch and a link; rename one")
+        kind = "line" if fault.kind is FaultKind.LINE_OUTAGE else "tie-line"
+        for key, given, known, problem in (
+            ("region", fault.region, market.regions, f"there is no region {fault.region}"),
+            ("validators", fault.validators, scenario.organizations, f"there is no organization {fault.validators}"),
+            ("line", fault.line, ties, f"region {fault.region} has no {kind} {fault.line}"),
+        ):
+            if given is not None and given not in known:
+                raise ConfigurationError(f"faults[{number}].{key}: {problem}{suggestion(given, known)}")
+
+
+def _joining(market: ScenarioMarket, region: str | None, lines: Sequence[Branch | ControllableLink]) -> list[str]:
+    """Return the ids of those `lines` that are in service and connect this region to another one."""
+    region_of = market.region_of_site
+    branches = [branch for branch in lines if branch.in_service]
+    ends = [(branch.id, (region_of[branch.from_bus], region_of[branch.to_bus])) for branch in branches]
+    return [name for name, (near, far) in ends if near != far and region in (near, far)]
+
+
+def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tuple[PlannedTie, ...]:
+    """Return a region's tie-line meters. A run has such meters only if one of its faults needs them."""
+    faults = [one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER and one.region == region]
+    slow = {one.line: one for one in faults}
+    if len(slow) < len(faults):
+        raise ConfigurationError(f"faults: region {region} has two `slow_tie_meter` faults on one line; remove one")
+    if not meters_ties(scenario.faults):
+        return ()
+    starts, found = [*(interval.start_s for interval in market.intervals), market.intervals[-1].end_s], []
+    for line in _joining(market, region, market.case.grid.branches):
+        fault, name = slow.get(line), tie_name(line)
+        if fault is None:
+            found.append(PlannedTie(name))
+        else:
+            end = min(fault.interval + fault.intervals, len(market.intervals))
+            found.append(PlannedTie(name, round((fault.factor or 0) * PER_MILLE), starts[fault.interval], starts[end]))
+    return tuple(found)
+
+
+def _check_silence(scenario: Scenario, groups: Groups, regions: int, intervals: int) -> None:
+    """Raise ConfigurationError if fewer than two regions would take part in an interval.
+
+    The hub begins an interval once two regions have sent it a hash of their offers. If only one of several regions took
+    part, the interval would never begin.
+    """
+    silences = [fault for fault in scenario.faults if fault.kind is FaultKind.SILENT]
+    for number in range(intervals):
+        silent = {fault.region for fault in silences if fault.lasts(number)}
+        if silent and regions - len(silent) < MEMBERS_TO_BEGIN:
+            problem = (
+                f"only {regions - len(silent)} of {regions} regions take part in interval {number}, and two are needed"
+            )
+            raise ConfigurationError(f"fault silent: {problem}; silence fewer regions at a time")
+        if len(groups) > 1 and not can_begin(groups, silent):
+            problem = f"fewer than two members of the hub can begin interval {number}, and a group needs two of its own"
+            raise ConfigurationError(f"fault silent: {problem}; silence fewer regions, or make larger groups")
+
+
+def _ports(scenario: Scenario) -> Sequence[int]:
+    """Return a port for each organization. Pick free ports if the scenario sets none. Raises ConfigurationError."""
+    count, first = len(scenario.organizations), scenario.cluster.port
+    if first is not None:
+        return range(first, first + count)
+    try:
+        return free_ports(count, scenario.cluster.host)
+    except OSError as error:
+        remedy = "give an address of this machine, or set cluster.port"
+        raise ConfigurationError(f"cluster.host {scenario.cluster.host}: {error}; {remedy}") from None

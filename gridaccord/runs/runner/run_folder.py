@@ -1,0 +1,226 @@
+"""The folder of a run, with everything that is needed to continue the run later.
+
+scenario.yaml    the scenario with every default written out
+series/          a copy of each file of the scenario's `series`
+manifest.json    releases, versions, hash of the scenario, seed, times, and the state: running or complete
+case.npz         the case as it was read, with the scenario's series and changes
+market.json      the convention, the regions, and where quadratic costs have their narrowest steps
+plans.bin        the day-ahead plans; with two stages, real_time.json says when units run in real time
+stores.json      the limits and targets of each store, so that a report never has to run user-defined classes
+consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
+events.jsonl     the events of the run
+progress.json    where to resume: the next interval, and a block height for each region
+fleets/          snapshots of each region's devices after the last interval
+logs/            the log of each organization's node
+tables/          the tables of results
+report.html      the report
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import platform
+import shutil
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
+from importlib.metadata import version
+from pathlib import Path
+from typing import cast
+
+from pydantic import JsonValue, TypeAdapter
+
+from actors.fleet.plan import PlannedStore
+from coordinator.ledger.storage.files import replace_file
+from coordinator.node.setup.consortium import unfinished
+from gridaccord.locking import now_iso
+from gridaccord.scenario.scenario import Scenario, identity_hash
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.release import release
+from gridaccord_base.stamps import Format, FormatError
+
+RUNNING, COMPLETE = "running", "complete"
+FORMAT = Format("run")
+"""The stamp of the manifest. It also covers the scenario, the stores, the events and the tables."""
+CASE_FILES = "case_files"
+"""In the manifest of a run that has stored its case: the hash of each file from which it was read."""
+_PROGRESS = Format("progress")
+
+
+def releases_of(manifest: Mapping[str, object]) -> list[str]:
+    """Return the releases that have worked on a run, the earliest first. Releases before 0.4.0 named only the last."""
+    listed = manifest.get("releases")
+    return [str(one) for one in (listed if isinstance(listed, list) else [manifest.get("gridaccord")]) if one]
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """The number of the next interval, and the height of the block with each region's last schedule."""
+
+    next_interval: int = 0
+    heights: Mapping[str, int] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class RunFolder:
+    """The paths and files of one run."""
+
+    path: Path
+
+    @property
+    def consortium(self) -> Path:
+        """The folder that has a subfolder for each organization."""
+        return self.path / "consortium"
+
+    @property
+    def logs(self) -> Path:
+        """The folder with the logs of the nodes."""
+        return self.path / "logs"
+
+    @property
+    def events(self) -> Path:
+        return self.path / "events.jsonl"
+
+    @property
+    def report(self) -> Path:
+        return self.path / "report.html"
+
+    def home(self, organization: str) -> Path:
+        """Return the folder of an organization."""
+        return self.consortium / organization
+
+    # The scenario.
+
+    def begin(self, scenario: Scenario, *, again: bool = False) -> None:
+        """Create the folder. `again` allows an existing folder, left by a run that was interrupted during setup.
+
+        Raises FileExistsError if the folder is not empty and `again` is false.
+        """
+        self.path.mkdir(parents=True, exist_ok=True)
+        if any(self.path.iterdir()) and not again:
+            raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue the run in it")
+        self.write_manifest(scenario, RUNNING, started=now_iso(), releases=[release()])
+        for folder in (self.logs, self.path / "fleets"):
+            folder.mkdir(exist_ok=True)
+        copies = _series_copies(scenario)
+        for file, copy in copies.items():
+            (self.path / copy).parent.mkdir(parents=True, exist_ok=True)
+            replace_file(self.path / copy, file.read_bytes())
+        stored = scenario.with_series_at(lambda file: copies[file])
+        (self.path / "scenario.yaml").write_text(stored.resolved, encoding="utf-8")
+        shutil.rmtree(unfinished(self.consortium), ignore_errors=True)
+
+    def with_kept_series(self, scenario: Scenario, *, only_missing: bool = False) -> Scenario:
+        """Return the scenario with the run's copies of its files of series, or only of those that are gone."""
+        copies = {file: self.path.resolve() / copy for file, copy in _series_copies(scenario).items()}
+        kept = {file: copy for file, copy in copies.items() if copy.exists() and not (only_missing and file.exists())}
+        return scenario.with_series_at(lambda file: kept.get(file, file))
+
+    def write_stores(self, stores: list[PlannedStore]) -> None:
+        """Write the plans of the run's stores."""
+        (self.path / "stores.json").write_bytes(
+            TypeAdapter(list[PlannedStore]).dump_json(stores, exclude_defaults=True)
+        )
+
+    def stores(self) -> list[PlannedStore]:
+        """Return the plans of the run's stores, or none if the file is missing. Raises ConfigurationError."""
+        file = self.path / "stores.json"
+        try:
+            return TypeAdapter(list[PlannedStore]).validate_json(file.read_bytes()) if file.is_file() else []
+        except ValueError:
+            raise ConfigurationError(f"{file}: the file is damaged; restore it, or delete it") from None
+
+    def has_chains(self, scenario: Scenario) -> bool:
+        """Return whether the chains of the run exist already, so that the run can be resumed.
+
+        Raises ConfigurationError if the folder has a run of another scenario.
+        """
+        if self.manifest().get("config_hash") != scenario.config_hash:
+            problem = "this run belongs to another scenario"
+            raise ConfigurationError(f"{self.path}: {problem}; give the scenario with which the run began")
+        return self.consortium.is_dir()
+
+    def is_of(self, scenario: Scenario) -> bool:
+        """Return whether the run began with this scenario. A run that has stored its case needs none of its files."""
+        manifest = self.manifest()
+        identity = scenario.identity
+        if CASE_FILES in manifest:
+            identity["case"] = cast(JsonValue, manifest[CASE_FILES])
+        return identity_hash(identity) == manifest.get("config_hash")
+
+    def manifest(self) -> dict[str, object]:
+        """Return the manifest. Raises ConfigurationError if it cannot be read."""
+        path = self.path / "manifest.json"
+        try:
+            return FORMAT.read_json(path)
+        except FormatError as error:
+            raise ConfigurationError(str(error)) from None
+        except OSError as error:
+            raise ConfigurationError(f"{path}: {error}; give the folder of a run") from None
+
+    def complete(self, scenario: Scenario) -> None:
+        """Mark the run as complete. A run that was complete before keeps the versions that made it."""
+        if self.manifest().get("state") != COMPLETE:
+            self.write_manifest(scenario, COMPLETE, ended=now_iso())
+
+    def write_manifest(self, scenario: Scenario, state: str, **more: object) -> None:
+        """Update the manifest. Keys that are not given keep their values."""
+        before = self.manifest() if (self.path / "manifest.json").exists() else {}
+        self._write_manifest(
+            before, scenario=scenario.name, config_hash=scenario.config_hash, seed=scenario.seed, state=state, **more
+        )
+
+    def _write_manifest(self, before: Mapping[str, object], **changes: object) -> None:
+        """Write the manifest with today's versions, and add this release to those that have worked on the run."""
+        content = {
+            **FORMAT.stamped(before),
+            "gridaccord": release(),
+            "releases": list(dict.fromkeys([*releases_of(before), release()])),
+            "python": platform.python_version(),
+            "solver": f"highspy {version('highspy')}",
+            "ray": version("ray"),
+            **changes,
+        }
+        replace_file(self.path / "manifest.json", json.dumps(content, indent=2, ensure_ascii=False).encode() + b"\n")
+
+    # Continuing later.
+
+    def progress(self) -> Progress:
+        """Return the progress of the run. If no interval has ended yet, the next one is the first."""
+        path = self.path / "progress.json"
+        return Progress(**_PROGRESS.read_json(path)) if path.exists() else Progress()
+
+    def snapshots(self, region: str, count: int) -> tuple[bytes, ...]:
+        """Return the snapshots of a region's fleets before the next interval. They are empty at the start of a run."""
+        number = self.progress().next_interval
+        if number == 0:
+            return (b"",) * count
+        return tuple(self._snapshot(number, region, shard).read_bytes() for shard in range(count))
+
+    def save_interval(
+        self, number: int, heights: Mapping[str, int], snapshots: Mapping[str, tuple[bytes, ...]]
+    ) -> None:
+        """Save the state after an interval.
+
+        The file with the progress is written last. If the run crashes before that, the interval runs again.
+        """
+        manifest = self.manifest()
+        if manifest.get("gridaccord") != release():
+            self._write_manifest(manifest)
+        for region, of_region in snapshots.items():
+            for shard, data in enumerate(of_region):
+                replace_file(self._snapshot(number + 1, region, shard), data)
+        progress = _PROGRESS.stamped(asdict(Progress(number + 1, dict(heights))))
+        replace_file(self.path / "progress.json", json.dumps(progress).encode())
+        for path in (self.path / "fleets").glob(f"{number}-*"):
+            path.unlink()
+
+    def _snapshot(self, number: int, region: str, shard: int) -> Path:
+        name = hashlib.sha256(region.encode()).hexdigest()[:16]
+        return self.path / "fleets" / f"{number}-{name}-{shard}"
+
+
+def _series_copies(scenario: Scenario) -> dict[Path, Path]:
+    """Return the place of each file in a run's folder. Downloads often have the same name."""
+    files = dict.fromkeys(entry.file for entry in scenario.series)
+    return {file: Path("series", str(number), file.name) for number, file in enumerate(files)}

@@ -1,0 +1,96 @@
+"""Keeps the market of a run the same when the run is resumed or reported, also by another release or solver."""
+
+from __future__ import annotations
+
+import json
+
+from pydantic import TypeAdapter, ValidationError
+
+from coordinator.ledger.storage.files import replace_file
+from coordinator.node.setup.home import GRID
+from gridaccord.runs.runner.run_folder import CASE_FILES, RUNNING, RunFolder
+from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
+from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.stamps import KEY, Format
+from topology.case_archive import case_archive, read_case_archive
+from topology.case_files import read_case
+from topology.grid import Case
+from topology.pypsa.early import read_as_early_release
+from topology.pypsa.reading import is_pypsa
+from topology.region_files import read_region
+
+_CASE = "case.npz"
+_FILE = "market.json"
+_FORMAT = Format("market", 4)
+"""Format 2 says that the run read its case with all kinds of records. Format 3 has `Choices.is_before_0_5`, and
+format 4 `is_before_0_6`."""
+_CHOICES = TypeAdapter(Choices)
+
+
+def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
+    """Write the choices that the market of a run rests on."""
+    choices = Choices(
+        market.case.grid.convention,
+        market.region_of_site,
+        market.parameters.focus_w,
+        market.parameters.forecast,
+        market.is_before_0_5,
+        is_before_0_6=False,
+    )
+    replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())
+
+
+def store_case(folder: RunFolder, scenario: Scenario, case: Case) -> None:
+    """Write the case of a run as it was read, so that neither changed files nor changed readers affect the run."""
+    replace_file(folder.path / _CASE, case_archive(case, with_actual=scenario.day_ahead))
+    folder.write_manifest(scenario, RUNNING, **{CASE_FILES: scenario.identity["case"]})
+
+
+def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
+    """Return the case with which a run began. Raises GridError, FormatError.
+
+    Releases before 0.6.0 did not store it, so their files are read again, as they read them.
+    """
+    path = scenario.case
+    if (choices := stored_choices(folder)) is None:
+        return read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
+    if CASE_FILES in folder.manifest():
+        return read_case_archive(folder.path / _CASE)
+    file = folder.path / _FILE
+    as_before = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file) < 2
+    case = read_case(path, allow_unread=scenario.allow_unread, as_before=as_before, is_before_0_5=choices.is_before_0_5)
+    return scenario.completed(case)
+
+
+def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
+    """Return the market with which a run began. Raises the errors of `market_of`, and FormatError."""
+    if (choices := stored_choices(folder)) is None:
+        return _market_of_early_release(folder, scenario)
+    return market_of(scenario, stored_case(folder, scenario), choices=choices)
+
+
+def with_stored_targets(folder: RunFolder, market: ScenarioMarket) -> ScenarioMarket:
+    """Return the market whose stores have the targets with which the run began. Raises ConfigurationError."""
+    if not (names := [site.store.name for site in market.parameters.stores if not site.store.is_price_taker]):
+        return market
+    targets = {store.name: store.targets for store in folder.stores()}
+    if any(len(targets.get(name, ())) != len(market.intervals) for name in names):
+        raise ConfigurationError(f"{folder.path / 'stores.json'}: the file is missing or damaged; restore it")
+    return market.with_targets(targets)
+
+
+def stored_choices(folder: RunFolder) -> Choices | None:
+    """Return the choices of a run, or None if its release wrote none. Raises ConfigurationError, FormatError."""
+    path = folder.path / _FILE
+    try:
+        return _CHOICES.validate_python(_FORMAT.read_json(path)) if path.exists() else None
+    except ValidationError:
+        raise ConfigurationError(f"{path}: the file is damaged; restore it") from None
+
+
+def _market_of_early_release(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
+    """Releases that wrote no such file used PGLib's convention, ideal DC lines, and equal steps for quadratic costs."""
+    files = {path.parent.name: path for path in folder.consortium.glob(f"*/chains/*/{GRID}")}
+    region_of = {site: one.name for one in map(read_region, files.values()) for site in one.network.site_ids}
+    return market_of(scenario, stored_case(folder, scenario), choices=Choices("pglib", region_of, None))

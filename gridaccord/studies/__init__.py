@@ -1,0 +1,9 @@
+"""Studies: `clear`, `couple`, `study`, `sweep` and `adequacy`. They simulate a market in memory, without chains.
+
+tasks/         independent tasks on this machine's cores or on a Ray cluster
+clearing/      `clear` and `couple`: the intervals of a case, with or without regions
+study_folder/  keeps the results of a simulation as Parquet, part by part
+parts/         runs a study in parts of some days, side by side
+sweep/         runs a scenario with many combinations of parameters
+adequacy/      how often demand goes unserved, from samples of outages and weather
+"""

@@ -1,0 +1,131 @@
+"""Keeps the samples in the subfolder `adequacy`, so that they can share a folder with a study.
+
+manifest.json     the names of regions and weather years, and all that the samples depend on
+done/<first>.npy  the records of a finished task, from which an interrupted study resumes
+samples.parquet   the figures of each sample, once all are finished
+earlier/1/        the same files, as other versions had stored them before the samples were resumed
+"""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pandas as pd
+from pydantic import JsonValue
+
+from actors.cluster.sources import code_versions
+from coordinator.commitment.stage import Say, quiet
+from coordinator.ledger.storage.files import replace_file
+from gridaccord.studies.adequacy.inputs import USED_KEYS
+from gridaccord.studies.adequacy.result import FIGURES, Adequacy, Records, empty_records
+from gridaccord.studies.study_folder.folder import EARLIER, StudyFolder, set_aside
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.stamps import Format
+
+SUBFOLDER = "adequacy"
+_FORMAT = Format("adequacy")
+_DESCRIPTION = ("name", "seed", "hours", "region_names", "weather_years", "input_warnings")
+
+
+class AdequacyFolder:
+    """Stores and finds the finished samples."""
+
+    def __init__(self, output: Path) -> None:
+        self.path = output / SUBFOLDER
+        self._manifest = self.path / "manifest.json"
+        self._table = self.path / "samples.parquet"
+        self._done = self.path / "done"
+
+    def begin(self, result: Adequacy, made_from: Mapping[str, JsonValue], *, resume: bool, say: Say = quiet) -> None:
+        """Describe the coming result, or check that the folder has samples of it. Raises GridAccordError."""
+        if resume and self._manifest.exists():
+            before = self.made_from()
+            changed = [key for key in {**before, **made_from} if before.get(key) != made_from.get(key)]
+            if inputs := [key for key in changed if key not in code_versions()]:
+                problem = f"these have changed since its samples were drawn: {', '.join(inputs)}"
+                raise ConfigurationError(f"{self.path}: {problem}; give a new folder, or remove this one")
+            if (finished := self._finished_count()) > result.sample_count:
+                raise ConfigurationError(f"{self.path}: it has {finished:,} samples; ask for at least as many")
+            if changed:
+                set_aside(self.path, say)
+        elif any(entry.name != EARLIER for entry in self.path.iterdir()):
+            remedy = "" if resume else ", or resume to continue its samples (--resume)"
+            raise ConfigurationError(f"{self.path}: not empty; give a new folder{remedy}")
+        content = {key: getattr(result, key) for key in _DESCRIPTION} | {"made_from": made_from}
+        replace_file(self._manifest, json.dumps(_FORMAT.stamped(content), indent=2).encode() + b"\n")
+        self._done.mkdir(exist_ok=True)
+
+    def _finished_count(self) -> int:
+        try:
+            return self.read().sample_count
+        except ConfigurationError:
+            return 0
+
+    def made_from(self) -> dict[str, Any]:
+        return dict(_FORMAT.read_json(self._manifest).get("made_from", {}))
+
+    def kept(self, samples: range) -> Records | None:
+        """Return the records of a task, or None if they are missing or damaged."""
+        try:
+            records: Records = np.load(self._done / f"{samples.start}.npy", allow_pickle=False)
+        except (FileNotFoundError, EOFError, ValueError):
+            return None
+        return records[: len(samples)] if len(records) >= len(samples) else None
+
+    def keep(self, samples: range, records: Records) -> None:
+        content = io.BytesIO()
+        np.save(content, records)
+        replace_file(self._done / f"{samples.start}.npy", content.getvalue())
+
+    def finish(self, result: Adequacy) -> None:
+        replace_file(self._table, result.samples.to_parquet(index=True))
+
+    def read(self) -> Adequacy:
+        """Return the last finished result. Raises GridAccordError."""
+        remedy = "repeat `gridaccord adequacy` with --resume"
+        if not self._table.exists():
+            raise ConfigurationError(f"{self.path}: the samples are not finished; {remedy}")
+        manifest = _FORMAT.read_json(self._manifest)
+        try:
+            name, seed, hours, regions, years, warnings = (manifest[key] for key in _DESCRIPTION)
+            table = pd.read_parquet(self._table)
+            records = empty_records(len(table), len(regions))
+            records["weather_year"] = [years.index(year) for year in table["weather_year"]]
+            records["cleared_intervals"] = table["cleared_intervals"]
+            records["is_overloaded"] = table["is_overloaded"]
+            for figure in FIGURES:
+                records[figure] = table[[figure, *(f"{figure}:{region}" for region in regions)]]
+        except (KeyError, ValueError):
+            raise ConfigurationError(f"{self.path}: the result is damaged; {remedy}") from None
+        return Adequacy(name, seed, hours, tuple(regions), tuple(years), tuple(warnings), records)
+
+
+def read_adequacy(output: Path) -> Adequacy | None:
+    """Return the result in a folder, or None if it has no samples of adequacy. Raises GridAccordError."""
+    folder = AdequacyFolder(Path(output))
+    return folder.read() if folder.path.is_dir() else None
+
+
+def adequacy_with_warnings(output: Path) -> tuple[Adequacy | None, list[str]]:
+    """Return the result of `read_adequacy`, and the warnings to show beside it. Raises GridAccordError."""
+    adequacy = read_adequacy(output)
+    if adequacy is None:
+        return None, []
+    warnings = [f"adequacy: {text}" for text in adequacy.warnings]
+    study = StudyFolder(output)
+    if study.exists() and (changed := _other_inputs(AdequacyFolder(output).made_from(), study.manifest()["made_from"])):
+        warnings.append(f"its costs and its adequacy have different inputs: {', '.join(changed)}")
+    return adequacy, warnings
+
+
+def _other_inputs(of_samples: Mapping[str, Any], of_study: Mapping[str, Any]) -> list[str]:
+    keys = [key for key in USED_KEYS if key not in ("name", "seed", "case")]
+    changed = [key for key in keys if of_samples.get(key) != of_study.get(key)]
+    # A study may read more files, such as those for commitment.
+    changed += [file for file, digest in of_samples["case"].items() if of_study.get("case", {}).get(file) != digest]
+    return changed

@@ -1,0 +1,213 @@
+"""Turns a scenario into weather years. Each of its keys is used, refused by name, or reported as unused."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import groupby
+from os import PathLike
+from pathlib import Path
+from typing import Annotated, Any
+
+from pydantic import Field, JsonValue, ValidationError
+
+from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
+from gridaccord.inputs.series_files.keys import SeriesFile
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.scenario.market import market_of
+from gridaccord.scenario.scenario import STORE_KEYS, Devices, Market, Scenario
+from gridaccord.studies.adequacy.year import Year
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.setting_errors import explain
+from gridaccord_base.settings import Strict, read_settings
+from topology.csv_folder.reading import with_files_used
+from topology.errors import GridError, counted
+from topology.grid import ELECTRICITY, Case, Grid
+from topology.validation import outage_rate_problem
+
+USED_KEYS = (
+    *("name", "case", "allow_unread", "convention", "changes", "regions", "seed"),
+    *("load_profile", "series", "ignore_series", "start", "intervals", "batteries", "idle_stores"),
+)
+_AS_SERIES = "leave this key out, and give their power as a series of demand or of a unit"
+REFUSED_KEYS = {
+    **{key: f"these devices; {_AS_SERIES}" for key in STORE_KEYS if key not in USED_KEYS},
+    "households": f"households; {_AS_SERIES}",
+    "plan": "PyPSA's plan, which knows no outages; leave this key out",
+}
+"""The keys that would change demand or supply. All other keys are reported as unused."""
+_OF_A_PLAIN_CASE = {"devices": Devices(flexible_share=0), "market": Market(round_limit=DEFAULT_ROUND_LIMIT)}
+"""A study of a case without a scenario has these settings, which the user has not chosen."""
+SHORTEST_YEAR_H = 364 * 24
+LONGEST_YEAR_H = 366 * 24
+_USUAL_LINE_OUTAGE_RATE = 0.1
+_USUAL_DEMAND_RATIO = 2
+"""Weather alone does not change the demand of a region by more than this factor."""
+
+WeatherSource = str | PathLike[str] | Mapping[Any, Sequence[Mapping[str, Any]]]
+"""The path of a file of `Weather`, or its `years`."""
+
+
+class Weather(Strict):
+    """The weather years from which each sample draws one."""
+
+    years: Annotated[dict[str, tuple[SeriesFile, ...]], Field(min_length=1)]
+    """For the name of each year, the `series` that replace those of the scenario. Paths are relative to this file."""
+
+
+@dataclass(frozen=True)
+class Inputs:
+    """All that the samples depend on. `in_weather` has the scenario with the series of each entry of `Weather`."""
+
+    years: tuple[Year, ...]
+    scenario: Scenario
+    in_weather: Mapping[str, Scenario]
+    warnings: tuple[str, ...]
+
+    def identity(self) -> dict[str, JsonValue]:
+        """Return the settings and the hashes of the files. For a large case in memory, this takes seconds."""
+        weather: JsonValue = {name: varied.identity.get("series") for name, varied in self.in_weather.items()}
+        return self.scenario.identity | {"weather": weather}
+
+
+def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = None) -> Inputs:
+    """Return the weather years of a scenario, whose `case` has its series and changes. Raises GridAccordError."""
+    scenario, warnings = _with_used_keys(scenario)
+    warnings += _checked(case.grid)
+    years = []
+    in_weather = {}
+    for name, varied, content in [("", scenario, case)] if weather is None else _in_each_weather(scenario, weather):
+        try:
+            market = market_of(varied, content, on_chains=False, with_plans=False)
+        except (ConfigurationError, GridError) as error:
+            if weather is None:
+                raise
+            raise ConfigurationError(f"with the series of weather year {name}: {error}") from None
+        periods = _periods(market.intervals)
+        years += [Year(f"{name} {label}".strip(), market, numbers) for label, numbers in periods.items()]
+        warnings += market.notes
+        if left_out := len(market.intervals) - sum(map(len, periods.values())):
+            warnings.append(f"{left_out:,} intervals are left out, because they are no part of a whole weather year")
+        if weather is not None:
+            in_weather[name] = varied
+    _check_lengths(years)
+    warnings += _unequal_demand(years)
+    if not years[0].has_outages:
+        warnings.append("nothing ever fails, because no unit, line or link has an `outage_rate`")
+    return Inputs(tuple(years), scenario, in_weather, tuple(dict.fromkeys(warnings)))
+
+
+def _with_used_keys(scenario: Scenario) -> tuple[Scenario, list[str]]:
+    """Return the scenario with defaults for the unused keys, and warnings about these. Raises ConfigurationError."""
+    for key, reason in REFUSED_KEYS.items():
+        if getattr(scenario, key):
+            raise ConfigurationError(f"{key}: `adequacy` cannot follow {reason}")
+    fields = Scenario.model_fields
+    defaults = {key: fields[key].get_default(call_default_factory=True) for key in fields if key not in USED_KEYS}
+    unused = [
+        f"`{key}`"
+        for key, default in defaults.items()
+        if getattr(scenario, key) not in (default, _OF_A_PLAIN_CASE.get(key, default))
+    ]
+    if not all(battery.plans_ahead for battery in scenario.batteries):
+        unused.append("`plans_ahead`")
+    warnings = [f"keys that `adequacy` does not use: {', '.join(unused)}"] if unused else []
+    return scenario.model_copy(update=defaults | {"saved": False}), warnings
+
+
+def _checked(grid: Grid) -> Iterator[str]:
+    """Yield warnings about a grid. Raises ConfigurationError or GridError if it cannot be sampled."""
+    if error := outage_rate_problem(grid):
+        raise error
+    for bus in grid.buses:
+        if bus.carrier != ELECTRICITY:
+            problem = f"bus {bus.id} carries {bus.carrier}, but `adequacy` knows only electricity"
+            raise ConfigurationError(f"{grid.name}: {problem}; give a case without other carriers")
+    consumers = [unit for unit in grid.resources if unit.in_service and unit.min_mw < min(unit.max_mw, 0)]
+    for unit in consumers:
+        if unit.bus not in grid.bus_position:
+            problem = f"converter {unit.id} can run backwards, which `adequacy` cannot follow"
+            raise ConfigurationError(f"{grid.name}: {problem}; declare a link instead")
+    if consumers:
+        yield counted("units whose flexible consumption does not count as demand", [unit.id for unit in consumers])
+    if frail := [line.id for line in grid.branches if (line.outage_rate or 0) > _USUAL_LINE_OUTAGE_RATE]:
+        yield counted(
+            f"lines with an `outage_rate` above {_USUAL_LINE_OUTAGE_RATE}, which is a share and no percentage", frail
+        )
+    if grid.named_outages:
+        yield counted("contingencies that are not drawn", [outage.id for outage in grid.named_outages])
+
+
+def _in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple[str, Scenario, Case]]:
+    years = _read_weather(source)
+    case = scenario.model_copy(update={"series": (), "changes": ()}).read_case()
+    if scenario.held_case is None:
+        names = {entry.file.name for entries in (scenario.series, *years.values()) for entry in entries}
+        case = with_files_used(case, scenario.case, names)
+    for name, entries in sorted(years.items()):
+        replaced = {(entry.element, entry.id, entry.area) for entry in entries}
+        kept = [entry for entry in scenario.series if (entry.element, entry.id, entry.area) not in replaced]
+        varied = scenario.model_copy(update={"series": (*entries, *kept)})
+        try:
+            yield name, varied, varied.completed(case)
+        except ConfigurationError as error:
+            raise ConfigurationError(f"weather year {name}: {error}") from None
+
+
+def _read_weather(source: WeatherSource) -> dict[str, list[SeriesFile]]:
+    if isinstance(source, str | PathLike):
+        weather = read_settings(Path(source), Weather, refuse_repeats=True)
+        folder = Path(source).parent
+    else:
+        try:
+            weather = Weather.model_validate({"years": source})
+        except ValidationError as error:
+            raise ConfigurationError(f"weather: {explain(error, Weather, {'years': source})}") from None
+        folder = Path()
+    return {
+        name: [entry.model_copy(update={"file": folder / entry.file}) for entry in entries]
+        for name, entries in weather.years.items()
+    }
+
+
+def _periods(intervals: Sequence[MarketInterval]) -> dict[str, range]:
+    """Return the intervals of each whole year since the first interval. Without a whole year, all are one period."""
+    whole = {"": range(len(intervals))}
+    if intervals[-1].end_s - intervals[0].start_s <= LONGEST_YEAR_H * SECONDS_PER_HOUR:
+        return whole
+    first = datetime.fromisoformat(intervals[0].time)
+
+    def year_of(number: int) -> int:
+        start = datetime.fromtimestamp(intervals[number].start_s, first.tzinfo)
+        is_before_anniversary = (start.month, start.day, start.time()) < (first.month, first.day, first.time())
+        return start.year - is_before_anniversary
+
+    periods = {}
+    for year, members in groupby(range(len(intervals)), year_of):
+        numbers = list(members)
+        if round(sum(intervals[number].hours for number in numbers)) >= SHORTEST_YEAR_H:
+            periods[str(year)] = range(numbers[0], numbers[-1] + 1)
+    return periods or whole
+
+
+def _check_lengths(years: Sequence[Year]) -> None:
+    """Raise ConfigurationError if weather years differ by more than a leap day can explain."""
+    hours = {year.name: year.weights_h.sum() for year in years}
+    shortest = min(hours, key=hours.__getitem__)
+    longest = max(hours, key=hours.__getitem__)
+    if hours[longest] * SHORTEST_YEAR_H > hours[shortest] * LONGEST_YEAR_H:
+        problem = f"weather year {shortest} has {hours[shortest]:,g} hours, but {longest} has {hours[longest]:,g}"
+        raise ConfigurationError(f"{problem}; give files of the same length, or set the key `intervals`")
+
+
+def _unequal_demand(years: Sequence[Year]) -> Iterator[str]:
+    """Yield a warning for each region whose demand differs so much between years that a file may be misread."""
+    for position, region in enumerate(years[0].regions):
+        demand_w = {year.name: year.demand_w[year.region_of_bus == position].mean() for year in years}
+        lowest = min(demand_w, key=demand_w.__getitem__)
+        highest = max(demand_w, key=demand_w.__getitem__)
+        if demand_w[highest] > _USUAL_DEMAND_RATIO * demand_w[lowest]:
+            share = demand_w[lowest] / demand_w[highest]
+            problem = f"in weather year {lowest}, region {region} has {100 * share:.2g} % of its demand in {highest}"
+            yield f"{problem}; check the units and decimal marks of the files"

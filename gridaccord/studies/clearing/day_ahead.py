@@ -1,0 +1,179 @@
+"""The day-ahead stage of a study: its plans as rows, and what units cost and earn under them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
+
+from coordinator.commitment.check import broken_limits
+from coordinator.commitment.costs import switches, switching_costs_micro
+from coordinator.commitment.model import MILLION, CommitmentError
+from coordinator.market.offers import Offer
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.day_ahead.actual import broken_in_real_time
+from gridaccord.scenario.day_ahead.inputs import store_name
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
+from gridaccord.simulation.commitment import RealDay, Sold
+from gridaccord.simulation.setting import Setting
+from gridaccord.studies.clearing.coupled import UnitDispatch
+from topology.arrays import FloatArray
+from topology.grid import Case
+from topology.units import W_PER_MW, watts
+
+COMMITTED = "day-ahead commitment: units keep their minimums, minimum times, ramps and reserve"
+SOLD_COLUMNS = {
+    "day_ahead_prices": "time bus price",
+    "reserve_prices": "time product price",
+    "positions": "time resource bus position_mw dispatched_mw reserve_up_mw reserve_down_mw"
+    " day_ahead_payment real_time_payment reserve_payment side_payment",
+}
+"""The tables of a market in two stages."""
+_Cells = Sequence[str | float]
+_Results = dict[int, dict[str, tuple[int, float]]]
+
+
+class PlanRow(NamedTuple):
+    """The plan of a unit in an interval. The market may choose from `low_mw` to `high_mw`."""
+
+    time: str
+    unit: str
+    region: str
+    on: int
+    planned_mw: float
+    low_mw: float
+    high_mw: float
+    reserve_mw: float
+    switching_cost: float
+
+
+class PaymentRow(NamedTuple):
+    """The money of a unit that runs or stops in the day that begins at `time`."""
+
+    time: str
+    unit: str
+    region: str
+    cost: float
+    switching_cost: float
+    revenue: float
+    side_payment: float
+
+
+@dataclass(frozen=True)
+class DayAheadReport:
+    """The totals of the stage. `broken_limits` counts the limits of units that the market's dispatch broke."""
+
+    days: int
+    starts: int
+    switching_cost: float
+    side_payments: dict[str, float]
+    broken_limits: int
+    bytes: int
+    plans: tuple[dict[str, Any], ...] = ()
+    """The fields of each day's `PlanCost`."""
+    real_time: dict[str, float] | None = None
+    """The totals that only a market in two stages has."""
+
+
+def shown_names(case: Case) -> dict[str, str]:
+    """Return the id of each unit and store, by the name of its resource. A store with a unit's id keeps that name."""
+    units = case.grid.resource_names
+    stores = {store_name(store): store_name(store) if store.id in units else store.id for store in case.stores}
+    return {name: unit for unit, name in units.items()} | stores
+
+
+class DayAhead:
+    """The plans of a study. `days` yields them in order of time."""
+
+    def __init__(
+        self,
+        case: Case,
+        days: Iterator[PlannedDay] | DayPlans,
+        results: _Results | None = None,
+        passed: Sequence[RealDay] | None = None,
+    ) -> None:
+        """`results` are those that a simulation collects. Without them, call `record`. Two stages give `passed`."""
+        self._passed = passed
+        self._plans = days if isinstance(days, DayPlans) else DayPlans(days)
+        self._id_of = shown_names(case)
+        self._cleared = {} if results is None else results
+
+    def offers(self, interval: MarketInterval, usual: Sequence[Offer], asset: str) -> list[Offer]:
+        """Return the usual offers with those of planned units replaced, and the offers of stores."""
+        day, number = self._place(interval)
+        planned = (replace(one, id=self._id_of[name], asset=asset) for name, one in day.offers(number).items())
+        return list({offer.id: offer for offer in (*usual, *planned)}.values())
+
+    def _place(self, interval: MarketInterval) -> tuple[PlannedDay, int]:
+        try:
+            return self._plans.place(interval.start_s)
+        except KeyError:
+            raise CommitmentError(f"no day has an interval at {interval.time}; give an interval of the case") from None
+
+    def record(self, interval: MarketInterval, dispatch: Sequence[UnitDispatch], price_at: Mapping[str, float]) -> None:
+        """Note the market's result. `price_at` has the price of each site, per MWh."""
+        cleared = {unit.unit: (watts(unit.mw), price_at[unit.bus]) for unit in dispatch}
+        self._cleared[interval.start_s] = {name: cleared[unit] for name, unit in self._id_of.items() if unit in cleared}
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        return tuple(warning for day in self._plans.reached for warning in day.warnings)
+
+    def plan_rows(self, interval: MarketInterval) -> Iterator[PlanRow]:
+        day, number = self._place(interval)
+        for region, unit, plan in day.units:
+            output, cost = day.outputs[unit.name][number], switching_costs_micro(unit, plan.on)[number] / MILLION
+            if day.priced and plan.on[number]:
+                output = unit.output(number) or output
+            powers_w = (plan.power_w[number], output.min_w, output.max_w, plan.reserve_w[number])
+            planned_mw, low_mw, high_mw, reserve_mw = (power_w / W_PER_MW for power_w in powers_w)
+            name, is_on = self._id_of[unit.name], int(plan.on[number])
+            yield PlanRow(interval.time, name, region, is_on, planned_mw, low_mw, high_mw, reserve_mw, cost)
+
+    def payment_rows(self) -> Iterator[PaymentRow]:
+        for day in self._whole_days():
+            for one in day.accounts:
+                if one.cost or one.revenue:
+                    yield PaymentRow(day.intervals[0].time, self._id_of[one.unit], *one[1:])
+
+    def report(self) -> DayAheadReport:
+        days, rows = self._whole_days(), list(self.payment_rows())
+        starts = broken = 0
+        for day in days:
+            for _, unit, real in day.units:
+                starts += sum(real.on[number] for number, _ in switches(unit, real.on))
+                broken += len([*(broken_in_real_time if day.planned.priced else broken_limits)(unit, real)])
+        regions = dict.fromkeys(region for day in days for region in day.planned.inputs)
+        paid = {region: sum(row.side_payment for row in rows if row.region == region) for region in regions}
+        sent = sum(day.planned.stage.bytes_sent for day in days)
+        plans = tuple(cost._asdict() for day in days if (cost := day.planned.cost))
+        switching_cost = sum(row.switching_cost for row in rows)
+        return DayAheadReport(len(days), starts, switching_cost, paid, broken, sent, plans)
+
+    def _whole_days(self) -> Sequence[RealDay]:
+        if self._passed is not None:
+            return self._passed
+        return [self._cleared_day(day) for day in self._plans.reached if day.is_cleared(self._cleared)]
+
+    def _cleared_day(self, day: PlannedDay) -> RealDay:
+        cleared = [self._cleared[one.start_s] for one in day.intervals]
+        units = [
+            (region, unit, replace(plan, power_w=tuple(one[unit.name][0] for one in cleared)))
+            for region, unit, plan in day.units
+        ]
+        return RealDay(day, day.intervals, units, [*day.accounts(self._cleared)])
+
+
+def sold_rows(setting: Setting, sold: Sold, power_mw: FloatArray) -> dict[str, list[_Cells]]:
+    """Return the rows of an interval in each of the `SOLD_COLUMNS`, without its time."""
+    grid, powers = setting.market.case.grid, (sold.position_mw, power_mw, sold.up_mw, sold.down_mw)
+    money = (sold.day_ahead_payment, sold.real_time_payment, sold.reserve_payment, sold.side_payment)
+    of_resources = zip(
+        setting.resources, setting.tables.sites, *(one.tolist() for one in (*powers, *money)), strict=True
+    )
+    rows: dict[str, Iterable[_Cells]] = {
+        "day_ahead_prices": zip(grid.bus_position, sold.prices.tolist(), strict=True),
+        "reserve_prices": sold.reserve_prices.items(),
+        "positions": of_resources,
+    }
+    return {name: list(own) for name, own in rows.items()}

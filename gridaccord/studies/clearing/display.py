@@ -1,0 +1,536 @@
+"""Prints the results of `clear`, `couple` and `validate`: tables for people, or one JSON object for programs.
+
+docs/reference/output.md explains names, units and signs.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass
+
+from rich.console import Console
+from rich.table import Table
+
+from gridaccord.scenario.day_ahead.planning import PlanCost
+from gridaccord.studies.clearing.coupled import (
+    BranchFlow,
+    CentralReference,
+    IntervalResult,
+    LimitFlow,
+    NamedPower,
+    OutageFlow,
+)
+from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAheadReport, PlanRow
+from gridaccord.studies.clearing.output import records
+from gridaccord.studies.clearing.saved import SavedReport
+from gridaccord.studies.clearing.study import Settings
+from gridaccord.studies.clearing.summary import RunSummary, commitment_note
+from gridaccord.terminal import table_console
+from gridaccord_base.release import release
+from topology.account import Entry, Use
+from topology.grid import INSIDE, Case, Grid, Measure
+from topology.validation import counted
+
+_WIDTH_OF_FILES = 140
+_TIME_WIDTH = 25
+_MOST_ROWS = 20
+_Record = Mapping[str, str | int | float | None]
+
+Json = dict[str, object]
+
+
+@dataclass(frozen=True)
+class ClearReport:
+    """Everything that `gridaccord clear` prints."""
+
+    settings: Settings
+    relaxed_minimum: bool
+    result: IntervalResult
+    bytes_setup: int
+    warnings: Sequence[str]
+    central: CentralReference | None = None
+    with_prices: bool = False
+    tables: Sequence[str] = ()
+    """Names of the tables to print in full: dispatch, flows."""
+    plan: Sequence[PlanRow] | None = None
+    saved: SavedReport | None = None
+
+    @property
+    def relative_difference(self) -> float | None:
+        """The objective's relative difference from the central optimum, or None if that optimum is missing or zero."""
+        if self.central is None or not self.central.objective:
+            return None
+        return (self.result.objective - self.central.objective) / abs(self.central.objective)
+
+
+def clear_json(report: ClearReport, case: str) -> Json:
+    """Return the object that `gridaccord clear --json` prints."""
+    result = report.result
+    document = _heading(report.settings) | {
+        "case": case,
+        "time": result.interval.time or None,
+        "convention": report.settings.convention,
+        "relaxed_minimum": report.relaxed_minimum,
+        "objective": result.objective,
+        "production_cost": result.production_cost,
+        "co2_t_per_h": result.co2_t_per_h,
+        "rounds": result.rounds,
+        "regions": len({region.name for region in result.regions}),
+        "bytes": report.bytes_setup + result.bytes_sent,
+        "bytes_setup": report.bytes_setup,
+        "bytes_by_sender": dict(result.bytes_by_sender),
+        "gap": result.gap,
+        "gap_relative": result.gap_relative,
+        "seconds": result.seconds,
+        "gate_closure_seconds": result.gate_closure_seconds,
+        "disclosed_share": result.disclosed_share,
+        "lmp_min": result.lmp_min,
+        "lmp_weighted": result.lmp_weighted,
+        "lmp_mean": result.lmp_mean,
+        "lmp_max": result.lmp_max,
+        "by_region": [asdict(region) for region in result.regions],
+        "links": [{"name": link.name, "flow_mw": link.flow_mw} for link in result.links],
+        **_constraints_json(result),
+        **_tables_json(result),
+        "warnings": list(report.warnings),
+    }
+    if report.central is not None:
+        document["central"] = asdict(report.central) | {"relative_difference": report.relative_difference}
+    if report.plan is not None:
+        document["plan"] = [row._asdict() for row in report.plan]
+    if (saved := report.saved) is not None:
+        document["saved"] = {
+            "flows": dict(saved.flows_mw),
+            "overloads": _overload_records(saved),
+            "left_out": list(saved.left_out),
+            "by_region": _region_records(saved),
+            "redispatch": [one._asdict() for one in saved.redispatch],
+        }
+    if report.with_prices:
+        document["prices"] = [asdict(price) for price in result.prices]
+    return document
+
+
+def interval_json(result: IntervalResult) -> Json:
+    """Return one interval of the object that `gridaccord couple --json` prints."""
+    return {
+        "time": result.interval.time,
+        "duration_s": result.interval.duration_s,
+        "weight_h": result.interval.hours,
+        "objective": result.objective,
+        "production_cost": result.production_cost,
+        "co2_t_per_h": result.co2_t_per_h,
+        "rounds": result.rounds,
+        "bytes": result.bytes_sent,
+        "gap": result.gap,
+        "seconds": result.seconds,
+        "disclosed_share": result.disclosed_share,
+        "lmp_min": result.lmp_min,
+        "lmp_weighted": result.lmp_weighted,
+        "lmp_mean": result.lmp_mean,
+        "lmp_max": result.lmp_max,
+        "by_region": [asdict(region) for region in result.regions],
+        **_constraints_json(result),
+        **_tables_json(result),
+    }
+
+
+def scenario_json(folder: str, name: str, warnings: Sequence[str], summary: RunSummary, intervals: list[Json]) -> Json:
+    """Return one scenario of the object that `gridaccord couple --json` prints."""
+    return {
+        "folder": folder,
+        "case": name,
+        **asdict(summary),
+        "warnings": list(warnings),
+        "interval_results": intervals,
+    }
+
+
+def run_json(settings: Settings, scenarios: Sequence[Json]) -> Json:
+    """Return the object that `gridaccord couple --json` prints."""
+    conventions = {scenario.get("convention", settings.convention) for scenario in scenarios}
+    shared = conventions.pop() if len(conventions) == 1 else None
+    return _heading(settings) | {"convention": shared, "scenarios": list(scenarios)}
+
+
+def _heading(settings: Settings) -> Json:
+    return {"version": release(), "seed": settings.seed, "asset": settings.asset}
+
+
+def _constraints_json(result: IntervalResult) -> Json:
+    return {
+        "congested": [
+            {
+                "name": branch.name,
+                "tie": branch.tie,
+                "shadow_price": branch.shadow_price,
+                "flow_mw": branch.flow_mw,
+                "limit_mw": branch.limit_mw,
+            }
+            for branch in _by_shadow_price(result.congested)
+        ],
+        "outages": [asdict(limit) for limit in result.outages],
+        "limits": [asdict(limit) for limit in result.limits],
+        "loss_mw": result.loss_mw,
+        "loss_surplus": result.loss_surplus,
+        "shed": [asdict(power) for power in result.shed],
+        "curtailed": [asdict(power) for power in result.curtailed],
+        "violations": [asdict(power) for power in result.violations],
+    }
+
+
+def _tables_json(result: IntervalResult) -> Json:
+    return {name: records(result, name) for name in ("dispatch", "flows")}
+
+
+def _by_shadow_price(branches: Iterable[BranchFlow]) -> list[BranchFlow]:
+    return sorted(branches, key=lambda branch: -branch.shadow_price)
+
+
+def case_facts(case: Case, intervals: int) -> Json:
+    """Return the numbers that describe a case, in the order in which they are printed."""
+    grid = case.grid
+    return {
+        "case": grid.name,
+        "buses": len(grid.buses),
+        "branches": len(grid.branches),
+        "branches_in_service": sum(branch.in_service for branch in grid.branches),
+        "links": len(grid.links),
+        "units": len(grid.resources),
+        "units_in_service": sum(unit.in_service for unit in grid.resources),
+        "units_with_costs": len(case.costs),
+        "areas": len({bus.area for bus in grid.buses}),
+        "islands": [len(island) for island in grid.islands],
+        "demand_mw": _demand_mw(grid),
+        "capacity_mw": round(
+            sum(max(0.0, unit.max_mw) for unit in grid.resources if unit.in_service and unit.carrier != INSIDE), 6
+        ),
+        "intervals": intervals,
+        "convention": grid.convention,
+    }
+
+
+def _demand_mw(grid: Grid) -> float:
+    return round(sum(bus.demand_mw + bus.shunt_mw for bus in grid.buses), 6)
+
+
+def show_account(account: Sequence[Entry]) -> None:
+    """Print a line for each kind of record and each use. Columns that are not used have their number of records."""
+    parts: dict[tuple[str, Use], list[str]] = {}
+    for entry in account:
+        is_lost = entry.use not in (Use.USED, Use.NO_EFFECT)
+        counted = f"{entry.part} ({entry.records:,})" if is_lost else entry.part
+        if entry.use is not Use.USED or not entry.part:
+            parts.setdefault((entry.kind, entry.use), []).append(counted if entry.part else f"{entry.records:,} in all")
+    for (kind, use), texts in parts.items():
+        _console().print(f"{kind}: {use}: {', '.join(texts)}", markup=False, soft_wrap=True)
+
+
+def show_case(facts: Json, warnings: Sequence[str]) -> None:
+    """Print the facts of a case and its warnings."""
+    console = _console()
+    shown = dict(facts)
+    sizes = shown["islands"] if isinstance(shown["islands"], list) else []
+    shown["islands"] = f"{len(sizes)} (buses: {', '.join(map(str, sizes[:8]))}{', ...' if len(sizes) > 8 else ''})"
+    _show_pairs(console, {key.replace("_", " "): str(value) for key, value in shown.items()})
+    _show_warnings(console, warnings)
+
+
+def show_clear(report: ClearReport, case: str) -> None:
+    """Print one interval as tables."""
+    console, result, asset = _console(), report.result, report.settings.asset
+    if report.saved is not None:
+        _show_saved(console, report.saved, is_secure=bool(report.settings.security))
+    pairs = {
+        "case": f"{case} {result.interval.time}".rstrip(),
+        "objective": f"{result.objective:,.2f} {asset}/h",
+        "production cost": f"{result.production_cost:,.2f} {asset}/h",
+        **({"CO2": f"{result.co2_t_per_h:,.2f} t/h"} if result.co2_t_per_h else {}),
+        "certified gap": f"{result.gap:.6f} {asset}/h ({_relative(result.gap_relative)} of the objective)",
+    }
+    if report.central is not None:
+        central, difference = report.central, _relative(report.relative_difference)
+        pairs["central"] = (
+            f"{central.objective:,.2f} {asset}/h in {central.seconds:.3f} s, relative difference {difference}"
+        )
+    total = report.bytes_setup + result.bytes_sent
+    pairs |= {
+        "rounds": str(result.rounds),
+        "regions": str(len({region.name for region in result.regions})),
+        "bytes": f"{total:,} ({report.bytes_setup:,} before the first round, hub {result.bytes_by_sender['hub']:,})",
+        "seconds": f"{result.seconds:.3f} on the critical path",
+    }
+    for carrier in result.carriers:
+        own, measure = result.of_carrier(carrier), result.measures[carrier]
+        low, mean, high = (_per_unit(price, measure) for price in (own.lmp_min, own.lmp_weighted, own.lmp_max))
+        pairs["LMP" if own.regions == result.regions else f"LMP of {carrier}"] = (
+            f"{low} to {high} {asset}/{measure.unit}, demand-weighted average {mean}"
+        )
+    if report.settings.losses:
+        pairs["losses"] = (
+            f"{result.loss_mw:,.3f} MW; their prices leave a surplus of {result.loss_surplus:,.2f} {asset}/h"
+        )
+    pairs["convention"] = str(report.settings.convention)
+    pairs["commitment"] = COMMITTED if report.settings.commitment else commitment_note(report.relaxed_minimum)
+    _show_pairs(console, pairs)
+    _show_regions(console, result, asset)
+    _show_congested(console, result, asset)
+    console.print()
+    measure_at = {price.bus: result.measures[price.carrier] for price in result.prices}
+    for link in result.links:
+        measure = measure_at[link.to_bus]
+        _line(console, f"{link.name}: {link.flow_mw / measure.mwh_per_unit:.1f} {measure.rate}")
+    for label, powers in (("shed", result.shed), ("curtailed", result.curtailed), ("violated", result.violations)):
+        _line(console, f"{label}: {_powers(powers)}")
+    if report.with_prices:
+        _show_prices(console, result, asset, with_voltage=report.settings.voltage)
+    for name in report.tables:
+        _show_records(console, records(result, name))
+    _show_warnings(console, report.warnings)
+
+
+def _overload_records(saved: SavedReport) -> list[_Record]:
+    return [
+        {"branch": one.branch, "outage": one.outage or None}
+        | {"flow_mw": one.flow_mw, "limit_mw": one.limit_mw, "excess_mw": one.excess_mw}
+        for one in saved.overloads
+    ]
+
+
+def _region_records(saved: SavedReport) -> list[_Record]:
+    return [{"region": name, "up_mw": up, "down_mw": down} for name, (up, down) in saved.by_region.items()]
+
+
+def _show_saved(console: Console, saved: SavedReport, *, is_secure: bool) -> None:
+    """Print the worst overloads at the saved point, and the redispatch that the market has found."""
+
+    def show(heading: str, rows: Sequence[_Record]) -> None:
+        more = f"; the first {_MOST_ROWS} follow, and --json has all" if len(rows) > _MOST_ROWS else ""
+        _line(console, f"{heading}: {len(rows) or 'none'}{more}")
+        _show_records(console, rows[:_MOST_ROWS])
+        console.print()
+
+    records = _overload_records(saved)
+    show("overloads at the saved point", [one for one in records if not one["outage"]])
+    show("overloads after an outage", after_outage := [one for one in records if one["outage"]])
+    if saved.left_out:
+        _line(console, counted("outages that would split the grid, and are left out", saved.left_out) + "\n")
+    if after_outage and not is_secure:
+        _line(console, "the redispatch ignores outages; add --security n-1 to remove their overloads too\n")
+    show("regions with redispatch", _region_records(saved))
+    if saved.redispatch:
+        show("units with redispatch", [one._asdict() for one in saved.redispatch])
+
+
+def _per_unit(price_per_mwh: float | None, measure: Measure) -> str:
+    return _money(None if price_per_mwh is None else price_per_mwh * measure.mwh_per_unit)
+
+
+def _show_regions(console: Console, result: IntervalResult, asset: str) -> None:
+    lmps = (f"LMP {asset}/MWh min", "weighted", "max")
+    table = _table("region", "buses", "bytes", *lmps, "supply MW", "demand MW", "net export MW")
+    for region in result.regions:
+        prices = (_money(price) for price in (region.lmp_min, region.lmp_weighted, region.lmp_max))
+        powers = (f"{power:.1f}" for power in (region.supply_mw, region.demand_mw, region.net_position_mw))
+        table.add_row(region.label, str(region.buses), f"{region.bytes_sent:,}", *prices, *powers)
+    console.print()
+    console.print(table)
+
+
+def _show_congested(console: Console, result: IntervalResult, asset: str) -> None:
+    if not (result.congested or result.outages or result.limits):
+        _line(console, "\ncongested: none")
+        return
+    table = _table("congested", "flow MW", "limit MW", f"shadow price {asset}/MWh")
+    for branch in _by_shadow_price(result.congested):
+        limit = "none" if branch.limit_mw is None else f"{branch.limit_mw:.1f}"
+        table.add_row(branch.name, f"{branch.flow_mw:.1f}", limit, f"{branch.shadow_price:.4f}")
+    others: tuple[OutageFlow | LimitFlow, ...] = (*result.outages, *result.limits)
+    for one in others:
+        # The row of a voltage is a weighted sum that means nothing to a reader. Its name has the limit.
+        is_power = not (isinstance(one, LimitFlow) and one.kind == "voltage")
+        powers = (f"{power_mw:.1f}" * is_power for power_mw in (one.flow_mw, one.limit_mw))
+        table.add_row(one.name, *powers, f"{one.shadow_price:.4f}")
+    console.print()
+    console.print(table)
+
+
+def _show_prices(console: Console, result: IntervalResult, asset: str, *, with_voltage: bool) -> None:
+    table = _table("bus", f"LMP {asset}/MWh", "energy", "congestion", "loss", *["voltage"] * with_voltage)
+    for price in result.prices:
+        parts = (price.lmp, price.energy, price.congestion, price.loss, *[price.voltage] * with_voltage)
+        table.add_row(price.bus, *(_money(part, 4) for part in parts))
+    console.print()
+    console.print(table)
+
+
+def _show_records(console: Console, rows: Sequence[_Record]) -> None:
+    if not rows:
+        return
+    table = _table(*(column.replace("_mw", " MW").replace("_", " ") for column in rows[0]))
+    for row in rows:
+        cells = row.values()
+        table.add_row(*(f"{cell + 0.0:.3f}" if isinstance(cell, float) else str(cell or "") for cell in cells))
+    console.print()
+    console.print(table)
+
+
+def interval_heading(regions: Sequence[str], asset: str) -> str:
+    """Return the column headings for the output of `interval_line`."""
+    names = "  ".join(f"{name + ' min/avg/max':>24}" for name in (f"region {region}" for region in regions))
+    return f"{'time':<{_TIME_WIDTH}} {'rounds':>6} {'KB':>7} {'s':>6}  {names}  congested ties, {asset}/MWh"
+
+
+def interval_line(result: IntervalResult) -> str:
+    """Return one line about an interval."""
+    prices = "  ".join(
+        "".join(f"{_money(price):>8}" for price in (region.lmp_min, region.lmp_weighted, region.lmp_max))
+        for region in result.regions
+    )
+    ties = ", ".join(
+        f"{tie.from_bus}-{tie.to_bus} {tie.shadow_price:.2f}" for tie in _by_shadow_price(result.congested_ties)
+    )
+    unserved = sum(power.mw for power in result.shed)
+    note = f"  SHED {unserved:.1f} MW" if unserved else ""
+    start = f"{result.interval.time:<{_TIME_WIDTH}} {result.rounds:>6} {result.bytes_sent / 1e3:>7.1f}"
+    return f"{start} {result.seconds:>6.3f}  {prices}  {ties or '-'}{note}"
+
+
+def show_controls(controls: Mapping[str, Mapping[str, float]]) -> None:
+    """Print the positions of tap changers, and the reactive power of the units that use any."""
+    pairs = {f"tap of {branch}": f"{position:g}" for branch, position in controls.get("taps", {}).items()}
+    pairs |= {f"Mvar of {unit}": f"{mvar:.6f}" for unit, mvar in controls.get("reactive_power", {}).items() if mvar}
+    if pairs:
+        _show_pairs(_console(), pairs)
+
+
+def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[str]) -> None:
+    """Print the totals of a scenario."""
+    console = _console()
+    _line(console, f"\n{name}")
+    means = ", ".join(f"{name} {_money(mean)}" for name, mean in summary.region_lmp_weighted.items())
+    ties = _energies(summary.tie_hours, "h")
+    commitment = summary.commitment
+    _show_pairs(
+        console,
+        {
+            "objective": f"{summary.objective:,.2f} {asset} in {summary.hours:g} hours",
+            "production cost": f"{summary.production_cost:,.2f} {asset}",
+            **({"total cost": f"{summary.totals['total_cost']:z,.2f} {asset}"} if summary.totals else {}),
+            **({"CO2": f"{summary.co2_t:,.2f} t"} if summary.co2_t else {}),
+            "certified gap": f"at most {summary.gap_max:.6f} {asset}/h, "
+            f"{_relative(summary.gap_relative_max)} of the objective",
+            "rounds": f"mean {summary.rounds_mean:.2f}, max {summary.rounds_max}; "
+            f"one round in {summary.one_round_share:.1%} of the intervals",
+            "bytes": f"{summary.bytes:,} in the rounds, {summary.bytes_setup:,} before the first",
+            "disclosed": f"{summary.disclosed_share:.1%} of the offers on average",
+            "seconds": f"{summary.seconds:.2f} on the critical path",
+            "LMP": f"{_money(summary.lmp_min)} to {_money(summary.lmp_max)} {asset}/MWh, "
+            f"demand-weighted average by region: {means}",
+            "ties bind": f"in {summary.tie_bound_hours:g} of {summary.hours:g} hours" + (f": {ties}" if ties else ""),
+            "curtailed": _total(summary.curtailed_mwh),
+            "shed": _total(summary.shed_mwh),
+            **({"missing": f"{summary.missing_mwh:,.3f} MWh in stores"} if summary.missing_mwh else {}),
+            **({"spilled": f"{summary.spilled_mwh:,.3f} MWh"} if round(summary.spilled_mwh, 3) else {}),
+            "violated": _total(summary.violation_mwh),
+            "commitment": f"{commitment.note}; {commitment.below_minimum_unit_hours:g} of "
+            f"{commitment.running_unit_hours:g} unit-hours of operation were below the published minimum, "
+            f"{commitment.ramp_breaches} ramp breaches",
+        }
+        | _outage_and_loss_pairs(summary, asset)
+        | ({} if summary.day_ahead is None else _day_ahead_pairs(summary.day_ahead, asset)),
+    )
+    _show_warnings(console, warnings)
+
+
+def _outage_and_loss_pairs(summary: RunSummary, asset: str) -> dict[str, str]:
+    pairs = {"outages bind": _energies(summary.outage_hours, "h")} if summary.outage_hours else {}
+    if summary.limit_hours:
+        pairs["limits bind"] = _energies(summary.limit_hours, "h")
+    if summary.loss_mwh:
+        pairs["losses"] = (
+            f"{summary.loss_mwh:,.1f} MWh; their prices leave a surplus of {summary.loss_surplus:,.2f} {asset}"
+        )
+    return pairs
+
+
+def _day_ahead_pairs(report: DayAheadReport, asset: str) -> dict[str, str]:
+    paid = ", ".join(f"{region} {money:,.2f}" for region, money in report.side_payments.items())
+    return {
+        "commitment": f"{COMMITTED}; {report.broken_limits} limits broken; {report.bytes:,} bytes published",
+        "starts": f"{report.starts}; starts and stops cost {report.switching_cost:,.2f} {asset} of the totals above",
+        "side payments": f"{sum(report.side_payments.values()):,.2f} {asset}, by region: {paid}",
+        **{
+            f"plan {number}": f"from {one['time']}, {PlanCost(**one)}"
+            for number, one in enumerate(report.plans, start=1)
+        },
+    } | ({} if report.real_time is None else _real_time_pairs(report.real_time, asset))
+
+
+def _real_time_pairs(totals: Mapping[str, float], asset: str) -> dict[str, str]:
+    money = {name: f"{round(total, 2) + 0.0:,.2f} {asset}" for name, total in totals.items()}
+    return {
+        "day ahead": f"the positions cost {money['planned_cost']}, and earn {money['day_ahead_payments']}",
+        "reserves": f"earn {money['reserve_payments']}",
+        "real time": f"deviations cost {money['forecast_error_cost']}; unplanned starts: {totals['quick_starts']:g}",
+    }
+
+
+def _total(energy_mwh: Mapping[str, float]) -> str:
+    if not energy_mwh:
+        return "nothing"
+    if (total_mwh := sum(energy_mwh.values())) < 1:
+        energy_kwh = {name: mwh * 1e3 for name, mwh in energy_mwh.items()}
+        return f"{total_mwh * 1e3:,.1f} kWh: {_energies(energy_kwh, 'kWh')}"
+    return f"{total_mwh / 1e3:,.2f} GWh: {_energies(energy_mwh, 'MWh')}"
+
+
+def _energies(by_name: Mapping[str, float], unit: str) -> str:
+    largest_first = sorted(by_name.items(), key=lambda item: -item[1])
+    return ", ".join(f"{name} {value:,.1f} {unit}" for name, value in largest_first)
+
+
+def _powers(powers: Sequence[NamedPower]) -> str:
+    if not powers:
+        return "nothing"
+    total = sum(power.mw for power in powers)
+    return f"{total:.3f} MW: " + ", ".join(f"{power.name} {power.mw:.3f} MW" for power in powers)
+
+
+def _relative(value: float | None) -> str:
+    return "not defined" if value is None else f"{value:.1e}"
+
+
+def _money(value: float | None, digits: int = 2) -> str:
+    """Return a price as text: never `-0.00`, and a dash if there is no price."""
+    return "-" if value is None else f"{round(value, digits) + 0.0:.{digits}f}"
+
+
+def _console() -> Console:
+    """Return a console for standard output. Files and pipes have no width, so they get a fixed one."""
+    width = None if sys.stdout.isatty() else _WIDTH_OF_FILES
+    return table_console(width, highlight=False)
+
+
+def _table(first: str, *numbers: str) -> Table:
+    table = Table(box=None, pad_edge=False)
+    table.add_column(first, overflow="fold")
+    for number in numbers:
+        table.add_column(number, justify="right", no_wrap=True)
+    return table
+
+
+def _show_pairs(console: Console, pairs: Mapping[str, str]) -> None:
+    width = max(map(len, pairs))
+    for key, value in pairs.items():
+        _line(console, f"{key:<{width}}  {value}")
+
+
+def _show_warnings(console: Console, warnings: Sequence[str]) -> None:
+    for warning in warnings:
+        _line(console, f"warning: {warning}")
+
+
+def _line(console: Console, text: str) -> None:
+    console.print(text, soft_wrap=True)

@@ -1,0 +1,344 @@
+"""Converts the outcome of a coupling to the units and ids of its case: MW, money, and names of buses and branches."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+
+import numpy as np
+
+from actors.fleet.area_price import PricedDemand, weighted_lmp
+from actors.fleet.production import production_cost
+from actors.fleet.roles import Identity, Role
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.clearing import Clearing, loss_and_voltage_prices
+from coordinator.market.coupling.session import Outcome, combined_clearing
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, scaled
+from coordinator.market.limits import LimitResult, Limits
+from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
+from coordinator.market.outages import OutageLimits
+from coordinator.market.sites import injection_at_buses
+from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH, Resources
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.simulation.book import Book
+from gridaccord.studies.clearing.coupled import (
+    BranchFlow,
+    BusPrice,
+    IntervalResult,
+    LimitFlow,
+    LinkFlow,
+    NamedPower,
+    OutageFlow,
+    RegionResult,
+    UnitDispatch,
+)
+from topology.arrays import FloatArray, IntArray
+from topology.dc import UNLIMITED_W, DcNetwork
+from topology.grid import INSIDE
+from topology.regions import RegionCut
+from topology.units import W_PER_MW, watts
+
+
+@dataclass(frozen=True)
+class CoupledInterval:
+    """A coupled interval with its inputs. `tables` has one entry for each region."""
+
+    cut: RegionCut
+    rules: MarketRules
+    interval: MarketInterval
+    offers: Sequence[Offer]
+    book: OfferBook
+    tables: Sequence[TabulatedBook]
+    outcome: Outcome
+    identities: Mapping[str, Identity] = field(default_factory=dict)
+    """What each offer comes from, by its id. By default, that is a unit without a kind."""
+
+    @cached_property
+    def resources(self) -> Resources:
+        converters = {*self.cut.network.conversions.ids}
+        roles = ((offer.id, Role.CONVERTER if offer.bus in converters else Role.PRODUCER) for offer in self.offers)
+        identities = [self.identities.get(name) or Identity(role, name, "") for name, role in roles]
+        return Resources(identities, [""] * len(identities), [""])
+
+
+def read_outcome(coupled: CoupledInterval) -> IntervalResult:
+    """Return the result of a coupled interval."""
+    outcome, cut = coupled.outcome, coupled.cut
+    steps, clearing = combined_clearing(cut, outcome, [table.steps for table in coupled.tables])
+    price = from_fixed(clearing.price, PRICE_BITS) / MICRO
+    flow_w = clearing.flow_w(cut.network)
+    flows = tuple(_branch_flows(cut, clearing, flow_w))
+    shed_w = {bus: power for part in outcome.certificates for bus, power in part.shed_w.items()}
+    curtailed_w = {bus: power for part in outcome.certificates for bus, power in part.curtailed_w.items()}
+    dispatch = _dispatch(coupled, curtailed_w, shed_w)
+    outages = tuple(_outage_flows(cut.network, clearing.outages, flow_w))
+    limits = tuple(_limit_flow(one) for kind in clearing.others for one in kind.results(cut.network, flow_w))
+    binding: tuple[OutageFlow | LimitFlow, ...] = (*outages, *limits)
+    broken = [NamedPower(one.name, abs(one.flow_mw - one.limit_mw)) for one in binding]
+    if clearing.losses is not None:
+        true_w = int(clearing.losses.true_w(flow_w).sum())
+        if abs(missing_w := true_w - int(clearing.loss_w.sum())) > true_w // 50:
+            broken.append(NamedPower("difference from the true losses", abs(missing_w) / W_PER_MW))
+    return IntervalResult(
+        interval=coupled.interval,
+        objective=outcome.agreement.objective_micro_per_h / MICRO,
+        production_cost=_production_cost(coupled.offers, dispatch),
+        gap=outcome.agreement.gap_micro_per_h / MICRO,
+        rounds=outcome.rounds,
+        bytes_by_sender=dict(outcome.traffic.by_sender),
+        seconds=outcome.seconds,
+        gate_closure_seconds=outcome.gate_closure_seconds,
+        disclosed_share=outcome.disclosed_share,
+        flowgates=outcome.active_flowgates,
+        regions=_regions(coupled, price, steps.injection_w(clearing.accepted_w), clearing.loss_w, dispatch),
+        prices=_prices(coupled, price, clearing.limits),
+        flows=flows,
+        links=(*_link_flows(cut, outcome.public.link_w), *_conversions(cut, steps.injection_w(clearing.accepted_w))),
+        dispatch=dispatch,
+        shed=tuple(NamedPower(f"bus {bus}", power / W_PER_MW) for bus, power in shed_w.items()),
+        curtailed=_curtailed(coupled, dispatch, curtailed_w),
+        violations=(
+            *_violations(coupled, flows, flow_w),
+            *(one for one in broken if one.mw * W_PER_MW > coupled.rules.tolerance_w),
+        ),
+        measures={carrier: cut.network.measure(carrier) for carrier in cut.network.markets},
+        outages=outages,
+        limits=limits,
+        loss_surplus=0.0 if clearing.losses is None else clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS),
+    )
+
+
+def _prices(coupled: CoupledInterval, price: FloatArray, limits: Sequence[Limits]) -> tuple[BusPrice, ...]:
+    cut = coupled.cut
+    network, names = cut.network, cut.interconnection.region_names
+    region_of = np.zeros(network.bus_count, dtype=np.int64)
+    for region in cut.regions:
+        region_of[region.buses] = region.index
+    _, references = np.unique(network.components, return_index=True)
+    energy = price[references][network.components]
+    parts = loss_and_voltage_prices(network, limits).T.tolist()
+    columns = (network.bus_ids, region_of.tolist(), network.carriers, price.tolist(), energy.tolist(), parts)
+    return tuple(
+        BusPrice(bus, names[region], carrier, lmp, base, lmp - base - sum(own), *own)
+        for bus, region, carrier, lmp, base, own in zip(*columns, strict=True)
+        if carrier != INSIDE
+    )
+
+
+def _regions(
+    coupled: CoupledInterval, price: FloatArray, site_w: IntArray, loss_w: IntArray, dispatch: Sequence[UnitDispatch]
+) -> tuple[RegionResult, ...]:
+    """Return the result of each region and carrier. Supply and demand do not include the flows on controllable links.
+
+    `site_w` is the injection at each site (bus or converter).
+    """
+    network = coupled.cut.network
+    # The converter inside a lossy link is neither supply nor demand. What it does not deliver is a loss.
+    in_links_w = np.zeros_like(site_w)
+    for place in np.flatnonzero(coupled.resources.is_link_loss):
+        site = network.site_ids.index(coupled.offers[place].bus)
+        in_links_w[site] = site_w[site]
+    site_w = site_w - in_links_w
+    loss_w = loss_w - injection_at_buses(network, in_links_w)[: network.bus_count]
+    injection_w = injection_at_buses(network, site_w)
+    withdrawn_w = _withdrawn_w(coupled, dispatch)
+    demand_w = withdrawn_w + _drawn_by_converters_w(network, site_w)
+    results, priced = [], _priced_demand(coupled, price, withdrawn_w, dispatch)
+    for region in coupled.cut.regions:
+        carriers = np.array([network.carriers[bus] for bus in region.buses])
+        for carrier in region.network.markets:
+            buses = region.buses[carriers == carrier]
+            net_w, own_demand_w, lost_w = (int(power_w[buses].sum()) for power_w in (injection_w, demand_w, loss_w))
+            parts = [part for bus in buses.tolist() for part in priced[bus]]
+            results.append(
+                RegionResult(
+                    name=region.name,
+                    carrier=carrier,
+                    buses=len(buses),
+                    bytes_sent=coupled.outcome.traffic.by_sender[region.name],
+                    lmp_min=float(price[buses].min()),
+                    lmp_weighted=weighted_lmp(parts),
+                    lmp_mean=float(price[buses].mean()),
+                    lmp_max=float(price[buses].max()),
+                    supply_mw=(net_w + own_demand_w) / W_PER_MW,
+                    demand_mw=own_demand_w / W_PER_MW,
+                    net_position_mw=(net_w - lost_w) / W_PER_MW,
+                    loss_mw=lost_w / W_PER_MW,
+                    priced_mw=sum(part.demand for part in parts),
+                )
+            )
+    return tuple(results)
+
+
+def _withdrawn_w(coupled: CoupledInterval, dispatch: Sequence[UnitDispatch]) -> IntArray:
+    """Return the demand that is served at each bus, including the power that units and stores withdraw."""
+    network = coupled.cut.network
+    position = {site: place for place, site in enumerate(network.site_ids)}
+    demand_w = coupled.book.withdrawal_w.copy()
+    for certificate in coupled.outcome.certificates:
+        for bus, shed_w in certificate.shed_w.items():
+            demand_w[position[bus]] -= shed_w
+    for offer, unit in zip(coupled.offers, dispatch, strict=True):
+        offered_w = min(sum(step.width_w for step in offer.steps), -offer.fixed_w) if offer.fixed_w < 0 else 0
+        demand_w[position[offer.bus]] -= max(0, min(watts(unit.mw) - offer.fixed_w, offered_w))
+    return demand_w[: network.bus_count]
+
+
+def _drawn_by_converters_w(network: DcNetwork, site_w: IntArray) -> IntArray:
+    ends = network.conversions
+    drawn_w = np.zeros(network.bus_count, np.int64)
+    np.add.at(drawn_w, ends.bus, np.maximum(-scaled(site_w[network.bus_count :][ends.converter], ends.ratio), 0))
+    return drawn_w
+
+
+def _priced_demand(
+    coupled: CoupledInterval, price: FloatArray, withdrawn_w: IntArray, dispatch: Sequence[UnitDispatch]
+) -> list[list[PricedDemand]]:
+    """Return the inputs of `weighted_lmp` for each bus, by the rule of the figure of that name, for any carrier.
+
+    Each unit and load is listed, even with a weight of 0, because a region without demand has their plain mean.
+    """
+    priced: list[list[PricedDemand]] = [[] for _ in withdrawn_w]
+    position = {bus: place for place, bus in enumerate(coupled.cut.network.bus_ids)}
+    of_loads_w = withdrawn_w.copy()
+    for unit, gives_back in zip(dispatch, coupled.resources.gives_back, strict=True):
+        if (bus := position.get(unit.bus)) is not None:
+            of_loads_w[bus] -= watts(max(0.0, -unit.mw))
+            priced[bus].append(PricedDemand(float(price[bus]), 0.0 if gives_back else max(0.0, -unit.mw)))
+    for bus in {position[name] for name in coupled.interval.demand_mw} | {*np.flatnonzero(of_loads_w > 0).tolist()}:
+        priced[bus].append(PricedDemand(float(price[bus]), max(0, int(of_loads_w[bus])) / W_PER_MW))
+    return priced
+
+
+def _outage_flows(network: DcNetwork, limits: OutageLimits, flow_w: IntArray) -> Iterator[OutageFlow]:
+    """Yield the limits that bind after an outage, the dearest first."""
+    if network.security is None:
+        return
+    limits = limits[np.argsort(-np.abs(limits.shadow_price), kind="stable")]
+    after, price = network.security[limits.line], from_fixed(limits.shadow_price, PRICE_BITS) / MICRO
+    after_w, limit_w = limits.combined(flow_w), np.where(price > 0, after.flow_min_w, after.flow_max_w)
+    for place in np.flatnonzero(np.abs(price) >= LEAST_SHADOW_PRICE_PER_MWH):
+        names = network.branch_ids[limits.line[place]], limits.outage_name(int(place), network)
+        powers_mw = int(after_w[place]) / W_PER_MW, int(limit_w[place]) / W_PER_MW
+        yield OutageFlow(*names, int(limits.factor[place]) / (1 << FACTOR_BITS), *powers_mw, abs(float(price[place])))
+
+
+def _limit_flow(one: LimitResult) -> LimitFlow:
+    return LimitFlow(one.kind, one.name, one.flow_w / W_PER_MW, one.limit_w / W_PER_MW, one.shadow_price_per_mwh)
+
+
+def _branch_flows(cut: RegionCut, clearing: Clearing, flow_w: IntArray) -> list[BranchFlow]:
+    network, ties = cut.network, set(cut.tie_branches.tolist())
+    shadow_price = from_fixed(clearing.shadow_price, PRICE_BITS) / MICRO
+    # Show the limit that binds, or else the one in the direction of the flow.
+    at_lower = np.where(shadow_price != 0, shadow_price > 0, flow_w < 0)
+    limit_w = np.where(at_lower, network.flow_min_w, network.flow_max_w)
+    return [
+        BranchFlow(
+            id=network.branch_ids[branch],
+            from_bus=network.bus_ids[network.from_bus[branch]],
+            to_bus=network.bus_ids[network.to_bus[branch]],
+            tie=branch in ties,
+            flow_mw=int(flow_w[branch]) / W_PER_MW,
+            limit_mw=None if abs(limit_w[branch]) >= UNLIMITED_W else int(limit_w[branch]) / W_PER_MW,
+            shadow_price=abs(float(shadow_price[branch])),
+        )
+        for branch in range(network.branch_count)
+    ]
+
+
+def _link_flows(cut: RegionCut, link_w: IntArray) -> tuple[LinkFlow, ...]:
+    network = cut.network
+    columns = (network.link_ids, network.link_from.tolist(), network.link_to.tolist(), link_w.tolist())
+    return tuple(
+        LinkFlow(name, network.bus_ids[head], network.bus_ids[tail], power / W_PER_MW)
+        for name, head, tail, power in zip(*columns, strict=True)
+    )
+
+
+def _conversions(cut: RegionCut, site_w: IntArray) -> tuple[LinkFlow, ...]:
+    """Return the power that each converter delivers to each of its buses, from all its operating points together."""
+    network, conversions = cut.network, cut.network.conversions
+    delivered_w = scaled(site_w[network.bus_count :][conversions.converter], conversions.ratio).tolist()
+    from_bus = conversions.bus[conversions.is_input].tolist()
+    ends = list(zip(conversions.converter.tolist(), conversions.bus.tolist(), delivered_w, strict=True))
+    fed = [end for end, is_input in zip(ends, conversions.is_input.tolist(), strict=True) if not is_input]
+    whole_of = {bus: converter for converter, bus, _ in fed if network.carriers[bus] == INSIDE}
+    total_w: dict[tuple[int, int], int] = {}
+    for converter, bus, power_w in fed:
+        if bus not in whole_of:
+            place = (whole_of.get(from_bus[converter], converter), bus)
+            total_w[place] = total_w.get(place, 0) + power_w
+    return tuple(
+        LinkFlow(
+            id=conversions.ids[converter],
+            from_bus=network.bus_ids[from_bus[converter]],
+            to_bus=network.bus_ids[bus],
+            flow_mw=power_w / W_PER_MW,
+            kind="converter",
+        )
+        for (converter, bus), power_w in total_w.items()
+    )
+
+
+def _violations(coupled: CoupledInterval, flows: Sequence[BranchFlow], flow_w: IntArray) -> tuple[NamedPower, ...]:
+    """Return every limit that a flow exceeds.
+
+    The market overloads a line only if that is unavoidable, or if avoiding it would cost more than the penalty.
+    """
+    network = coupled.cut.network
+    excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
+    violated = np.flatnonzero(excess_w > coupled.rules.tolerance_w).tolist()
+    return tuple(NamedPower(flows[branch].name, int(excess_w[branch]) / W_PER_MW) for branch in violated)
+
+
+def _dispatch(
+    coupled: CoupledInterval, curtailed_w: Mapping[str, int], shed_w: Mapping[str, int]
+) -> tuple[UnitDispatch, ...]:
+    """Return the dispatch of every unit.
+
+    The market reports curtailed and shed power only per bus, so this function divides both among the bus's units.
+    It divides curtailed power in proportion to the units' fixed injections, and shed power in proportion to their
+    inflexible demand (`sheddable_w`).
+    """
+    position = coupled.cut.network.site_ids.index
+    curtailed = {bus: power / int(coupled.book.injection_w[position(bus)]) for bus, power in curtailed_w.items()}
+    shed = {bus: power / int(coupled.book.sheddable_w[position(bus)]) for bus, power in shed_w.items()}
+    book = Book.of_curves([*map(Curve.of, coupled.offers)])
+    power_w = book.fixed_w.astype(np.float64)
+    for table, clearing in zip(coupled.tables, coupled.outcome.clearings, strict=True):
+        np.add.at(power_w, table.book.offer, table.accepted_by_row(clearing.accepted_w))
+    for place, offer in enumerate(coupled.offers):
+        if offer.fixed_w > 0:
+            power_w[place] -= curtailed.get(offer.bus, 0.0) * offer.fixed_w
+        else:
+            power_w[place] += shed.get(offer.bus, 0.0) * sheddable_w(offer.fixed_w, offer.steps)
+    powers_mw = (
+        np.array([power_w, book.fixed_w + book.offered_w, book.curtailed_w(power_w, coupled.resources)]) / W_PER_MW
+    )
+    rows = zip(coupled.offers, powers_mw.T.tolist(), strict=True)
+    return tuple(UnitDispatch(offer.id, offer.bus, *powers) for offer, powers in rows)
+
+
+def _production_cost(offers: Sequence[Offer], dispatch: Sequence[UnitDispatch]) -> float:
+    pairs = zip(offers, dispatch, strict=True)
+    return sum(production_cost(Curve.of(offer), round(unit.mw * W_PER_MW)) for offer, unit in pairs)
+
+
+def _curtailed(
+    coupled: CoupledInterval, dispatch: Sequence[UnitDispatch], curtailed_w: Mapping[str, int]
+) -> tuple[NamedPower, ...]:
+    """Return the curtailed power of each unit. A bus with negative demand injects power, so it can be curtailed too."""
+    units = [
+        NamedPower(f"unit {unit.unit} at bus {unit.bus}", unit.curtailed_mw) for unit in dispatch if unit.curtailed_mw
+    ]
+    of_demand = []
+    for bus, power_w in curtailed_w.items():
+        fixed_w = int(coupled.book.injection_w[coupled.cut.network.site_ids.index(bus)])
+        of_units_w = sum(offer.fixed_w for offer in coupled.offers if offer.bus == bus and offer.fixed_w > 0)
+        if fixed_w > of_units_w:
+            of_demand.append(
+                NamedPower(f"negative demand at bus {bus}", power_w * (1 - of_units_w / fixed_w) / W_PER_MW)
+            )
+    return (*units, *of_demand)

@@ -1,0 +1,216 @@
+"""Runs the parts that the folders of some studies lack, and stores each part as soon as it is finished.
+
+The inputs of a part follow from the study and from the final result of the part before it. So neither the number of
+workers nor an interruption changes a result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import Any, cast
+
+from coordinator.commitment.stage import Say, quiet
+from coordinator.node.setup.errors import ServiceError
+from gridaccord.locking import locked_folder
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies.parts.inputs import Inputs, sent_case
+from gridaccord.studies.parts.notices import study_warnings
+from gridaccord.studies.parts.seams import differences
+from gridaccord.studies.parts.spans import Span, divide
+from gridaccord.studies.parts.worker import Notes, Observe, run_part
+from gridaccord.studies.study_folder.folder import StudyFolder
+from gridaccord.studies.study_folder.part import Part
+from gridaccord.studies.tasks.pool import Crash, TaskPool
+from gridaccord.studies.tasks.progress import Progress
+from gridaccord_base.errors import GridAccordError
+from topology.grid import Case
+
+
+@dataclass(eq=False)
+class Job:
+    """A study and its folder. `made_from` identifies its inputs, and `errors` has those of its failed parts."""
+
+    name: str
+    inputs: Inputs
+    case: Case
+    folder: StudyFolder
+    made_from: Mapping[str, Any]
+    resume: bool = False
+    observe: Observe | None = None
+    spans: Sequence[Span] = field(default=(), init=False)
+    errors: dict[int, GridAccordError] = field(default_factory=dict, init=False)
+
+    @property
+    def error(self) -> GridAccordError | None:
+        """The error of the earliest part that has failed."""
+        return self.errors[min(self.errors)] if self.errors else None
+
+    def notes(self) -> list[Notes]:
+        return [cast(Notes, self.folder.notes(number)) for number in range(len(self.spans))]
+
+    def due(self) -> dict[int, Span]:
+        """Return the parts to run now: the missing ones, and those that began with energy that is not there."""
+        missing = set(self.folder.missing())
+        due = {}
+        before: Notes | None = None
+        is_settled = True
+        for number, planned in enumerate(self.spans):
+            span = _following(planned, before) if before else planned
+            notes = None if number in missing else cast(Notes, self.folder.notes(number))
+            is_current = notes is not None and notes["span"] == span.digest
+            # If the part before runs again, it may yet leave enough.
+            if notes is None or (is_settled and not is_current):
+                due[number] = span
+            before = notes
+            is_settled = is_current
+        return due
+
+    def finish(self) -> None:
+        notes = self.notes()
+        seams = [
+            seam
+            for span, (before, after) in zip(self.spans[1:], pairwise(notes), strict=True)
+            for seam in differences(span.start_s, before["last"], after["first"])
+        ]
+        self.folder.finish(seams, study_warnings(notes, seams, self.folder.totals()))
+
+
+def _following(span: Span, before: Notes) -> Span:
+    """Return a span that begins with the real levels, if any store has less than was planned."""
+    stores = before["last"]["stores"]
+    if all(
+        store["level_wh"] + store["rounding_wh"] >= span.levels_wh[span.start_s][at] for at, store in stores.items()
+    ):
+        return span
+    return span.beginning_with({name: store["level_wh"] for name, store in stores.items()})
+
+
+class JobRunner:
+    """Runs jobs in a pool. The caller must hold the locks of their folders. `say` gets the progress."""
+
+    def __init__(self, jobs: Sequence[Job], pool: TaskPool, say: Say = quiet) -> None:
+        self._jobs = jobs
+        self._pool = pool
+        self._say = say
+        self._cases: dict[int, object] = {}
+        self._days_left: dict[Job, dict[int, float]] = {}
+        """For each part that waits or runs."""
+        self._all_days_left = 0.0
+
+    def finished(self) -> Iterator[Job]:
+        """Yield each job once its folder is complete, or once all parts that do not fail are stored.
+
+        Raises FileExistsError, StudyFolderError, ServiceError, ConnectionError.
+        """
+        self._divide()
+        yield from (job for job in self._jobs if not self._advance(job))
+        days = sum(span.days for job in self._jobs for span in job.spans)
+        parts = sum(len(job.spans) for job in self._jobs)
+        if parts:
+            self._say(f"{sum(map(len, self._days_left.values())):,} of {parts:,} parts to run")
+        progress = Progress(days, "days", self._say, kept=days - self._all_days_left)
+
+        def on_step(key: tuple[Job, int], days_done: float) -> None:
+            job, number = key
+            self._set_days_left(job, number, job.spans[number].days - days_done)
+            progress.show(days - self._all_days_left)
+
+        for (job, number), result in self._pool.results(on_step):
+            self._keep(job, number, result)
+            if self._days_left[job]:
+                continue
+            if self._advance(job):
+                numbers = ", ".join(map(str, self._days_left[job]))
+                self._say(f"{job.name}: stores have less energy than planned, so these parts run again: {numbers}")
+            else:
+                yield job
+
+    def _divide(self) -> None:
+        """A single study is divided here, so that its mistakes show before Ray starts."""
+        if len(self._jobs) == 1:
+            divided = [(job, _spans_or_error(job.inputs, job.case)) for job in self._jobs]
+        else:
+            for job in self._jobs:
+                self._pool.submit(job, f"{job.name}, coarse pass", _spans_or_error, job.inputs, self._shared(job.case))
+            divided = list(self._pool.results())
+        for job, spans in divided:
+            if isinstance(spans, list):
+                job.spans = spans
+                job.folder.begin(job.name, job.made_from, len(spans), resume=job.resume, say=self._say)
+            else:
+                job.errors[0] = _as_error(spans, "coarse pass")
+
+    def _advance(self, job: Job) -> bool:
+        """Start the parts that are due, or else finish the job. Return whether any part runs."""
+        if job.errors:
+            return False
+        due = job.due()
+        for number, span in due.items():
+            arguments = job.inputs, self._shared(job.case), span, job.observe
+            self._pool.submit((job, number), f"{job.name}, part {number}", _part_or_error, *arguments)
+            self._set_days_left(job, number, span.days)
+        if not due:
+            job.finish()
+        return bool(due)
+
+    def _keep(self, job: Job, number: int, result: Part | GridAccordError | Crash) -> None:
+        self._all_days_left -= self._days_left[job].pop(number)
+        if isinstance(result, Part):
+            job.folder.keep(number, result)
+            return
+        job.errors[number] = _as_error(result, f"part {number}")
+        if len(job.errors) == 1 and self._days_left[job]:
+            self._say(f"{job.name}: part {number} has failed, and the others go on: {job.error}")
+
+    def _set_days_left(self, job: Job, number: int, days: float) -> None:
+        days_left = self._days_left.setdefault(job, {})
+        self._all_days_left += days - days_left.get(number, 0)
+        days_left[number] = days
+
+    def _shared(self, case: Case) -> object:
+        if id(case) not in self._cases:
+            self._cases[id(case)] = self._pool.shared(case)
+        return self._cases[id(case)]
+
+
+def run_study(
+    scenario: Scenario,
+    case: Case,
+    folder: StudyFolder,
+    inputs: Inputs,
+    made_from: Mapping[str, Any],
+    *,
+    resume: bool,
+    address: str | None,
+    workers: int | None,
+    say: Say = quiet,
+) -> Sequence[Span]:
+    """Complete the folder of a single study, and return its parts. Raises the errors of these and of `JobRunner`."""
+    job = Job(scenario.name, inputs, sent_case(scenario, case), folder, made_from, resume)
+    with locked_folder(folder.path, create=True), TaskPool(address, workers if scenario.part_days else 1, say) as pool:
+        for finished in JobRunner([job], pool, say).finished():
+            if finished.error:
+                raise finished.error
+    return job.spans
+
+
+def _as_error(failure: GridAccordError | Crash, task: str) -> GridAccordError:
+    if isinstance(failure, Crash):
+        return ServiceError(f"{task}: {failure.reason}; if memory is short, resume with fewer workers")
+    return failure
+
+
+def _spans_or_error(inputs: Inputs, case: Case) -> list[Span] | GridAccordError:
+    try:
+        return divide(inputs, case)
+    except GridAccordError as error:
+        return error
+
+
+def _part_or_error(*arguments: Any) -> Generator[float, None, Part | GridAccordError]:
+    try:
+        return (yield from run_part(*arguments))
+    except GridAccordError as error:
+        return error

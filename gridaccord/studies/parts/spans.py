@@ -1,0 +1,130 @@
+"""Divides the days of a market into parts, and gives each the levels of the stores at its ends."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
+from typing import TypeVar
+
+from actors.fleet.plan import PlannedStore
+from actors.fleet.storage import UNITS_PER_WH, stored_after
+from gridaccord.scenario.day_ahead.store_outlook import Levels
+from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.simulation.offers import OfferTables
+from gridaccord.studies.parts.inputs import Inputs
+from gridaccord_base.errors import ConfigurationError
+from topology.grid import Case
+
+Entry = TypeVar("Entry")
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """The time of a part. Its results cover `days` days, from `start_s` to `end_s`.
+
+    It warms up from `warm_up_s` on, and its plans see up to `horizon_s`.
+    """
+
+    warm_up_s: int
+    start_s: int
+    end_s: int
+    horizon_s: int
+    days: int
+    levels_wh: Levels = field(default_factory=dict)
+
+    @property
+    def is_last(self) -> bool:
+        return self.end_s == self.horizon_s
+
+    @property
+    def is_whole(self) -> bool:
+        return self.is_last and self.warm_up_s == self.start_s
+
+    @property
+    def digest(self) -> str:
+        return hashlib.sha256(repr(self).encode()).hexdigest()
+
+    def beginning_with(self, levels_wh: Mapping[str, int]) -> Span:
+        return replace(self, levels_wh={**self.levels_wh, self.start_s: levels_wh})
+
+    def cut(self, market: ScenarioMarket) -> ScenarioMarket:
+        """Return this span of a whole market that has no plans yet. So random draws are those of the whole."""
+        if self.is_whole:
+            return market
+        numbers = _numbers(market, self.warm_up_s, self.horizon_s)
+        parameters = market.parameters
+        stores = tuple(replace(site, store=_cut_store(site.store, numbers)) for site in parameters.stores)
+        homes = tuple(
+            replace(home, resource=replace(home.resource, curves=_entries(home.resource.curves, numbers)))
+            for home in parameters.homes
+        )
+        return replace(
+            market,
+            intervals=_entries(market.intervals, numbers),
+            parameters=replace(parameters, stores=stores, homes=homes),
+            ahead=market.ahead and self.cut(market.ahead),
+            forced_outages={at - numbers.start: out for at, out in market.forced_outages.items() if at in numbers},
+            levels_wh=_reachable(market, self.levels_wh, (self.start_s, self.end_s, self.horizon_s)),
+            planning=market.planning._replace(warm_up_until_s=self.start_s),
+        )
+
+
+def divide(inputs: Inputs, case: Case) -> list[Span]:
+    """Return the parts of a study. Without `part_days`, there is one. Raises the errors of `Setting`, SolverError."""
+    with inputs.scenario.opened() as scenario:
+        market = market_of(scenario, case, on_chains=False, with_plans=False).reshaped(inputs.reshapes)
+    market = market.ahead or market
+    days = market.days
+    midnights_s = [*(market.intervals[day.start].start_s for day in days), market.intervals[-1].end_s]
+    firsts = range(0, len(days), scenario.part_days or len(days))
+    levels_wh: Levels = {}
+    if len(firsts) > 1:
+        _check_gapless(market)
+    if len(firsts) > 1 and market.parameters.stores:
+        planned_wh = OfferTables(market, ()).outlook.levels_around([(days[at - 1], days[at]) for at in firsts[1:]])
+        levels_wh = _reachable(market, planned_wh, [midnights_s[first] for first in firsts])
+        # The study ends as an undivided one does.
+        levels_wh = {time_s: levels for time_s, levels in levels_wh.items() if time_s != midnights_s[-1]}
+    spans = []
+    for first, stop in pairwise([*firsts, len(days)]):
+        times_s = midnights_s[max(first - 1, 0)], midnights_s[first], midnights_s[stop], midnights_s[: stop + 2][-1]
+        spans.append(Span(*times_s, stop - first, {at: levels_wh[at] for at in times_s if at in levels_wh}))
+    return spans
+
+
+def _check_gapless(market: ScenarioMarket) -> None:
+    for earlier, later in pairwise(market.intervals):
+        if earlier.end_s != later.start_s:
+            problem = f"`part_days` needs intervals without gaps, but there is one before {later.time}"
+            raise ConfigurationError(f"{problem}; fill it, or leave out `part_days`")
+
+
+def _reachable(market: ScenarioMarket, levels_wh: Levels, times_s: Sequence[int]) -> Levels:
+    """Lower the levels at these times to those that full power can reach from the time before."""
+    lowered_wh = {time_s: dict(levels) for time_s, levels in levels_wh.items()}
+    duration_s = market.intervals[0].duration_s
+    for start_s, end_s in pairwise(time_s for time_s in times_s if time_s in levels_wh):
+        for store in (site.store for site in market.parameters.stores):
+            level = lowered_wh[start_s][store.name] * UNITS_PER_WH
+            for number in _numbers(market, start_s, end_s):
+                limits = store.limits_in(number)
+                power_w = limits.solar_w + store.direction * limits.charge_w
+                level = stored_after(store, number, level, power_w, duration_s)
+            lowered_wh[end_s][store.name] = min(lowered_wh[end_s][store.name], max(level, 0) // UNITS_PER_WH)
+    return lowered_wh
+
+
+def _numbers(market: ScenarioMarket, start_s: int, end_s: int) -> range:
+    first = market.intervals[0]
+    return range((start_s - first.start_s) // first.duration_s, (end_s - first.start_s) // first.duration_s)
+
+
+def _cut_store(store: PlannedStore, numbers: range) -> PlannedStore:
+    """The store keeps the first energy of the whole study, from which the value of its last energy counts."""
+    return replace(store, limits=_entries(store.limits, numbers), physics=_entries(store.physics, numbers))
+
+
+def _entries(repeating: Sequence[Entry], numbers: range) -> tuple[Entry, ...]:
+    return tuple(repeating[number % len(repeating)] for number in numbers) if repeating else ()

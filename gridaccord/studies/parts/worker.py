@@ -1,0 +1,79 @@
+"""Simulates one part of a study."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import Any, Protocol, TypedDict
+
+from gridaccord.simulation.outcome import ClearedOutcome
+from gridaccord.simulation.result import Recorder
+from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.simulation import Simulation
+from gridaccord.studies.parts.inputs import Inputs
+from gridaccord.studies.parts.seams import State, state_of
+from gridaccord.studies.parts.spans import Span
+from gridaccord.studies.parts.strategies import without_memory
+from gridaccord.studies.study_folder.outline import outline
+from gridaccord.studies.study_folder.part import Part
+from topology.grid import Case
+
+
+class Observer(Protocol):
+    """Collects further figures from the intervals that follow the warm-up."""
+
+    def add(self, outcome: ClearedOutcome) -> None: ...
+
+    def figures(self, totals: dict[str, float]) -> Any:
+        """Return the figures as JSON values, given the totals of the part."""
+
+
+Observe = Callable[[Simulation], Observer]
+
+
+class Notes(TypedDict):
+    """The facts that join a part with the others. `warnings` has those that are not about `incidents`."""
+
+    span: str
+    first: State
+    last: State
+    warnings: list[str]
+    incidents: list[dict[str, Any]]
+    figures: Any
+    defaults: list[str]
+    outline: dict[str, Any] | None
+    """Only a part without a warm-up has it, so that it is not stored many times."""
+
+
+def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) -> Generator[float, None, Part]:
+    """Yield the number of days that are done, and return the results. Raises the errors of a simulation."""
+    with inputs.scenario.opened() as scenario:
+        setting = Setting(scenario, case, (), inputs.groups, rule=inputs.rule, reshapes=inputs.reshapes, cut=span.cut)
+    planned = setting.strategies if scenario.part_days else {}
+    strategies = {unit: without_memory(strategy, scenario.seed) for unit, strategy in planned.items()}
+    simulation = Simulation(setting, strategies, coupled=inputs.coupled)
+    simulation.warm_up(span.start_s)
+    first = state_of(simulation)
+    recorder = Recorder(simulation, ac=inputs.ac)
+    observer = observe(simulation) if observe else None
+    count = sum(span.start_s <= interval.start_s < span.end_s for interval in setting.market.intervals)
+    for done in range(1, count + 1):
+        outcome = simulation.step()
+        recorder.add(outcome)
+        if observer:
+            observer.add(outcome)
+        if done % (count // span.days) == 0:
+            yield span.days * done / count
+    # Energy at a seam only passes to the next part, so it has no value of its own.
+    result = recorder.result(simulation.stored_values if span.is_last else {})
+    warnings = simulation.warnings
+    notes = Notes(
+        span=span.digest,
+        first=first,
+        last=state_of(simulation),
+        warnings=[text for text in warnings if text not in simulation.monitor.warnings],
+        incidents=simulation.monitor.log.records(),
+        figures=observer.figures(dict(result.totals)) if observer else None,
+        defaults=scenario.devices.notes_on_defaults,
+        outline=outline(setting) if span.warm_up_s == span.start_s else None,
+    )
+    return Part.of(result, warnings, notes)

@@ -1,0 +1,278 @@
+"""Writes, checks and reads the folder of a study.
+
+manifest.json               the format, what the study is made from, its state, and at the end its seams and warnings
+tables/<name>/0000.parquet  the rows of one part. pandas reads `tables/<name>` as one frame
+parts/0000.json             the totals of that part, and the checksums of its tables
+earlier/1/                  the same study, as other versions had stored it before it was resumed
+
+A part exists once its JSON file does, which is written last. So a kill at any moment loses only unfinished parts.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from itertools import count
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from actors.cluster.sources import code_versions
+from coordinator.commitment.stage import Say, quiet
+from coordinator.ledger.storage.files import checksum, replace_file
+from gridaccord.figures.totals import joined_totals
+from gridaccord.locking import now_iso
+from gridaccord.simulation.result import StudyResult
+from gridaccord.studies.study_folder.part import Part, Seam, joined, joined_table
+from gridaccord_base.errors import GridAccordError
+from gridaccord_base.stamps import Format, FormatError
+
+_KIND = "study"
+_MANIFEST = Format(_KIND)
+_RECORD = Format("study-part")
+_MANIFEST_KEYS = {"kind", "name", "made_from", "versions", "parts", "state", "seams", "warnings"}
+_RUNNING = "running"
+_COMPLETE = "complete"
+EARLIER = "earlier"
+_ALLOWED_IN_NEW_FOLDER = ("adequacy", EARLIER, "manifest.json.new")
+RESUME = "repeat the command that made it, with --resume"
+
+
+class StudyFolderError(GridAccordError, ValueError):
+    """A folder holds no study, another study, or one that is unfinished or damaged."""
+
+
+class StudyFolder:
+    """The parts of a study, numbered from 0. A writer must hold the lock of the folder."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.tables = path / "tables"
+        self._records = path / "parts"
+        self._manifest = path / "manifest.json"
+
+    def exists(self) -> bool:
+        """Return whether a study has begun here, even if its files are damaged."""
+        return self._records.is_dir()
+
+    def begin(self, name: str, made_from: Mapping[str, Any], parts: int, *, resume: bool, say: Say = quiet) -> None:
+        """Create the folder, or continue in it. `made_from` has all settings that the results depend on.
+
+        Raises FileExistsError, StudyFolderError, FormatError.
+        """
+        self.path.mkdir(parents=True, exist_ok=True)
+        study = {"name": name, "made_from": json.loads(_text(made_from)), "versions": code_versions(), "parts": parts}
+        if resume and self._is_of_other_versions(study):
+            set_aside(self.path, say)
+        if all(entry.name.startswith(_ALLOWED_IN_NEW_FOLDER) for entry in self.path.iterdir()):
+            self._write_manifest(study, kind=_KIND, state=_RUNNING, started=now_iso(), seams=[], warnings=[])
+        elif not resume:
+            raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue its study")
+        elif changed := _differences(self.manifest(), study):
+            problem = f"this study began with other values of {', '.join(changed)}"
+            raise StudyFolderError(f"{self.path}: {problem}; restore them, or give a new folder")
+        self._records.mkdir(exist_ok=True)
+
+    def _is_of_other_versions(self, study: Mapping[str, Any]) -> bool:
+        """Return whether the folder has this study, but other code has computed it."""
+        if not self._manifest.is_file():
+            return False
+        stored = self.manifest()
+        return stored["versions"] != study["versions"] and not _differences(stored, study)
+
+    def keep(self, number: int, part: Part) -> None:
+        """Store a part, or replace it."""
+        manifest = self.manifest()
+        if manifest["state"] != _RUNNING:
+            self._write_manifest(manifest, state=_RUNNING)
+        checksums = {name: self._write_table(name, number, table) for name, table in part.tables.items()}
+        self._write_record(number, vars(part) | {"tables": checksums})
+
+    def finish(self, seams: Iterable[Seam] = (), warnings: Iterable[str] | None = None) -> None:
+        """Mark the study as complete. By default, its warnings are those of its parts. Raises StudyFolderError."""
+        manifest = self.manifest()
+        records = [self._record(number) for number in range(manifest["parts"])]
+        for name in {name for record in records for name in record["tables"]}:
+            self._align_columns(name, {at: record for at, record in enumerate(records) if name in record["tables"]})
+        self._write_manifest(
+            manifest,
+            state=_COMPLETE,
+            ended=now_iso(),
+            seams=[seam._asdict() for seam in seams],
+            warnings=self.warnings() if warnings is None else list(warnings),
+        )
+
+    def manifest(self) -> dict[str, Any]:
+        """Return the content of the manifest. Raises StudyFolderError, FormatError."""
+        manifest = _MANIFEST.read_json(self._manifest) if self._manifest.is_file() else {}
+        if not manifest.keys() >= _MANIFEST_KEYS:
+            raise StudyFolderError(f"{self.path}: no manifest.json of a study; give a folder that `study` wrote")
+        return manifest
+
+    def kept(self) -> list[int]:
+        """Return the numbers of the parts that have been stored."""
+        return [number for number in range(self.manifest()["parts"]) if self._record_path(number).exists()]
+
+    def missing(self) -> list[int]:
+        """Return the numbers of the parts that are absent or damaged."""
+        return [number for number in range(self.manifest()["parts"]) if not self._is_sound(number)]
+
+    def check(self, *, allow_unfinished: bool = False) -> str:
+        """Check every stored file. Return how far an unfinished study is, or "". Raises StudyFolderError."""
+        manifest = self.manifest()
+        is_complete = manifest["state"] == _COMPLETE
+        numbers = range(manifest["parts"]) if is_complete else self.kept()
+        progress = "" if is_complete else f"the study is unfinished, with {len(numbers)} of {manifest['parts']} parts"
+        if progress and not (allow_unfinished and numbers):
+            raise StudyFolderError(f"{self.path}: {progress}; wait for it, or {RESUME}")
+        for number in numbers:
+            self._check_part(number)
+        return progress
+
+    def notes(self, number: int) -> dict[str, Any]:
+        return dict(self._record(number)["notes"])
+
+    def part(self, number: int) -> Part:
+        record = self._record(number)
+        record["tables"] = {name: self._read_table(name, number, record) for name in record["tables"]}
+        return Part(**record | {"currency": self.currency(number)})
+
+    def table(self, name: str, numbers: Iterable[int] | None = None) -> pd.DataFrame:
+        """Return a frame of some parts, by default of all that are stored. It is empty if the study has none."""
+        records = {number: self._record(number) for number in (self.kept() if numbers is None else numbers)}
+        frames = [self._read_table(name, at, record) for at, record in records.items() if name in record["tables"]]
+        return joined_table(name, frames) if frames else pd.DataFrame()
+
+    def totals(self, numbers: Iterable[int] | None = None) -> dict[str, float]:
+        """Return the totals of some parts, by default of all that are stored."""
+        return joined_totals(self._record(at)["totals"] for at in (self.kept() if numbers is None else numbers))
+
+    def currency(self, number: int) -> str:
+        """Return the market's asset. The parts of release 0.5.0 lack it, but its settings have it."""
+        of_settings = self.manifest()["made_from"].get("market", {}).get("asset", "EUR")
+        return str(self._record(number).get("currency", of_settings))
+
+    def notes_on_defaults(self) -> list[str]:
+        """Return the defaults that have changed the results, although the user may not know them."""
+        return [text for number in self.kept()[:1] for text in self.notes(number).get("defaults", ())]
+
+    def seams(self) -> list[Seam]:
+        return [Seam(**seam) for seam in self.manifest()["seams"]]
+
+    def warnings(self) -> list[str]:
+        manifest = self.manifest()
+        if manifest["state"] == _COMPLETE:
+            return list(manifest["warnings"])
+        return list(dict.fromkeys(text for number in self.kept() for text in self._record(number)["warnings"]))
+
+    def result(self) -> StudyResult:
+        """Return the frames of the complete study. Raises StudyFolderError, FormatError."""
+        self.check()
+        return joined([self.part(number) for number in self.kept()], self.seams())
+
+    def _align_columns(self, name: str, records: Mapping[int, dict[str, Any]]) -> None:
+        """Give all files of a table the same columns, because pandas reads only those of the first file."""
+        schemas = [pq.read_schema(self._table_path(name, number)) for number in records]
+        if all(schema.equals(schemas[0]) for schema in schemas):
+            return
+        frames = {number: self._read_table(name, number, record) for number, record in records.items()}
+        table = joined_table(name, list(frames.values())).infer_objects()
+        for number, record in records.items():
+            record["tables"][name] = self._write_table(name, number, table[table.index.isin(frames[number].index)])
+            self._write_record(number, record)
+
+    def _is_sound(self, number: int) -> bool:
+        try:
+            self._check_part(number)
+        except StudyFolderError:
+            return False
+        return True
+
+    def _check_part(self, number: int) -> None:
+        record = self._record(number)
+        for name in record["tables"]:
+            self._checked_bytes(name, number, record)
+
+    def _table_path(self, name: str, number: int) -> Path:
+        return self.tables / name / f"{number:04}.parquet"
+
+    def _write_table(self, name: str, number: int, table: pd.DataFrame) -> str:
+        """Write a table, and return its checksum."""
+        content = table.to_parquet(compression="zstd", use_dictionary=False, write_statistics=False)
+        path = self._table_path(name, number)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        # pandas skips names with a dot in front, so it never meets a file that is half written.
+        hidden = path.with_name(f".{path.name}")
+        replace_file(hidden, content)
+        hidden.replace(path)
+        return checksum(content).hex()
+
+    def _checked_bytes(self, name: str, number: int, record: Mapping[str, Any]) -> bytes:
+        path = self._table_path(name, number)
+        content = path.read_bytes() if path.is_file() else b""
+        if checksum(content).hex() != record["tables"][name]:
+            raise _damaged(path)
+        return content
+
+    def _read_table(self, name: str, number: int, record: Mapping[str, Any]) -> pd.DataFrame:
+        file = pq.ParquetFile(pa.BufferReader(self._checked_bytes(name, number, record)))
+        table: pd.DataFrame = file.read(use_threads=False).to_pandas()
+        return table
+
+    def _record_path(self, number: int) -> Path:
+        return self._records / f"{number:04}.json"
+
+    def _write_record(self, number: int, record: Mapping[str, Any]) -> None:
+        content = _RECORD.stamped({**record, "checksum": checksum(_text(record)).hex()})
+        replace_file(self._record_path(number), _text(content))
+
+    def _record(self, number: int) -> dict[str, Any]:
+        path = self._record_path(number)
+        try:
+            record = _RECORD.read_json(path)
+        except (FileNotFoundError, FormatError):
+            raise _damaged(path) from None
+        if record.pop("checksum", None) != checksum(_text(record)).hex():
+            raise _damaged(path)
+        return record
+
+    def _write_manifest(self, manifest: Mapping[str, Any], **changes: object) -> None:
+        content = json.dumps(_MANIFEST.stamped({**manifest, **changes}), indent=2, ensure_ascii=False)
+        replace_file(self._manifest, f"{content}\n".encode())
+
+
+def read_study(folder: str | PathLike[str]) -> StudyResult:
+    """Return the frames of a stored study. Raises GridAccordError if it is unfinished or damaged."""
+    return StudyFolder(Path(folder)).result()
+
+
+def set_aside(folder: Path, say: Say) -> None:
+    """Move the results of other versions into a subfolder, so that they are neither lost nor mixed with new ones.
+
+    The manifest moves last, so a repetition completes a move that was interrupted.
+    """
+    numbered = (folder / EARLIER / str(number) for number in count(1))
+    target = next(path for path in numbered if not (path / "manifest.json").exists())
+    target.mkdir(parents=True, exist_ok=True)
+    for entry in sorted(folder.iterdir(), key=lambda entry: entry.name == "manifest.json"):
+        if not entry.name.startswith(_ALLOWED_IN_NEW_FOLDER):
+            entry.rename(target / entry.name)
+    say(f"other versions of GridAccord or its libraries began {folder}, so it begins again; {target} has their results")
+
+
+def _damaged(path: Path) -> StudyFolderError:
+    return StudyFolderError(f"{path}: missing or damaged; {RESUME}")
+
+
+def _text(content: Mapping[str, Any]) -> bytes:
+    return json.dumps(dict(content)).encode() + b"\n"
+
+
+def _differences(*manifests: Mapping[str, Any]) -> list[str]:
+    """Return the settings in which two studies differ."""
+    before, now = ({**study["made_from"], "parts": study["parts"]} for study in manifests)
+    return [key for key in before | now if before.get(key) != now.get(key)]

@@ -1,0 +1,157 @@
+"""The columns of a sweep's table, with units and meanings. docs/reference/tables.md shows them too."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+
+import pyarrow as pa
+from pydantic import JsonValue
+
+from actors.cluster.sources import code_versions
+from actors.fleet.area_price import PricedDemand, weighted_lmp
+from gridaccord.figures import definitions
+from gridaccord.figures.columns import Column
+from gridaccord.studies.sweep.market_day import MarketDay
+
+Row = Mapping[str, JsonValue]
+_TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
+_MONEY, _ENERGY, _PRICE = "money", "MWh", "money/MWh"
+LMP_PREFIX, PROFIT_PREFIX = "lmp_weighted_", "profit_"
+_MEAN_PREFIX = "lmp_mean_"
+_RENAMED = {"unit_profits": "profit", "gross_demand_mwh": "demand_mwh", "demand_mwh": "served_mwh"}
+"""The figures whose columns have other names."""
+
+COMBINATION = Column(
+    "combination", _WHOLE, "", "number of the combination, from 0. The next columns are the parameters"
+)
+SEED = Column("seed", _WHOLE, "", "seed of the scenario")
+OWN_COLUMNS = (
+    Column("intervals_run", _WHOLE, "", "number of intervals"),
+    Column(
+        "objective",
+        _REAL,
+        _MONEY,
+        "total cost of all accepted offers, including those of stores. Shed demand is priced at the value of lost load",
+    ),
+    Column("central_objective", _REAL, _MONEY, "objective of a single, central optimization of the same offers"),
+    Column(
+        "worst_gap", _REAL, "", "largest relative difference between an interval's objective and its central_objective"
+    ),
+    Column("foresight_cost", _REAL, _MONEY, "lowest possible net_cost, if all intervals were known in advance"),
+    Column("foresight_shed_mwh", _REAL, _ENERGY, "demand that would be shed if all intervals were known in advance"),
+    Column("stored_mwh", _REAL, _ENERGY, "energy in all batteries at the end"),
+    Column("rounds", _WHOLE, "", "number of rounds of messages between regions, in all intervals; 0 without coupling"),
+    Column("rounds_most", _WHOLE, "", "largest number of rounds in one interval"),
+    Column("bytes_sent", _WHOLE, "bytes", "size of the messages in all rounds"),
+    Column(
+        "disclosed_share",
+        _REAL,
+        "",
+        "share of the offers that regions published to each other, averaged over all intervals",
+    ),
+    Column("seconds", _REAL, "s", "computing time of the combination, including the central optimization"),
+    Column("lmp_mean", _REAL, _PRICE, "plain mean of the columns `lmp_mean_<region>`"),
+    Column("planned_cost", _REAL, _MONEY, "with `day_ahead`: the production_cost of the positions. Otherwise null"),
+    Column("forecast_error_cost", _REAL, _MONEY, "production_cost + flexed_cost, less what the positions would cost"),
+    Column("day_ahead_payments", _REAL, _MONEY, "what all resources received for their positions"),
+    Column("reserve_payments", _REAL, _MONEY, "what all resources received for reserves"),
+    Column("reserve_cost", _REAL, _MONEY, "what they asked for these reserves"),
+    Column("quick_starts", _REAL, "", "number of starts in real time that no plan had"),
+    Column("beyond_limits_mwh", _REAL, _ENERGY, "with `connection_limits`: scheduled energy that they do not allow"),
+    Column("warnings", _TEXT, "", "the warnings about the input and the results, a line for each; or null"),
+)
+_FIRST = (
+    "intervals_run objective central_objective worst_gap production_cost profit flexed_cost stored_value net_cost"
+    " foresight_cost foresight_shed_mwh demand_mwh curtailed_mwh flexed_mwh shed_mwh charged_mwh discharged_mwh"
+    " stored_mwh rounds rounds_most bytes_sent disclosed_share lmp_weighted seconds lmp_mean switching_cost"
+    " side_payments withdrawal_value overload_mwh consumer_payments store_profits operator_surplus extra_payments"
+    " redispatch_mwh redispatch_cost co2_t planned_cost forecast_error_cost day_ahead_payments reserve_payments"
+    " reserve_cost quick_starts beyond_limits_mwh warnings missing_mwh spilled_mwh"
+)
+"""Programs may know these columns by their order, so further ones follow them."""
+ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
+FOLDER = Column("folder", _TEXT, "", "with `hourly` or `part_days`: the folder of its study, within that of the sweep")
+LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
+LMP_MEAN = Column(f"{_MEAN_PREFIX}<region>", _REAL, _PRICE, "plain mean LMP over the region's buses and all intervals")
+PROFIT = Column(f"{PROFIT_PREFIX}<resource>", _REAL, _MONEY, "profit of one unit, such as `profit_unit-steam`")
+
+
+def _figure_columns() -> tuple[Column, ...]:
+    columns = {column.name: column for column in OWN_COLUMNS}
+    for figure in definitions.FIGURES.values():
+        name = _RENAMED.get(figure.name, figure.name)
+        columns[name] = Column(name, _REAL, figure.unit, figure.meaning)
+    return tuple(columns[name] for name in dict.fromkeys((*_FIRST.split(), *columns)))
+
+
+FIGURES = _figure_columns()
+
+
+def row_of_totals(totals: Mapping[str, float]) -> dict[str, JsonValue]:
+    """Return the totals of a simulation by column."""
+    return {_RENAMED.get(name, name): total for name, total in totals.items()}
+
+
+def row_of(day: MarketDay) -> dict[str, JsonValue]:
+    """Return the results of a combination by column."""
+    all_of = day.intervals
+    paid = {
+        region: [PricedDemand(one.prices[region].lmp, one.prices[region].demand * one.hours) for one in all_of]
+        for region in all_of[0].prices
+    }
+    means = {region: _mean([one.mean_prices[region] for one in all_of]) for region in all_of[0].mean_prices}
+    switching = day.totals["switching_cost"]
+    profits = {unit: sum(one.profits[unit] * one.hours for one in all_of) for unit in all_of[0].profits}
+    return {
+        "intervals_run": len(all_of),
+        "objective": sum(one.objective * one.hours for one in all_of) + switching,
+        "central_objective": sum(one.central * one.hours for one in all_of) + switching,
+        "worst_gap": max(one.gap for one in all_of),
+        **row_of_totals(day.totals),
+        "warnings": "\n".join(day.warnings) or None,
+        "foresight_cost": None if day.foresight is None else day.foresight.cost + switching,
+        "foresight_shed_mwh": None if day.foresight is None else day.foresight.shed_mwh,
+        "stored_mwh": day.stored_mwh,
+        "rounds": sum(one.rounds for one in all_of),
+        "rounds_most": max(one.rounds for one in all_of),
+        "bytes_sent": sum(one.bytes_sent for one in all_of),
+        "disclosed_share": _mean([one.disclosed_share for one in all_of]),
+        "seconds": day.seconds,
+        "lmp_mean": _mean([*means.values()]) if means else None,
+        **{_MEAN_PREFIX + region: mean for region, mean in means.items()},
+        **{LMP_PREFIX + region: weighted_lmp(parts) for region, parts in paid.items()},
+        **{PROFIT_PREFIX + unit: profit for unit, profit in profits.items()},
+    }
+
+
+def table_of(name: str, keys: Sequence[str], rows: Sequence[Row]) -> pa.Table:
+    """Return the table of a sweep. Values that a row does not have are null."""
+    parameters = [_parameter(key, [row[key] for row in rows]) for key in keys]
+    names = dict.fromkeys(key for row in rows for key in row)
+    kinds = ((LMP_PREFIX, LMP), (_MEAN_PREFIX, LMP_MEAN), (PROFIT_PREFIX, PROFIT))
+    named = [
+        Column(key, one.type, one.unit, one.meaning) for start, one in kinds for key in names if key.startswith(start)
+    ]
+    columns = (COMBINATION, *parameters, SEED, *FIGURES, *named, *([FOLDER] if FOLDER.name in names else []), ERROR)
+    fields = [pa.field(one.name, one.type, metadata={"unit": one.unit, "description": one.meaning}) for one in columns]
+    schema = pa.schema(fields, metadata={"sweep": name, **code_versions()})
+    found = {one.name: [_cell(one, row.get(one.name)) for row in rows] for one in columns}
+    return pa.table(found, schema=schema)
+
+
+def _parameter(key: str, values: Sequence[JsonValue]) -> Column:
+    kinds = {type(value) for value in values}
+    types = ((_FLAG, {bool}), (_WHOLE, {int}), (_REAL, {int, float}), (_TEXT, {str}))
+    kind = next((kind for kind, wanted in types if kinds <= wanted), _TEXT)
+    return Column(key, kind, "", "value of the parameter")
+
+
+def _cell(column: Column, value: JsonValue) -> JsonValue:
+    if column.type == _TEXT and value is not None and not isinstance(value, str):
+        return json.dumps(value)
+    return value
+
+
+def _mean(values: Sequence[float]) -> float:
+    return sum(values) / len(values)

@@ -1,0 +1,233 @@
+"""The file of a sweep: a scenario, and the values to try for some of its keys. Every combination of the values is run.
+
+name: storage and ties
+scenario: ../rts_gmlc/storage.yaml    # relative to this file
+parameters:
+  batteries.hill.energy_mwh: [200, 400]
+  study.tie_line_scale: [0.4, 1.0]
+seeds: [1, 2, 3]
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from itertools import product
+from math import prod
+from pathlib import Path
+from typing import Annotated, Any, Protocol
+
+from pydantic import Field, JsonValue, ValidationError
+
+from gridaccord.scenario.packing import class_path, plain
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, MARKET_KEYS, Scenario, read_scenario, resolved_paths
+from gridaccord.simulation.pricing import PricingRule, pricing_rule, rule_name
+from gridaccord.studies.parts.inputs import market_identity, rule_identity
+from gridaccord.studies.sweep.exchange import ExchangeKind
+from gridaccord_base.errors import ConfigurationError
+from gridaccord_base.identities import counted_settings
+from gridaccord_base.setting_errors import explain
+from gridaccord_base.settings import Strict, read_settings
+
+COMBINATIONS_MAX = 100_000
+_STUDY, _CLASS, _PRICING = "study", ".class", "pricing"
+_MARKET = tuple(key for key in MARKET_KEYS if key != "seed")
+Values = Annotated[tuple[JsonValue, ...], Field(min_length=1)]
+
+
+class Study(Strict):
+    """Keys that only a sweep has. Their names begin with `study.`."""
+
+    tie_line_scale: Annotated[float, Field(ge=0)] = 1.0
+    """Factor for the ratings of all tie-lines."""
+    exchange: ExchangeKind = ExchangeKind.COUPLED
+    """Trade between regions. `coupled`: the regions are coupled. `none`: each region clears its own market."""
+    window_per_mwh: Annotated[float, Field(ge=0, le=1e6)] = DEFAULT_WINDOW_PER_MWH
+    """Any value but the default replaces the scenario's `market.window_per_mwh`."""
+    foresight: bool = True
+    """Also compute `foresight_cost`, the lowest possible cost if all intervals were known in advance.
+
+    This needs a lot of memory if stores hold their energy for several weeks. A study in several parts has none.
+    """
+
+
+class SweepFile(Strict):
+    """The YAML file of a sweep. Paths are relative to this file."""
+
+    name: str
+    scenario: Path
+    """The base scenario, to which each combination applies its values."""
+    parameters: dict[str, Values] = Field(default_factory=dict)
+    """A list of values for each key, such as `devices.flexible_share`. Every combination of the values is run."""
+    seeds: Annotated[tuple[Annotated[int, Field(ge=0)], ...], Field(min_length=1)] | None = None
+    """Each combination is run with each of these seeds. Without this key, the scenario's seed is used."""
+    hourly: bool = False
+    """Also keep the results of every interval, in a study's folder for each combination. `part_days` implies this."""
+
+
+@dataclass(frozen=True, slots=True)
+class Combination:
+    """One value for each parameter, and the scenario with these values."""
+
+    parameters: Mapping[str, JsonValue]
+    scenario: Scenario
+    study: Study
+    rule: PricingRule | None = None
+    """A program's own pricing rule, which replaces that of the scenario."""
+
+    @property
+    def identity(self) -> dict[str, JsonValue]:
+        """All settings that determine the results. A saved result is reused only if they and the code are unchanged."""
+        return market_identity(self.scenario) | {_STUDY: counted_settings(self.study)} | self.rule_identity
+
+    @property
+    def label(self) -> str:
+        return _shown(self.parameters)
+
+    @property
+    def rule_identity(self) -> dict[str, JsonValue]:
+        return rule_identity(self.rule)
+
+
+@dataclass(frozen=True, slots=True)
+class Sweep:
+    """All combinations of a sweep. They are ordered like nested loops, with the seed as the innermost loop."""
+
+    name: str
+    keys: tuple[str, ...]
+    combinations: tuple[Combination, ...]
+    hourly: bool = False
+
+    @property
+    def has_studies(self) -> bool:
+        """Gives each combination the folder of a study."""
+        return self.hourly or any(combination.scenario.part_days for combination in self.combinations)
+
+    @property
+    def config_hash(self) -> str:
+        """The SHA-256 of the identities of all combinations."""
+        content = json.dumps([one.identity for one in self.combinations], sort_keys=True)
+        return hashlib.sha256(content.encode()).hexdigest()
+
+
+def read_sweep(path: Path) -> Sweep:
+    """Read the file of a sweep. Raises ConfigurationError, which names the wrong key."""
+    given = read_settings(path, SweepFile)
+    scenario = read_scenario(path.parent / given.scenario)
+    plan = make_sweep(given.name, scenario, given.parameters, given.seeds, base=path.parent)
+    return replace(plan, hourly=given.hourly)
+
+
+class _HasScenario(Protocol):
+    scenario: Scenario
+
+
+def make_sweep(
+    name: str,
+    scenario: Scenario | _HasScenario,
+    parameters: Mapping[str, Iterable[Any]],
+    seeds: Iterable[int] | None = None,
+    *,
+    base: Path = Path(),
+) -> Sweep:
+    """Return a sweep with every combination of the values and seeds. Paths in values are relative to `base`.
+
+    `scenario` may also be a `Study`. Values may be NumPy arrays or ranges. The `class` of a strategy or store may be a
+    class or object of the program, and `pricing` may be any rule. Raises ConfigurationError, which names the wrong key.
+    """
+    scenario = scenario if isinstance(scenario, Scenario) else scenario.scenario
+    for key in parameters:
+        _check_key(key, scenario)
+    axes = [_values(*one) for one in (*parameters.items(), ("seeds", (scenario.seed,) if seeds is None else seeds))]
+    if (count := prod(map(len, axes))) > COMBINATIONS_MAX:
+        raise ConfigurationError(f"sweep {name} has {count} combinations; give at most {COMBINATIONS_MAX}")
+    made = []
+    for *values, seed in product(*axes):
+        given = dict(zip(parameters, values, strict=True))
+        made.append(_combination(scenario, {**given, "seed": seed}, base))
+    if len({f"{one.scenario!r} {one.study!r} {one.rule_identity}" for one in made}) != len(made):
+        raise ConfigurationError(f"sweep {name}: a combination occurs twice; give each value once")
+    return Sweep(name, tuple(parameters), tuple(made))
+
+
+def _values(key: str, given: Iterable[Any]) -> list[Any]:
+    values = [] if isinstance(given, str) or not isinstance(given, Iterable) else list(given)
+    if not values:
+        raise ConfigurationError(f"sweep: {key}: {given!r} is not a list of values; give a list with at least one")
+    return values if key.endswith(_CLASS) else [plain(value) for value in values]
+
+
+def _labelled(value: Any) -> JsonValue:
+    """Return a value for the table of a sweep, where classes and objects have their names."""
+    if isinstance(value, dict):
+        return {key: _labelled(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_labelled(item) for item in value]
+    return value if value is None or isinstance(value, str | int | float) else class_path(value)
+
+
+def _check_key(key: str, scenario: Scenario) -> None:
+    if key == "seed":
+        raise ConfigurationError("sweep: seed: give seeds under the key `seeds`, not under `parameters`")
+    if key.removeprefix(f"{_STUDY}.") in ("samples", "adequacy", "weather"):
+        raise ConfigurationError(f"sweep: {key}: a sweep draws no outages; use `gridaccord adequacy` for each variant")
+    if key == "plan" and scenario.held_case:
+        raise ConfigurationError("sweep: plan: the case in memory has been read already; make a study for each value")
+    if key.startswith(f"{_STUDY}."):
+        return
+    if any(key == known or key.startswith(f"{known}.") for known in _MARKET):
+        return
+    remedy = "use one of " + ", ".join((*_MARKET, *(f"{_STUDY}.{name}" for name in Study.model_fields)))
+    try:
+        _put(scenario.model_dump(mode="json"), key, None)
+    except ConfigurationError:
+        grids = "To change a line or a unit, list the variants under `changes`"
+        raise ConfigurationError(f"sweep: {key}: unknown key; {remedy}. {grids}") from None
+    raise ConfigurationError(f"sweep: {key}: this key does not change the market; {remedy}")
+
+
+def _combination(scenario: Scenario, given: Mapping[str, Any], base: Path) -> Combination:
+    document = scenario.model_dump(mode="json") | {_STUDY: Study().model_dump(mode="json")}
+    rule = pricing_rule(given[_PRICING]) if callable(given.get(_PRICING)) else None
+    for key, value in given.items():
+        _put(document, key, scenario.pricing if rule and key == _PRICING else value)
+        if key.endswith(_CLASS) and str(value).startswith("__main__:"):
+            _put(document, key.removesuffix(_CLASS) + ".code", None)
+    study, point = document.pop(_STUDY), {key: _labelled(value) for key, value in given.items()}
+    point |= {_PRICING: rule_name(rule)} if rule else {}
+    try:
+        made = Combination(point, Scenario.model_validate(document), Study.model_validate(study))
+    except ValidationError as error:
+        of_study = error.title == Study.__name__
+        problem = f"{_STUDY}.{explain(error, Study, study)}" if of_study else explain(error, Scenario, document)
+        raise ConfigurationError(f"sweep: {problem} (with {_shown(point)})") from None
+    found = resolved_paths(made.scenario, base, point.keys()).holding(None if "case" in given else scenario)
+    return Combination(point, found, made.study, rule)
+
+
+def _put(document: JsonValue, key: str, value: JsonValue) -> None:
+    """Set the value of a dotted key. An entry of a list is found by its `name` or number. Raises ConfigurationError."""
+    *way, last = key.split(".")
+    for part in way:
+        document = _inside(document, part, key)
+    if not isinstance(document, dict) or last not in document:
+        raise ConfigurationError(f"sweep: {key}: there is no {last}; correct the key")
+    document[last] = value
+
+
+def _inside(document: JsonValue, part: str, key: str) -> JsonValue:
+    if isinstance(document, dict) and part in document:
+        return document[part]
+    if isinstance(document, list):
+        for entry in document:
+            if isinstance(entry, dict) and entry.get("name") == part:
+                return entry
+        if part.isdecimal() and int(part) < len(document):
+            return document[int(part)]
+    raise ConfigurationError(f"sweep: {key}: there is no {part}; correct the key")
+
+
+def _shown(point: Mapping[str, JsonValue]) -> str:
+    return ", ".join(f"{key}={value}" for key, value in point.items())

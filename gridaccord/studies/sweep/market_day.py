@@ -1,0 +1,216 @@
+"""Runs one combination of a sweep as a simulation, and collects the figures of its intervals.
+
+For comparison, each interval is also cleared by a single optimization over the offers of all regions. Its result is
+called the central optimum.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import compress
+from math import isnan
+from statistics import fmean
+
+import numpy as np
+
+from actors.fleet.area_price import PricedDemand
+from coordinator.interval.chain.region_records import Resource
+from coordinator.market.central import solve_central
+from coordinator.market.clearing import Problem
+from coordinator.market.offers import MICRO, tabulate
+from coordinator.market.sites import electric_shares
+from gridaccord.scenario.cases import Row
+from gridaccord.scenario.day_ahead.planning import Account
+from gridaccord.scenario.horizon import networks_of
+from gridaccord.scenario.market_model import Reshape
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.simulation.operation import Operation, operations
+from gridaccord.simulation.outcome import ClearedOutcome
+from gridaccord.simulation.pricing import PricingRule
+from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.simulation import Simulation
+from gridaccord.studies.sweep.combinations import Study
+from gridaccord.studies.sweep.exchange import ExchangeKind, scaled_ties, without_ties
+from gridaccord.studies.sweep.foresight import Foresight, foresight
+from topology.dc import DcNetwork
+from topology.grid import ELECTRICITY, Case
+
+_SMALLEST_OBJECTIVE = 1.0
+"""The smallest denominator for a relative gap, in money per hour. It prevents a division by almost zero."""
+
+
+@dataclass(frozen=True, slots=True)
+class IntervalFigures:
+    """The results of an interval, in MW and money per hour.
+
+    `objective` is the total cost of accepted offers, including those of stores. `central` is this cost at the central
+    optimum. `operation` has the production cost. `profits` has the revenue of each unit, less its true cost; a day's
+    starts and side payments count in its last interval. `prices` has the demand-weighted average LMP of each region.
+    """
+
+    hours: float
+    operation: Operation
+    profits: Mapping[str, float]
+    objective: float
+    central: float
+    rounds: int
+    bytes_sent: int
+    disclosed_share: float
+    prices: Mapping[str, PricedDemand]
+    mean_prices: Mapping[str, float] = field(default_factory=dict)
+    """The plain mean of the LMPs of each region's buses for electricity."""
+
+    @property
+    def profit(self) -> float:
+        """The profit of all units together."""
+        return sum(self.profits.values())
+
+    @property
+    def gap(self) -> float:
+        """The relative difference from the central optimum, never negative."""
+        return abs(self.objective - self.central) / max(abs(self.central), _SMALLEST_OBJECTIVE)
+
+
+@dataclass(frozen=True, slots=True)
+class MarketDay:
+    """The results of all intervals of a combination.
+
+    `stored_mwh` is the energy in all batteries at the end. `stored_value` = (final energy - initial energy) * price,
+    summed over all stores. The price comes from `actors.look_ahead.inventory`. `foresight` has the lowest cost
+    that is possible if all intervals are known in advance. It is None unless the study asks for this comparison.
+    """
+
+    intervals: tuple[IntervalFigures, ...]
+    stored_mwh: float
+    stored_value: float
+    foresight: Foresight | None
+    seconds: float
+    accounts: tuple[Account, ...] = ()
+    """The money of each committed unit on each day."""
+    totals: Mapping[str, float] = field(default_factory=dict)
+    """The totals of the simulation, as a study has them."""
+    warnings: tuple[str, ...] = ()
+
+
+_Unfinished = partial[IntervalFigures]
+"""The figures of an interval without `operation` and `prices`, which the simulation adds up later."""
+
+
+def run_day(scenario: Scenario, study: Study, case: Case, rule: PricingRule | None = None) -> MarketDay:
+    """Run all intervals of a scenario. `case` is the content of `scenario.case`, and `rule` replaces its `pricing`.
+
+    Raises ConfigurationError, GridError, OfferError, FleetError, SolverError, CertificateError, RoundLimitError.
+    """
+    started_s = time.perf_counter()
+    setting = Setting(with_window(scenario, study), case, rule=rule, reshapes=[reshape_of(study)])
+    simulation = Simulation(setting, coupled=True)
+    simulation.restart_totals(keeps_intervals=True)
+    figures = DayFigures(study, simulation)
+    while not simulation.is_over:
+        figures.add(simulation.step())
+    return replace(figures.day(simulation.totals), seconds=time.perf_counter() - started_s)
+
+
+def with_window(scenario: Scenario, study: Study) -> Scenario:
+    if study.window_per_mwh == Study().window_per_mwh:
+        return scenario
+    rules = scenario.market.model_copy(update={"window_per_mwh": study.window_per_mwh})
+    return scenario.model_copy(update={"market": rules})
+
+
+def reshape_of(study: Study) -> Reshape:
+    return without_ties if study.exchange is ExchangeKind.NONE else partial(scaled_ties, scale=study.tie_line_scale)
+
+
+class DayFigures:
+    """Collects the figures of a simulation from its next interval on, where a tally that keeps intervals begins."""
+
+    def __init__(self, study: Study, simulation: Simulation) -> None:
+        setting = simulation.setting
+        self._study = study
+        self._simulation = simulation
+        self._started_s = time.perf_counter()
+        self._earlier_accounts = len(simulation.settled)
+        # The central optimum and the foresight always let the regions trade.
+        trading = replace(setting.market, reshapes=(partial(scaled_ties, scale=study.tie_line_scale),))
+        self._networks = [*networks_of(trading.case.grid, trading.intervals, trading.network_of)]
+        self._units = {name: place for place, name in enumerate(compress(setting.tables.names, setting.is_unit))}
+        self._intervals: list[_Unfinished] = []
+
+    def add(self, outcome: ClearedOutcome) -> None:
+        network = self._networks[self._simulation.number - 1]
+        is_alone = self._study.exchange is ExchangeKind.NONE
+        self._intervals.append(_figures_of(self._simulation, outcome, network, self._units, is_alone))
+
+    def day(self, totals: Mapping[str, float]) -> MarketDay:
+        """Return the results of the added intervals. There is a foresight only if these are all intervals."""
+        simulation = self._simulation
+        setting = simulation.setting
+        is_electric = np.array([*electric_shares(self._networks[0]).values()])[setting.site] != 0
+        is_battery = (simulation.tally.resources.gives_back & is_electric)[setting.is_store]
+        return MarketDay(
+            tuple(self._finished_intervals()),
+            float(simulation.stored_mwh[is_battery].sum()),
+            totals["stored_value"],
+            self._foresight() if self._study.foresight and len(self._intervals) == len(self._networks) else None,
+            time.perf_counter() - self._started_s,
+            tuple(simulation.settled[self._earlier_accounts :]),
+            totals,
+            simulation.warnings,
+        )
+
+    def _finished_intervals(self) -> Iterator[IntervalFigures]:
+        tally = self._simulation.tally
+        values, _ = tally.by_interval({})
+        hours = [unfinished.keywords["hours"] for unfinished in self._intervals]
+        for row, operation in enumerate(operations(values, hours)):
+            demands_mw = (values["demand_mwh"][row] / (hours[row] or 1)).tolist()
+            lmps = (None if isnan(lmp) else lmp for lmp in values["lmp_weighted"][row].tolist())
+            prices = dict(zip(tally.resources.regions, map(PricedDemand, lmps, demands_mw), strict=True))
+            yield self._intervals[row](operation=operation, prices=prices)
+
+    def _foresight(self) -> Foresight:
+        simulation = self._simulation
+        market = simulation.setting.market
+        tables = simulation.setting.tables
+        distinct = {id(network): network for network in self._networks}
+        cuts = {key: market.cut_of(network) for key, network in distinct.items()}
+        resources = {name: Resource(site, "") for name, site in zip(tables.names, tables.sites, strict=True)}
+        in_order = [cuts[id(network)] for network in self._networks]
+        market = market.with_offers(simulation.stages.offers()) if simulation.stages else market
+        best = foresight(market, in_order, market.parameters.rules, resources, tables.expected_prices)
+        # The optimum, too, has to pay for the first energy of the stores that follow the look-ahead.
+        values = simulation.stored_values
+        return replace(best, cost=best.cost - sum(values[site.store.name] for site in market.outlook().followers))
+
+
+def _figures_of(
+    simulation: Simulation, outcome: ClearedOutcome, network: DcNetwork, units: Mapping[str, int], is_alone: bool
+) -> _Unfinished:
+    """Return the figures of the interval that has just run. `network` is that of the central optimum."""
+    setting, tables, market = simulation.setting, simulation.setting.tables, simulation.setting.market
+    hours = market.intervals[simulation.number - 1].hours
+    rules = market.parameters.rules
+    coupling = outcome.cleared.coupling
+    assert coupling is not None
+    steps = tabulate(outcome.book.at_sites(tables.names, tables.site, len(network.site_ids)), rules).steps
+    agreed = (None, ()) if is_alone else (simulation.markets.latest.losses, simulation.markets.latest.given)
+    central = solve_central(Problem(network, steps, rules, *agreed))
+    lmps: dict[str, list[float]] = {}
+    for bus, carrier, lmp in zip(network.bus_ids, network.carriers, outcome.lmp.tolist(), strict=True):
+        if carrier == ELECTRICITY:
+            lmps.setdefault(market.region_of_site[bus], []).append(lmp)
+    return partial(
+        IntervalFigures,
+        hours=hours,
+        profits=Row(units, (outcome.profit[setting.is_unit] / (hours or 1)).tolist()),
+        objective=coupling.agreement.objective_micro_per_h / MICRO,
+        central=central.objective_micro_per_h / MICRO,
+        rounds=0 if is_alone else coupling.rounds,
+        bytes_sent=0 if is_alone else coupling.traffic.total,
+        disclosed_share=0.0 if is_alone else coupling.disclosed_share,
+        mean_prices={region: fmean(own) for region, own in lmps.items()},
+    )

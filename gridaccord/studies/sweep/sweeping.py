@@ -1,0 +1,233 @@
+"""Runs the combinations of a sweep as Ray tasks, and stores each result as soon as it is finished."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pyarrow as pa
+from pydantic import JsonValue
+
+from actors.cluster.connection import OWN_CLUSTER
+from actors.fleet.errors import FleetError
+from coordinator.commitment.model import CommitmentError
+from coordinator.commitment.stage import Say
+from coordinator.market.errors import CertificateError, OfferError, RoundLimitError, SolverError
+from gridaccord.locking import locked_folder
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies.parts.inputs import SentScenario, sent_case
+from gridaccord.studies.parts.jobs import Job, JobRunner
+from gridaccord.studies.study_folder.folder import StudyFolder, StudyFolderError
+from gridaccord.studies.sweep.columns import FOLDER, row_of, table_of
+from gridaccord.studies.sweep.combinations import Combination, Sweep
+from gridaccord.studies.sweep.hourly import job_of, row_of_job
+from gridaccord.studies.sweep.market_day import run_day
+from gridaccord.studies.sweep.sweep_folder import SweepFolder
+from gridaccord.studies.tasks.pool import Crash, TaskPool, check_libraries
+from gridaccord.studies.tasks.progress import Progress
+from gridaccord_base.errors import ConfigurationError
+from topology.errors import GridError
+from topology.grid import Case
+
+_FAILURES = (
+    ConfigurationError,
+    GridError,
+    OfferError,
+    FleetError,
+    SolverError,
+    CertificateError,
+    RoundLimitError,
+    CommitmentError,
+)
+"""These errors affect only the combination that raised them. The other combinations continue."""
+_OF_CASE = ("case", "plan", "allow_unread", "series", "changes", "day_ahead")
+_WARNINGS_SHOWN = 10
+Row = dict[str, JsonValue]
+
+
+class SweepWarning(UserWarning):
+    """Some combinations of a sweep have no results, or results with a warning."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finished:
+    """A finished combination. `error` is empty on success. `kept` is true if a saved result was reused."""
+
+    number: int
+    row: Row
+    error: str = ""
+    kept: bool = False
+
+
+def run_combination(combination: Combination, case: Case) -> Row:
+    """Run a combination and return its row of results. Apart from `seconds`, every run gives the same row."""
+    given: Row = {**combination.parameters}
+    if combination.scenario.part_days:
+        with TemporaryDirectory() as folder, TaskPool(OWN_CLUSTER, workers=1) as pool:
+            (job,) = JobRunner([job_of(combination, case, Path(folder))], pool).finished()
+            return given | row_of_job(job)
+    try:
+        return {**given, **row_of(run_day(combination.scenario, combination.study, case, combination.rule))}
+    except _FAILURES as error:
+        return {**given, "error": " ".join(str(error).split())}
+
+
+def run_on_worker(combination: Combination, case: Case, libraries: Mapping[str, str]) -> Row:
+    """Return the row of a combination. Raises ServiceError if this machine has different library versions."""
+    check_libraries(libraries)
+    return run_combination(combination, case)
+
+
+def sweep(
+    plan: Sweep,
+    folder: Path,
+    *,
+    address: str | None = None,
+    resume: bool = False,
+    listener: Callable[[Finished], None] = lambda _: None,
+    notice: Callable[[str], None] = lambda _: None,
+    workers: int | None = None,
+) -> pa.Table:
+    """Run the combinations that have no saved result in `folder`. Return the table of all combinations.
+
+    The table is also written to `results.parquet` in the folder. `address` selects a Ray cluster: `local` starts one on
+    this machine and stops it at the end, and `auto` finds a running one. The default is the environment variable
+    RAY_ADDRESS, or else `local`. At most `workers` tasks run at a time.
+
+    `listener` is called with each finished combination. `notice` is called with a message when a worker crashes,
+    when saved results are out of date, with the time left, and for each warning of a combination.
+
+    Issues a SweepWarning if any combination fails or has warnings.
+    Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
+    """
+    with locked_folder(folder, create=True), TaskPool(address, workers, notice) as pool:
+        table = _sweep(plan, SweepFolder(folder), pool, resume, listener, notice)
+    for text in shown_warnings(table.column("warnings").to_pylist()):
+        notice(f"warning: {text}")
+        warnings.warn(f"sweep {plan.name}: {text}", SweepWarning, stacklevel=2)
+    if errors := table.column("error").drop_null().to_pylist():
+        failed = f"{len(errors)} of {len(table)} combinations failed; see the column `error`"
+        warnings.warn(f"sweep {plan.name}: {failed}. The first error is: {errors[0]}", SweepWarning, stacklevel=2)
+    return table
+
+
+def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
+    """Return each warning once. Of those that only some rows have, return the first few, with their rows."""
+    rows_of: dict[str, list[int]] = {}
+    for number, lines in enumerate(by_row):
+        for text in (lines or "").splitlines():
+            rows_of.setdefault(text, []).append(number)
+    common = [text for text, rows in rows_of.items() if len(rows) == len(by_row)]
+    others = [
+        f"{text} (row {rows[0]}{f' and {len(rows) - 1:,} more' if rows[1:] else ''})"
+        for text, rows in rows_of.items()
+        if len(rows) < len(by_row)
+    ]
+    if len(others) > _WARNINGS_SHOWN:
+        others[_WARNINGS_SHOWN:] = [f"and {len(others) - _WARNINGS_SHOWN:,} more, in the column `warnings`"]
+    return [*common, *others]
+
+
+def _sweep(
+    plan: Sweep,
+    kept: SweepFolder,
+    pool: TaskPool,
+    resume: bool,
+    listener: Callable[[Finished], None],
+    notice: Callable[[str], None],
+) -> pa.Table:
+    kept.begin(plan, resume=resume)
+    rows: dict[int, Row] = {}
+    waiting: dict[int, Combination] = {}
+    without_row = []
+    has_studies = plan.has_studies
+    for number, combination in enumerate(plan.combinations):
+        row = kept.row(combination)
+        if row is None:
+            without_row.append(combination)
+        if row is None or (has_studies and not _is_complete(kept.study(combination))):
+            waiting[number] = combination
+        else:
+            rows[number] = {**row, **combination.parameters}
+            listener(Finished(number, rows[number], kept=True))
+    for change, count in kept.changes(without_row).items():
+        notice(f"{count} of the finished combinations must run again (changed: {change})")
+    for number, row in _study_rows(waiting, kept, pool, notice) if has_studies else _rows(waiting, pool, notice):
+        rows[number] = {**waiting[number].parameters, **row}
+        error = str(row.get("error") or "")
+        if not error:
+            kept.keep(waiting[number], rows[number])
+        listener(Finished(number, rows[number], error))
+    ordered: list[Row] = [{"combination": number, **rows[number]} for number in range(len(plan.combinations))]
+    if has_studies:
+        for row, combination in zip(ordered, plan.combinations, strict=True):
+            row[FOLDER.name] = None if row.get("error") else kept.study(combination).relative_to(kept.path).as_posix()
+    table = table_of(plan.name, plan.keys, ordered)
+    kept.finish(plan, table)
+    return table
+
+
+def _is_complete(study: Path) -> bool:
+    try:
+        StudyFolder(study).check()
+    except StudyFolderError:
+        return False
+    return True
+
+
+def _rows(combinations: Mapping[int, Combination], pool: TaskPool, notice: Say) -> Iterator[tuple[int, Row]]:
+    """Run each combination as one task, and yield its number and its row."""
+    for number, combination, case in _with_cases(combinations, pool.shared):
+        bare = replace(combination, scenario=combination.scenario.holding(None))
+        pool.submit(number, f"combination {number}", _run_sent, bare, SentScenario(combination.scenario), case)
+    progress = Progress(len(combinations), "combinations", notice)
+    for done, (number, result) in enumerate(pool.results(), start=1):
+        yield number, {"error": result.reason} if isinstance(result, Crash) else result
+        progress.show(done)
+
+
+def _run_sent(combination: Combination, sent: SentScenario, case: Case) -> Row:
+    with sent.opened() as scenario:
+        return run_combination(replace(combination, scenario=scenario), case)
+
+
+def _study_rows(
+    combinations: Mapping[int, Combination], kept: SweepFolder, pool: TaskPool, notice: Say
+) -> Iterator[tuple[int, Row]]:
+    """Run the parts of all combinations side by side, and yield the number and the row of each."""
+    jobs: dict[Path, Job] = {}
+    # Combinations share a folder if they differ only in the names of files with the same content.
+    numbers: dict[Path, list[int]] = {}
+    for number, combination, case in _with_cases(combinations, lambda case: case):
+        folder = kept.study(combination)
+        jobs.setdefault(folder, job_of(combination, case, folder))
+        numbers.setdefault(folder, []).append(number)
+    for job in JobRunner(list(jobs.values()), pool, notice).finished():
+        for number in numbers[job.folder.path]:
+            yield number, row_of_job(job)
+
+
+def _with_cases(
+    combinations: Mapping[int, Combination], share: Callable[[Case], Case]
+) -> Iterator[tuple[int, Combination, Case]]:
+    """Yield each combination with its case. Each case is read and shared once."""
+
+    def read(scenario: Scenario) -> Case:
+        return share(sent_case(scenario, scenario.read_case()))
+
+    cases: dict[str, Case] = {}
+    for number, combination in combinations.items():
+        scenario = combination.scenario
+        key = repr([getattr(scenario, name) for name in _OF_CASE])
+        if key not in cases and scenario.series:
+            with suppress(GridError):
+                cases[key] = read(scenario.model_copy(update={"start": None, "intervals": None}))
+        if key not in cases:
+            # Files with gaps give each period a case of its own.
+            key += repr((scenario.start, scenario.intervals)) if scenario.series else ""
+            cases[key] = cases[key] if key in cases else read(scenario)
+        yield number, combination, cases[key]

@@ -1,0 +1,179 @@
+"""Devices obey proven instructions within their limits, and are in their safe state otherwise."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import time
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from threading import Event
+
+import pytest
+
+from actors.fleet.fleet import Fleet
+from actors.fleet.orders import DispatchOrder
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.node.setup.log import Log
+from gridaccord.operation.gateway.adapters.adapter import DeviceError
+from gridaccord.operation.gateway.adapters.connections import Control
+from gridaccord.operation.gateway.adapters.csv_file import CsvSettings
+from gridaccord.operation.gateway.alerts import Alerts
+from gridaccord.operation.gateway.dispatch import Controlled, Dispatching
+from gridaccord.operation.gateway.gateway import controlled_devices
+from gridaccord.operation.gateway.settings import DeviceSettings, GatewaySettings
+from gridaccord.operation.gateway.store import Store
+from tests.actors.fleet.support import Region, plan
+
+UNIT, POWER_W = "unit-1", 3_000_000
+
+
+@dataclass
+class Device:
+    """Remembers the power that it was set to."""
+
+    set_w: list[int] = field(default_factory=list)
+    is_lost: bool = False
+
+    def read(self) -> int:
+        return 0
+
+    def write(self, power_w: int) -> None:
+        if self.is_lost:
+            raise DeviceError("no answer")
+        self.set_w.append(power_w)
+
+
+class Site:
+    """A unit that can inject up to 5 MW, and is switched off in its safe state."""
+
+    def __init__(self, folder: Path) -> None:
+        made = plan()
+        self.region, self.fleet = Region(made), Fleet.make(made, Region(made).chain.genesis)
+        self.parameters = RegionIntervals.of(self.region.chain.state.view).parameters
+        control = Control(csv=CsvSettings(file=Path("x")), lowest_w=0, highest_w=5_000_000, safe_w=0)
+        self.device, self.log = Device(), io.StringIO()
+        controlled = {UNIT: Controlled(control, self.device)}
+        store = Store(folder / "gateway.sqlite")
+        self.dispatching = Dispatching(controlled, self.parameters, self.region.chain.genesis, store)
+
+    def order(self, power_w: int) -> DispatchOrder:
+        """Let the region schedule the first interval, and return the instruction to the unit."""
+        order = self.region.schedule([self.fleet], {UNIT: power_w})
+        return replace(order, instructions=tuple(one for one in order.instructions if one.resource == UNIT))
+
+    def control(self, monkeypatch: pytest.MonkeyPatch, interval: int) -> None:
+        """Control the device at a time in the middle of an interval."""
+        time_s = self.parameters.opens_s + (interval + 0.5) * self.parameters.duration_s
+        monkeypatch.setattr(time, "time", lambda: time_s)
+        asyncio.run(self.dispatching.control(Log(self.log)))
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Site:
+    return Site(tmp_path)
+
+
+def test_an_instruction_is_obeyed_in_its_interval_only(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.dispatching.accept(site.order(POWER_W), Log(site.log))
+    for interval in (-1, 0, 0, 1):
+        site.control(monkeypatch, interval)
+    assert site.device.set_w == [0, POWER_W, 0]
+
+
+def test_an_instruction_beyond_the_device_s_limits_is_refused(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.dispatching.accept(site.order(6_000_000), Log(site.log))
+    site.control(monkeypatch, 0)
+    assert site.device.set_w == [0]
+    assert "the limits are 0 to 5000000 W" in site.log.getvalue()
+
+
+def test_an_instruction_without_a_proof_is_refused(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    order = site.order(POWER_W)
+    (instruction,) = order.instructions
+    changed = replace(instruction, leaf=instruction.leaf[:-1] + bytes([instruction.leaf[-1] ^ 1]))
+    site.dispatching.accept(replace(order, instructions=(changed,)), Log(site.log))
+    site.dispatching.accept(replace(order, proof=order.proof[:-1]), Log(site.log))
+    site.control(monkeypatch, 0)
+    assert site.device.set_w == [0]
+    assert site.log.getvalue().count("instructions refused") == 2
+
+
+def test_a_lost_device_is_set_when_it_is_back(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.dispatching.accept(site.order(POWER_W), Log(site.log))
+    site.device.is_lost = True
+    site.control(monkeypatch, 0)
+    site.device.is_lost = False
+    site.control(monkeypatch, 0)
+    assert site.device.set_w == [POWER_W]
+    assert '"device not set"' in site.log.getvalue()
+    asyncio.run(site.dispatching.stop(Log(site.log)))
+    assert site.device.set_w == [POWER_W, 0]
+
+
+@pytest.mark.slow
+def test_the_safe_state_comes_last_if_the_gateway_stops_during_a_write(site, monkeypatch):
+    log, write, is_writing = Log(site.log), site.device.write, Event()
+    site.control(monkeypatch, 0)
+    site.dispatching.accept(site.order(POWER_W), log)
+    failures = [DeviceError("busy")]
+
+    def slow_and_unreliable(power_w):
+        is_writing.set()
+        if power_w:
+            time.sleep(0.2)
+        elif failures:
+            raise failures.pop()
+        write(power_w)
+
+    async def interrupt():
+        controlling = asyncio.create_task(site.dispatching.control(log))
+        await asyncio.to_thread(is_writing.wait)
+        controlling.cancel()
+        await site.dispatching.stop(log)
+
+    site.device.write = slow_and_unreliable
+    asyncio.run(interrupt())
+    assert site.device.set_w == [0, POWER_W, 0]
+
+
+ACTIVE = {"csv": {"file": "p.csv"}, "lowest_w": 0, "highest_w": POWER_W, "safe_w": 0}
+REACTIVE = {"csv": {"file": "q.csv"}, "lowest_var": -900, "highest_var": 900}
+
+
+@pytest.mark.parametrize(
+    ("reactive", "written", "alerted"),
+    [
+        (REACTIVE, ["reactive_var", "0", "-700", "0"], 0),
+        (REACTIVE | {"lowest_var": -600}, ["reactive_var", "0"], 1),
+        (None, [], 1),
+    ],
+)
+def test_a_reactive_set_point_is_passed_on_or_raises_an_alert(site, monkeypatch, tmp_path, reactive, written, alerted):
+    settings = GatewaySettings(home="home", chain="town", devices={UNIT: {"control": ACTIVE, "reactive": reactive}})
+    controlled, _ = controlled_devices(settings, tmp_path, None)
+    alerts = Alerts()
+    store = Store(tmp_path / "other.sqlite")
+    site.dispatching = Dispatching(controlled, site.parameters, site.region.chain.genesis, store, alerts=alerts)
+    assert list(site.dispatching.resources) == [UNIT]
+    site.dispatching.accept(
+        site.region.schedule([site.fleet], {UNIT: POWER_W}, reactive_var={UNIT: -700}), Log(site.log)
+    )
+    for interval in (-1, 0, 1):
+        site.control(monkeypatch, interval)
+    columns = {file.name: [line.split(",")[1] for line in file.read_text().split()] for file in tmp_path.glob("*.csv")}
+    assert columns["p.csv"] == ["power_w", "0", str(POWER_W), "0"]
+    assert columns.get("q.csv", []) == written
+    assert sum("-700 var" in alert.text for alert in alerts.current) == alerted
+
+
+@pytest.mark.parametrize(
+    ("change", "remedy"),
+    [
+        ({"csv": ACTIVE["csv"]}, "its own file"),
+        ({"csv": None, "sunspec": {"address": "127.0.0.1:502"}}, "give `positive"),
+    ],
+)
+def test_a_reactive_set_point_that_could_be_misread_is_refused(change, remedy):
+    with pytest.raises(ValueError, match=remedy):
+        DeviceSettings(control=ACTIVE, reactive=REACTIVE | change)

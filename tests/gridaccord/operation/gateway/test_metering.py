@@ -1,0 +1,280 @@
+"""No reading is lost or doubled: after a kill, a full disk, a lost reply or a broken meter."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import time
+from contextlib import nullcontext
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
+from coordinator.interval.chain.region_records import Parameters
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.errors import InvalidReadings, StoreFull
+from coordinator.ledger.formats.column import Column, Reading, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
+from coordinator.ledger.machine.meter_log import MeterFacts
+from coordinator.ledger.machine.readings import PendingReadings, ReadingRules, check_places, check_signature
+from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.log import Log
+from gridaccord.ledgers.node_ledger import interval_at
+from gridaccord.operation.gateway.adapters.adapter import DeviceError
+from gridaccord.operation.gateway.alerts import Alerts
+from gridaccord.operation.gateway.metering import Meter, Metering, SigningMeter
+from gridaccord.operation.gateway.store import Store
+from protos.gridaccord.v1 import service_pb2 as pb
+from tests.coordinator.ledger.support import Chain
+
+CHAIN = bytes(32)
+PARAMETERS = Parameters("EUR", bytes(32), "", "", 0, 60, 0, 0, 10, 0)
+SIGNERS = {name: Ed25519Signer(name.encode().ljust(32, b".")) for name in ("a.injected", "b.withdrawn")}
+
+
+class _Empty:
+    """An index without readings."""
+
+    def before(self, device: str, start_s: int) -> None: ...
+
+    def after(self, device: str, start_s: int) -> None: ...
+
+    def between(self, device: str, start_s: int, end_s: int) -> list[Reading]:
+        return []
+
+
+@dataclass
+class Node:
+    """Checks batches like a node. It fails as `failures` say: before or after it has stored the batch."""
+
+    genesis: Any = field(default_factory=lambda: SimpleNamespace(chain_id=CHAIN))
+    pending: PendingReadings = field(default_factory=lambda: PendingReadings(_Empty()))
+    final: dict[tuple[str, int], Reading] = field(default_factory=dict)
+    failures: list[str] = field(default_factory=list)
+    version: int = NEWEST_VERSION
+
+    async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
+        failure = self.failures.pop(0) if self.failures else ""
+        if failure == "before":
+            raise CallFailed("unavailable", is_transient=True)
+        try:
+            for signed in batch.columns:
+                check_signature(signed, SIGNERS[signed.column.device].public_key, CHAIN, Ed25519Scheme())
+            check_places(batch, self.pending, ReadingRules(), int(time.time()))
+        except InvalidReadings as error:
+            raise CallFailed(f"127.0.0.1:1: failed_precondition: {error}", refusal=error.refusal) from None
+        self.final |= {(reading.device, reading.start_s): reading for reading in batch.readings()}
+        if failure == "after":
+            raise CallFailed("deadline_exceeded", is_transient=True)
+        return pb.SubmitReply()
+
+    def meters(self):
+        return nullcontext((self.pending, MeterFacts(Chain(version=self.version).state.view)))
+
+    def final_readings(self, places: list[tuple[str, int]]) -> dict[tuple[str, int], Reading]:
+        return {place: self.final[place] for place in places if place in self.final}
+
+
+@dataclass
+class Register:
+    """A meter whose register grows by 1 Wh with each reading."""
+
+    register_wh: int = 0
+    problem: str = ""
+
+    def read(self) -> int:
+        if self.problem:
+            raise DeviceError(self.problem)
+        self.register_wh += 1
+        return self.register_wh
+
+    def write(self, power_w: int) -> None: ...
+
+
+class Site:
+    """A gateway's meters. `restart` starts it again as after a kill: only its file is left."""
+
+    now_s = 999_960.5
+    """Half a second after 1970-01-12T13:46:00."""
+    parameters = PARAMETERS
+
+    def __init__(self, folder: Path) -> None:
+        self.node, self.registers = Node(), {name: Register() for name in SIGNERS}
+        self.log, self._folder = io.StringIO(), folder
+        self.restart()
+
+    def restart(self) -> None:
+        self.store = Store(self._folder / "gateway.sqlite")
+        meters = [Meter(name, self.registers[name], signer) for name, signer in SIGNERS.items()]
+        node: Any = self.node
+        self.alerts = Alerts()
+        self.metering = Metering(meters, self.parameters, node, self.store, node, alerts=self.alerts)
+
+    def look(self, later_s: float) -> str:
+        """Let the gateway work once after some time, and return its alerts."""
+        self.now_s += later_s
+        asyncio.run(self.metering.read(Log(self.log)))
+        self.deliver()
+        return " ".join(alert.text for alert in self.alerts.current)
+
+    def read(self) -> None:
+        """Read the meters at the end of the next interval."""
+        self.now_s += PARAMETERS.duration_s
+        asyncio.run(self.metering.read(Log(self.log)))
+
+    def deliver(self) -> None:
+        asyncio.run(self.metering.deliver(Log(self.log)))
+
+    def check(self, count: int) -> None:
+        """Check that each register value became final, exactly once."""
+        for name in SIGNERS:
+            values = [reading.register_wh for (device, _), reading in sorted(self.node.final.items()) if device == name]
+            assert values == list(range(1, count + 1))
+        assert not self.store.waiting_readings(10)
+
+
+@pytest.fixture
+def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
+    made = Site(tmp_path)
+    monkeypatch.setattr(time, "time", lambda: made.now_s)
+    return made
+
+
+@pytest.mark.parametrize("failure", ["before", "after"])
+def test_readings_are_final_once_although_the_call_fails_and_the_gateway_is_killed(site: Site, failure: str) -> None:
+    site.node.failures = [failure]
+    site.read()
+    with pytest.raises(CallFailed):
+        site.deliver()
+    site.restart()
+    site.read()
+    site.deliver()
+    site.check(2)
+
+
+def test_a_meter_is_read_once_an_interval(site: Site) -> None:
+    site.read()
+    site.restart()
+    asyncio.run(site.metering.read(Log(site.log)))
+    site.deliver()
+    site.check(1)
+
+
+def test_readings_wait_in_memory_while_the_disk_is_full(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(columns: object) -> None:
+        raise StoreFull("no room")
+
+    with monkeypatch.context() as full:
+        full.setattr(site.store, "add_readings", fail)
+        with pytest.raises(StoreFull):
+            site.read()
+    site.read()
+    site.deliver()
+    site.check(2)
+
+
+def test_a_reading_with_the_signature_of_its_meter_is_forwarded_unchanged(site: Site) -> None:
+    signer, source = SIGNERS["b.withdrawn"], SimpleNamespace()
+    meter = SigningMeter("b.withdrawn", source, signer.public_key)
+    site.now_s += PARAMETERS.duration_s
+    interval = interval_at(PARAMETERS, site.now_s - PARAMETERS.duration_s)
+    column = Column("b.withdrawn", interval.start_s, interval.duration_s, 0, (interval.end_s * 1000,), (7,))
+    signed = sign_column(signer, CHAIN, column)
+    source.message = signed.envelope.encode().hex
+    assert meter.read(interval, CHAIN) == signed
+    assert meter.read(Interval(interval.end_s, interval.duration_s), CHAIN) is None, "the next reading may still come"
+    with pytest.raises(DeviceError, match="a reading of b"):
+        replace(meter, device="c.withdrawn").read(interval, CHAIN)
+    for wrong in (sign_column(SIGNERS["a.injected"], CHAIN, column).envelope.encode().hex(), "12.5"):
+        source.message = lambda wrong=wrong: wrong
+        with pytest.raises(DeviceError, match="not a signed reading of this meter"):
+            meter.read(interval, CHAIN)
+
+
+def test_a_broken_meter_holds_up_no_other(site: Site) -> None:
+    site.read()
+    site.deliver()
+    site.registers["a.injected"].register_wh = -10
+    site.read()
+    site.deliver()
+    assert sorted(device for device, _ in site.node.final) == ["a.injected", "b.withdrawn", "b.withdrawn"]
+    assert "readings refused" in site.log.getvalue()
+    site.registers["b.withdrawn"].problem = "no answer"
+    site.read()
+    assert '"meter not read", "device": "b.withdrawn", "reason": "no answer"' in site.log.getvalue()
+    site.restart()
+    assert len(site.store.waiting_readings(10)) == 2, "refused readings are sent again after a restart"
+
+
+@pytest.mark.parametrize(("length_s", "latest_s"), [(20, 5), (120, 12), (3600, 60)])
+def test_a_gateway_that_starts_late_does_not_backdate_its_reading(site: Site, length_s: int, latest_s: int) -> None:
+    site.parameters = replace(PARAMETERS, opens_s=999_960, duration_s=length_s)
+    site.restart()
+    assert not site.look(latest_s)
+    site.check(0)
+    site.restart()
+    assert not site.look(length_s - 1)
+    site.check(1)
+
+
+def test_an_unread_meter_has_an_alert_until_its_next_reading(site: Site) -> None:
+    site.registers["b.withdrawn"].problem = "no answer"
+    assert not site.look(0), "it may still answer in time"
+    assert not site.look(5)
+    alert = site.look(1)
+    assert "no reading came from b.withdrawn (at 1970-01-12T13:46:00+00:00, no answer): check the meter" in alert
+    site.registers["b.withdrawn"].problem = ""
+    assert site.look(53) == alert
+    assert not site.look(1)
+    assert not site.look(10)
+
+
+def test_a_signing_meter_without_new_readings_has_an_alert(site: Site) -> None:
+    signer = SIGNERS["b.withdrawn"]
+    old = sign_column(signer, CHAIN, Column("b.withdrawn", 0, 60, 0, (60_000,), (7,)))
+    meter = SigningMeter("b.withdrawn", SimpleNamespace(message=old.envelope.encode().hex), signer.public_key)
+    site.metering = Metering([meter], PARAMETERS, site.node, site.store, site.node, alerts=site.alerts)
+    assert not site.look(0)
+    assert not site.look(59)
+    assert "b.withdrawn (at 1970-01-12T13:46:00+00:00, none within 60 s)" in site.look(1)
+
+
+def test_a_refused_meter_has_an_alert_until_a_reading_passes(site: Site) -> None:
+    site.registers["a.injected"].register_wh = 2**32 - 2
+    alert = site.look(0)
+    assert "the chain refuses the readings of a.injected" in alert
+    assert "4294967295 Wh, which no working meter sends): repair the meter" in alert
+    site.restart()
+    assert site.look(10) == alert
+    site.registers["a.injected"].register_wh = 5
+    assert not site.look(50)
+    site.restart()
+    assert not site.look(10), "the old reading is refused again, but the meter works"
+
+
+def test_deliveries_that_fail_for_a_minute_have_an_alert(site: Site) -> None:
+    for later_s, count in ((0, 0), (59, 0), (1, 1)):
+        site.now_s += later_s
+        site.metering.alerts.show_delivery(CallFailed("unavailable"))
+        assert len(site.alerts.current) == count
+    assert "no readings since 1970-01-12T13:46:00+00:00 (unavailable): check the node" in site.alerts.current[0].text
+    site.metering.alerts.show_delivery(None)
+    assert not site.alerts.current
+
+
+def test_version_4_names_the_remedy_for_odd_start_times_and_loses_no_reading(site: Site) -> None:
+    site.parameters = replace(PARAMETERS, opens_s=7)
+    site.node.version = 4
+    site.restart()
+    alert = site.look(7)
+    assert "do not begin at multiples of 60 s in UTC: ask the validators to signal protocol version 5" in alert
+    assert site.look(60) == alert
+    assert not site.node.final
+    site.node.version = 5
+    assert not site.look(60)
+    site.check(3)

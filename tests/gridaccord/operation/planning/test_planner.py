@@ -1,0 +1,168 @@
+"""A plan begins in the real state, has today's grid, and prices no scarcity because a neighbour is absent."""
+
+import pytest
+
+from coordinator.commitment.model import State
+from coordinator.day_ahead.books import RELEASE, Release
+from coordinator.interval.chain.region import GRID_CHANGE
+from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.offers import Step
+from coordinator.node.api.alerts import Kind
+from gridaccord.operation.planning.states import Reports
+from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
+from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
+from gridaccord.runs.results.collect import read_run
+from gridaccord_base.errors import ConfigurationError
+from tests.gridaccord.operation.planning.support import (
+    FILES,
+    RESERVE,
+    STORES,
+    M,
+    at,
+    hours,
+    pilot,
+    prices,
+    series,
+    sold_mw,
+    write,
+)
+
+pytestmark = pytest.mark.slow
+PEAKS_MW = [1.79, 1, 1, 1.79]
+HYDRO = {"unit-hydro": Curve(0, (Step(1_500_000, 50 * M),))}
+ONLY_LOAD = {
+    "system.csv": FILES["system.csv"],
+    "buses.csv": "id,area\nsquare,town\n",
+    "branches.csv": "id,from_bus,to_bus,resistance_pu,reactance_pu\n",
+    "units.csv": "id,bus,min_mw,max_mw\n",
+    "series.csv": series([1, 0.8, 1.2, 1])["series.csv"].replace(",available:sun", "").replace(",0.000", ""),
+}
+
+
+def limits(mw):
+    return Limits(*[round(sign * mw * M) for sign in (-1, 1)] * 2)
+
+
+def test_a_full_battery_in_a_new_forecast_saves_the_starts(tmp_path):
+    with pilot(tmp_path, series(PEAKS_MW), is_shared=True) as live:
+        live.plan(hours(0, 4), is_priced=False)
+        write(tmp_path / "case", series(PEAKS_MW, first=4) | {"stores.csv": STORES.format(0.6)})
+        _, town = live.plan(hours(4, 4), is_priced=False)
+    assert town.cost.cost == pytest.approx((sum(PEAKS_MW) - 0.6) * 50, abs=0.005)
+    assert not any(town.planned.plan.units[0].on)
+    assert any("begins with 0.600 MWh, by `initial_mwh`" in line for line in town.warnings)
+    checks = DayAheadChecks(read_run(live.programs.home("upland")), is_finished=False)
+    checks.run()
+    assert checks.commitments.checked
+    assert not checks.commitments.failures
+
+
+def test_states_follow_schedules_and_devices_and_a_missed_plan_is_shown(tmp_path):
+    running = {"load-square": Curve(-M, ()), "unit-engine": Curve(700_000, ()), "storage-bat": Curve(-100_000, ())}
+    with pilot(tmp_path, series([1] * 8)) as live:
+
+        def planned(**reports):
+            return live.plan(hours(3, 4), ["town"], again=True, give_up_s=0, reports=Reports(**reports))[0].planned
+
+        live.clear(0, upland=HYDRO, town=running)
+        assert not live.alerts(Kind.MISSED_PLAN)
+        live.plan(hours(1, 1), ["town"], give_up_s=0)
+        live.clear(1, upland=HYDRO, town=running)
+        assert not live.alerts(Kind.MISSED_PLAN)
+        live.clear(2, upland=HYDRO, town=running)
+        assert "town has had no day-ahead plan since 2030-03-30T01:00" in live.alerts(Kind.MISSED_PLAN)
+        assets = planned().assets
+        assert assets.units[0].before == State(True, 3, (700_000, 700_000))
+        assert assets.stores[0].initial_wh == 200_000 + 3 * 90_000
+        plan = planned(levels={"storage-bat": (at(1.5), 50_000)}, available_w={"unit-engine": 0})
+        assert plan.assets.stores[0].initial_wh == 50_000 + 45_000 + 90_000
+        assert plan.assets.units[0].outputs == (None,)
+        plan = planned(strategies={"unit-engine": lambda interval, cost: Curve(cost.fixed_w, (Step(M, 321 * M),))})
+        assert plan.assets.units[0].output(0).steps == ((M, 321 * M),)
+        live.send("town", RELEASE, Release("unit-engine"))
+        (after,) = live.plan(hours(7, 1), ["town"], give_up_s=0)
+        assert after.planned.assets.units[0].outputs == (None,)
+
+
+def test_the_plan_has_the_announced_changes_of_both_regions_and_is_verified(tmp_path):
+    spur = BranchChange("spur", limits=limits(5), model=BranchModel("square", "estate", 10**8))
+    bypass = BranchChange("bypass", limits=limits(0.3), model=BranchModel("dam", "pass", 10**8))
+    changes = [
+        ("upland", GridChange("repair", at(1), at(3), branches=(BranchChange("ridge", in_service=False),))),
+        ("upland", GridChange("bypass", at(2), at(3), branches=(bypass,))),
+        ("town", GridChange("heat", at(3), branches=(BranchChange("vale", limits=limits(0.4)),))),
+        ("town", GridChange("estate", at(0), buses=("estate",), branches=(spur,))),
+        ("town", GridChange("fair", at(0), at(2), buses=("fair",))),
+    ]
+    with pilot(tmp_path, series([1.3] * 4), is_shared=True) as live:
+        for region, change in changes:
+            live.send(region, GRID_CHANGE, change)
+        upland, town = live.plan(hours(0, 4))
+        live.send("upland", GRID_CHANGE, GridChange("bypass", at(0)))
+    assert sold_mw(upland.planned, "unit-hydro")[1:] == pytest.approx([0, 0.3, 0.4], abs=1e-4)
+    assert prices(town.planned, "estate")[2:] == [200, 200]
+    assert any("come or go" in line and "fair" in line for line in town.warnings)
+    checks = PositionChecks(read_run(live.programs.home("upland")))
+    checks.run()
+    assert not checks.positions.failures
+    assert checks.unchecked[1:] == []
+
+
+def test_a_town_that_knows_only_its_load_buys_at_the_recent_price_or_not_at_all(tmp_path):
+    write(tmp_path / "own", ONLY_LOAD | {"commitment/reserves.csv": RESERVE["commitment/reserves.csv"]})
+    with pilot(tmp_path, series([1] * 4)) as live:
+        with pytest.raises(ConfigurationError, match="without trade with upland"):
+            live.plan(hours(0, 4), ["town"], "own")
+        assert not live.plan_at("town", 0)
+        live.clear(0, upland=HYDRO, town={"load-square": Curve(-M, ())})
+        (town,) = live.plan(hours(1, 3), ["town"], "own")
+    assert prices(town.planned) == [50] * 3
+    assert sold_mw(town.planned, "load-square") == [-0.8, -1.2, -1]
+    assert any("has no reserve" in line for line in town.warnings)
+
+
+def test_a_town_by_itself_starts_its_engine_when_the_neighbour_will_run_short(tmp_path):
+    with pilot(tmp_path, series([1, 1.9, 1.9, 1])) as live:
+        (town,) = live.plan(hours(0, 4), ["town"], give_up_s=0)
+    assert town.planned.plan.units[0].on == (False, True, True, False)
+    assert max(prices(town.planned)) <= 200
+
+
+def test_a_reservoir_keeps_its_water_beyond_a_short_forecast(tmp_path):
+    lake = "id,bus,max_mwh,charge_mw,discharge_mw,initial_mwh,inflow_mw\nbat,square,100,0,1,50,0.1\n"
+    with pilot(tmp_path, series([1] * 4) | {"stores.csv": lake}) as live:
+        (town,) = live.plan(hours(0, 4), ["town"], give_up_s=0)
+    assert sum(sold_mw(town.planned, "storage-bat")) == pytest.approx(0.4, abs=1e-3)
+
+
+def test_version_3_plans_as_before_and_says_what_it_cannot_use(tmp_path, monkeypatch):
+    monkeypatch.setattr("coordinator.node.setup.consortium.NEWEST_VERSION", 3)
+    with pilot(tmp_path, series(PEAKS_MW)) as live:
+        live.plan(hours(0, 4), ["town"], give_up_s=0)
+        live.send("town", GRID_CHANGE, GridChange("heat", at(0), branches=(BranchChange("vale", limits=limits(1)),)))
+        write(tmp_path / "case", series(PEAKS_MW, first=4) | {"stores.csv": STORES.format(0.6)})
+        _, town = live.plan(hours(4, 4), is_priced=False)
+    assert not town.left_out
+    assert town.planned.assets.stores[0].initial_wh < 100
+    assert "grid of genesis" in " ".join(town.warnings)
+    assert "stores begin at their planned levels" in " ".join(town.warnings)
+
+
+def test_a_battery_keeps_its_energy_for_the_hour_in_which_the_voltage_limits_the_import(tmp_path):
+    """At 0.95 pu, a resistance of 0.05 pu delivers 0.95 MW."""
+    feeder = {
+        "branches.csv": FILES["branches.csv"].replace("square,0,", "square,0.05,"),
+        "ac/units.csv": "id,voltage_pu,min_mvar,max_mvar\nhydro,1,-50,50\nsun,1,-50,50\nengine,,0,0\n",
+        "ac/buses.csv": "id,demand_mvar\nsquare,0\n",
+    }
+    with pilot(tmp_path, series([0.5, 0.5, 1.2, 0.5]) | feeder, is_shared=True, voltage=True) as live:
+        upland, town = live.plan(hours(0, 4))
+    assert 0.94 < sold_mw(upland.planned, "unit-hydro")[2] < 0.95
+    assert not any(town.planned.plan.units[0].on)
+    assert prices(town.planned)[2] == pytest.approx(50 / 0.9, abs=0.01)
+    checks = PositionChecks(read_run(live.programs.home("upland")))
+    checks.run()
+    assert checks.positions.checked
+    assert not checks.positions.failures
+    assert any("inside feeders" in line for line in checks.unchecked)

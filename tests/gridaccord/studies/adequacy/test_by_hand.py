@@ -1,0 +1,118 @@
+"""Shortages that can be worked out by hand: with line limits, islands, stores and neighbours."""
+
+import pytest
+
+from gridaccord import Battery, Study
+from tests.gridaccord.studies.adequacy.support import adequacy, frames
+
+TRIANGLE = {
+    "buses": ["aa", "ba", "ca"],
+    "units": [("coal", "a", 500)],
+    "branches": [("ab", "a", "b", 100), ("bc", "b", "c", 100), ("ac", "a", "c", 60)],
+}
+
+
+def totals(source):
+    result = adequacy(source)
+    return pytest.approx((result.lole_h, result.eens_mwh), abs=1e-5)
+
+
+def test_demand_that_equals_the_supply_is_served():
+    assert totals(frames({"demand:a": [100, 100.001, 99]}, units=[("coal", "a", 100)])) == (1, 0.001)
+
+
+def test_intervals_count_with_their_length_or_weight():
+    units = [("coal", "a", 100)]
+    assert totals(frames({"demand:a": [140, 50]}, "15min", units=units)) == (0.25, 10)
+    assert totals(frames({"demand:a": [140, 50], "weight:all": [30, 5]}, units=units)) == (30, 1200)
+
+
+def test_series_limit_a_unit():
+    series = {"demand:a": [50, 50, 120], "available:wind": [20, 90, 300], "unit_in_service:wind": [1, 0, 1]}
+    assert totals(frames(series, units=[("wind", "a", 100)])) == (3, 30 + 50 + 20)
+
+
+def test_the_direct_line_of_a_loop_carries_two_thirds():
+    assert totals(frames({"demand:c": [90, 120]}, **TRIANGLE)) == (1, 120 - 90)
+    assert totals(frames({"demand:c": [90, 120], "rating:ac": [40, 80]}, **TRIANGLE)) == (1, 90 - 60)
+    assert totals(frames({"demand:c": [80, 80], "branch_in_service:ab": [1, 0]}, **TRIANGLE)) == (1, 80 - 60)
+
+
+def test_an_interface_limits_the_import():
+    interfaces = [("import", "ac", -70, 70), ("import", "bc")]
+    assert totals(frames({"demand:c": [60, 85]}, interfaces=interfaces, **TRIANGLE)) == (1, 15)
+
+
+@pytest.mark.parametrize(
+    "connection",
+    [
+        {"branches": [("cable", "a", "b", 100, 0.25, 2)]},
+        {"branches": [("one", "a", "b", 100, 0.25, 2, "tower"), ("two", "a", "b", 100, None, None, "tower")]},
+        {"links": [("cable", "b", "a", -100, 100, 0.9, 0.25, 2)]},
+    ],
+)
+def test_an_island_has_only_its_own_unit(connection):
+    units = [("coal", "a", 200), ("diesel", "b", 30)]
+    result = adequacy(frames({"demand:b": [50] * 12}, buses=["aa", "ba"], units=units, **connection), 20)
+    assert abs(result.lole_h - 3) < 3 * result.lole_h_error < 2
+    assert result.eens_mwh == pytest.approx(20 * result.lole_h)
+
+
+def test_a_link_has_its_losses_and_its_series():
+    series = {"demand:b": [50, 200], "link_max:cable": [40, 150]}
+    case = frames(series, buses=["aa", "bb"], units=[("coal", "a", 500)], links=[("cable", "a", "b", 0, 40, 0.9)])
+    assert totals(case) == (2, (50 - 36) + (200 - 135))
+
+
+def test_a_store_has_its_power_its_energy_and_its_efficiencies():
+    # The store gives 20 MW and then its last 5. It takes the spare 10 MW, and gives 10 * 0.8 * 0.5 back.
+    stores = [("pump", "a", 50, 30, 20, 50, 0.8, 0.5)]
+    case = frames({"demand:a": [130, 130, 90, 110]}, units=[("coal", "a", 100)], stores=stores)
+    assert totals(case) == (3, 10 + 25 + 6)
+    assert totals(Study(case, idle_stores=True)) == (3, 70)
+
+
+def test_a_store_charges_only_through_its_line():
+    tables = {"buses": ["aa", "ba"], "units": [("coal", "a", 500)], "branches": [("ab", "a", "b", 50)]}
+    battery = Battery(name="hill", bus="b", power_mw=40, energy_mwh=100, efficiency=1, initial=0)
+    assert totals(Study(frames({"demand:b": [45, 40, 80]}, **tables), stores=[battery])) == (1, 30 - 15)
+
+
+def test_a_reservoir_spills_when_it_is_full():
+    stores = [("lake", "a", 12, 0, 100, 0, 1, 1, 5)]
+    case = frames({"demand:a": [9, 9, 9, 130, 9, 130]}, units=[("coal", "a", 100)], stores=stores)
+    assert totals(case) == (2, (30 - 17) + (30 - 10))
+
+
+def test_the_store_that_lasts_longest_discharges_first():
+    stores = [("brief", "a", 10, 10, 10, 10), ("long", "a", 40, 10, 10, 40)]
+    assert totals(frames({"demand:a": [110, 120]}, units=[("coal", "a", 100)], stores=stores)) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("demand_mw", "unserved_mwh"),
+    [
+        ((100, 130, 110), [0, 30, 10]),  # No region sheds in order to export.
+        ((85, 130, 110), [0, 25, 0]),  # The smaller deficit gets help first.
+        ((85, 110, 130), [0, 0, 25]),
+        ((85, 110, 110), [0, 5, 0]),
+        ((10, 190, 110), [0, 40, 0]),  # The tie-line is full.
+    ],
+)
+def test_regions_share_only_their_surplus(demand_mw, unserved_mwh):
+    case = frames(
+        {f"demand:{bus}": [power_mw] for bus, power_mw in zip("abc", demand_mw, strict=True)},
+        buses=["aa", "bb", "cc"],
+        units=[(f"coal {bus}", bus, 100) for bus in "abc"],
+        branches=[("ab", "a", "b", 50)],
+        links=[("ac", "a", "c", -50, 50)],
+    )
+    result = adequacy(case)
+    assert result.regions.eens_mwh.tolist() == unserved_mwh
+    assert result.regions.alone_eens_mwh.tolist() == [max(power_mw - 100, 0) for power_mw in demand_mw]
+    assert (result.lole_h, result.eens_mwh) == (1, sum(unserved_mwh))
+
+
+def test_a_limit_that_nothing_can_keep_is_reported():
+    result = adequacy(frames({"demand:c": [10]}, interfaces=[("import", "ac", 50)], **TRIANGLE))
+    assert any("not even shedding keeps all flows" in warning for warning in result.warnings)

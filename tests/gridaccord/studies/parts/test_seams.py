@@ -1,0 +1,132 @@
+"""A study in parts is close to the undivided one. No energy appears at a seam, and all that differs there is listed."""
+
+import numpy as np
+import pandas as pd
+import pytest
+
+import gridaccord as ga
+from gridaccord.api.studies import StudyWarning
+from gridaccord.studies.sweep.sweeping import run_combination
+from tests.gridaccord.studies.parts.support import BATTERY, DEMAND_MW, STEP_H, TIMES, in_parts, towns
+from topology.grid import StoreRow, UnitRules
+
+pytestmark = pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+LAKE = StoreRow("lake", "e", 3000, 0, 30, initial_mwh=300, inflow_mw=3)
+VAN = {"name": "van", "bus": "e", "power_mw": 5, "energy_mwh": 60, "used_mwh": 40, "arrives": 20, "leaves": 8}
+HOMES = {
+    "name": "elm",
+    "count": 2,
+    "buses": ["e"],
+    "solar_kw": 5,
+    "battery_kwh": 8,
+    "battery_kw": 3,
+    "flexible_share": 0,
+}
+
+
+class Seller:
+    def offer(self, unit):
+        return [(min(power_mw, 1), 0) for power_mw, _ in unit.cost if power_mw > 0][:1]
+
+
+class Hoarder:
+    def offer(self, unit):
+        return [(power_mw, 900) for power_mw, _ in unit.cost if power_mw < 0]
+
+
+def assert_energy_is_kept(result, store="battery-hill", inflow_mw=0):
+    """The level of a lossless store follows from its power, except for the losses that the seams list."""
+    gained_mwh = result.stored[store].diff() + (result.dispatch[store] - inflow_mw) * STEP_H + result.spilled[store]
+    seams = result.seams[result.seams.element == store]
+    listed_mwh = (seams.after - seams.before).reindex(gained_mwh.index, fill_value=0)
+    assert gained_mwh.max() < 1e-4
+    assert gained_mwh[1:].tolist() == pytest.approx(listed_mwh[1:].tolist(), abs=1e-4)
+
+
+@pytest.mark.slow
+def test_without_any_state_parts_change_no_result_and_no_warning():
+    case = towns(DEMAND_MW * 1.5)
+    with pytest.warns(StudyWarning) as of_whole:
+        whole = ga.Study(case).simulate()
+    with pytest.warns(StudyWarning) as of_parts:
+        divided = in_parts(case, part_days=4)
+    assert whole.totals.shed_mwh > 0
+    assert [str(warning.message) for warning in of_parts] == [str(warning.message) for warning in of_whole]
+    pd.testing.assert_series_equal(divided.totals, whole.totals)
+    pd.testing.assert_frame_equal(divided.payments, whole.payments)
+    assert divided.seams.empty
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {},
+        {"part_days": 1},
+        {"part_days": 5},
+        {"commitment": True},
+        {"commitment": True, "pricing": "zonal"},
+        {"vehicles": [VAN], "households": [HOMES]},
+        {"vehicles": [VAN | {"plans_ahead": False}], "commitment": True},
+        {"day_ahead": True, "forecast_errors": {"demand": 0.05}, "vehicles": [VAN], "households": [HOMES]},
+    ],
+    ids=" ".join,
+)
+def test_stores_keep_their_energy_and_their_value(keys):
+    case = towns(stores=(LAKE,))
+    whole = ga.Study(case, batteries=[BATTERY], **keys | {"part_days": None}).simulate()
+    divided = in_parts(case, batteries=[BATTERY], **keys)
+    assert_energy_is_kept(divided)
+    assert_energy_is_kept(divided, divided.stored.filter(like="lake").columns[0], LAKE.inflow_mw)
+    # Levels at seams come from the forecast, so stores cannot spread its errors over more than these two days.
+    tolerance = 0.05 if "forecast_errors" in keys else 0.02
+    assert divided.totals.net_cost == pytest.approx(whole.totals.net_cost, rel=tolerance)
+    assert divided.totals.shed_mwh == divided.totals.missing_mwh == 0
+    pd.testing.assert_frame_equal(divided.dispatch.filter(like="load"), whole.dispatch.filter(like="load"))
+
+
+@pytest.mark.slow
+def test_a_part_runs_again_if_the_one_before_leaves_too_little():
+    study = ga.Study(towns(DEMAND_MW[np.arange(36) - 3]), batteries=[BATTERY], part_days=1)
+    result = study.simulate({"battery-hill": Seller}, workers=1)
+    assert_energy_is_kept(result)
+    assert result.dispatch["battery-hill"].sum() * STEP_H == pytest.approx(100)
+
+
+@pytest.mark.slow
+def test_lost_energy_is_reported():
+    with pytest.warns(StudyWarning, match=r"at 1 of 1 seams between parts, stores lose [\d.]+ MWh"):
+        result = ga.Study(towns(), batteries=[BATTERY], part_days=3).simulate({"battery-hill": Hoarder}, workers=1)
+    assert result.seams.before.tolist() == pytest.approx([200])
+    assert_energy_is_kept(result)
+
+
+@pytest.mark.slow
+def test_a_unit_that_remembers_more_than_a_day_is_reported():
+    case = towns([0] * 6 + [120] * 30, UnitRules("coal", min_down_h=96))
+    with pytest.warns(StudyWarning, match="the states of units jump: .* 1 starts and 0 stops cost nothing"):
+        seams = in_parts(case, part_days=3, commitment=True).seams
+    assert set(seams.index) == {TIMES[18]}
+    assert seams.to_numpy().tolist() == [
+        ["coal", "is_on", 0, 1],
+        ["coal", "power_mw", 0, 40],
+        ["coal", "held_h", 24, 0],
+    ]
+
+
+@pytest.mark.slow
+def test_the_row_of_a_sweep_joins_its_parts():
+    study = ga.Study(towns(), commitment=True)
+    plan = ga.make_sweep("parts", study, {"part_days": [None, 4], "study.tie_line_scale": [0.9]})
+    whole, divided = (run_combination(combination, study.case) for combination in plan.combinations)
+    assert whole["switching_cost"] > 0
+    assert divided["foresight_cost"] is None
+    # Coupling begins without prices in each part.
+    of_coupling = {"rounds", "rounds_most", "bytes_sent", "disclosed_share"}
+    for column in whole.keys() - {"part_days", "seconds", "foresight_cost", "foresight_shed_mwh", *of_coupling}:
+        assert divided[column] == pytest.approx(whole[column], abs=1e-4), column
+
+
+def test_gaps_are_refused():
+    with pytest.raises(ga.GridAccordError, match="`part_days` needs intervals without gaps"):
+        in_parts(towns([50] * 24, times=TIMES[:12].append(TIMES[24:])))
