@@ -1,8 +1,8 @@
-"""The actors of a run, on Ray or in one process: validators, gateways and device fleets.
+"""The actors of a run, on Ray or in one process: devices, regions and validators.
 
-fleet/       devices of a region: offers, dispatch, readings
+fleet/       the model of a region's devices: offers, dispatch, readings
 look_ahead/  one linear program that plans all stores together
-cluster/     the actors, on Ray or in one process
+cluster/     the machines and processes on which the actors run
 devices/     the actors of devices, each with some fleets
 regions/     the actors of regions, between their devices and their chain
 validators/  the actors of validators, honest or Byzantine

@@ -1,5 +1,7 @@
 """Regions that do not trust each other clear one electricity market.
 
+The four products do not import each other. What they share comes before them in this list.
+
 terminal     the output of all commands
 locking      locks a results folder for one process
 inputs/      reads meter files and time series, and makes variants of a case
@@ -111,7 +113,7 @@ _HOMES = {
 
 
 class _SweepPackage(ModuleType):
-    """`gridaccord.sweep` is a package, and programs call it as a function too."""
+    """`gridaccord.sweep` is both a function and the old path of the package `gridaccord.studies.sweep`."""
 
     @property
     def __call__(self) -> Any:

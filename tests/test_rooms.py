@@ -123,7 +123,7 @@ def test_clear_loads_no_node_no_chain_and_no_data_frames() -> None:
     loaded = modules_after_import("gridaccord.cli", then=f"gridaccord.cli.app({arguments}, standalone_mode=False)")
     assert "coordinator.market.coupling.session" in loaded
     chains = {
-        "coordinator.node.setup.home",
+        "coordinator.node",
         "coordinator.consensus.core",
         "coordinator.ledger.machine.state",
         "coordinator.ledger.storage",

@@ -1,7 +1,4 @@
-"""The actors of a run: validators, regional gateways and device fleets, on Ray or in one process.
-
-Nodes use gRPC for votes and for all messages between regions, so consensus does not depend on Ray. Ray only carries
-offers, dispatch orders and readings between a fleet and its gateway.
+"""The machines and processes on which the actors of a run live, and the connection to Ray.
 
 settings    the machines on which the actors run
 sources     packs the source code for Ray's workers, and computes its hash

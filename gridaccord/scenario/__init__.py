@@ -1,4 +1,4 @@
-"""Scenario files, and everything that a run derives from them: the case, its intervals, the fleets, the consortium.
+"""Scenario files, and the market that they describe: the case, its intervals, and the fleets.
 
 packing        turns the numbers and classes of a Python program into values of a scenario
 clock          the local time of each interval, and the entry that it has in the lists of devices

@@ -11,6 +11,6 @@ customers    a customer's own entries and readings
 operators    the health of the nodes, held readings and suspects
 application  the routes, who may use them, and how much work they may cause
 
-Each page has a file `<page>.html` and a script `<page>.js`. `proof.js` checks proofs in the browser, `shell.js` has
-what all pages share, `own.js` signs requests, and `link.js` opens links. The report provides the style and the charts.
+Each page has a file `<page>.html` and a script `<page>.js`. `shell.js` has what all pages share, `own.js` signs
+requests, and `link.js` opens links. The report provides the style and the charts, and `ledgers` the checks of proofs.
 """
