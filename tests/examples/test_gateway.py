@@ -24,5 +24,6 @@ def test_the_wind_park_gets_its_price_for_the_metered_energy(walked: Path) -> No
     """The town takes 20 of 30 MW, so the park's offer sets the price. Real meters are read a moment late."""
     output = (walked / "output").read_text(encoding="utf-8")
     metered_mwh, paid_eur = re.search(r"unit-breeze +20\.000 +1\.50 +([\d.]+) +([\d.]+) *\n", output).groups()
-    assert 0 < float(metered_mwh) <= 20 * (30 + 5) / 3600
+    most_mwh = 20 * (30 + 5) / 3600
+    assert most_mwh / 10 < float(metered_mwh) <= most_mwh, "the meter's scale is wrong"
     assert float(paid_eur) == pytest.approx(1.50 * float(metered_mwh), abs=0.006)

@@ -103,7 +103,7 @@ class DayPlanning:
         self._alerts.clear(Kind.PLANNING, _SHORTAGE)
         if result.left_out:
             regions = ", ".join(f"region {name} ({reason})" for name, reason in result.left_out.items())
-            remedy = "check that the hub and all operators' gateways run, with the same days and times under `plan`"
+            remedy = "check that the hub and all operators' gateways run, with the same days, times and forecast steps"
             self._alerts.report(Kind.PLANNING, _REGIONS, f"the day from {start} was planned without {regions}", remedy)
         if result.misses:
             problem = f"the plan from {start} misses demand, a limit or the reserve"

@@ -52,6 +52,7 @@ class DailyPlanner:
         self._first_try_s: dict[Interval, float] = {}
         self.skipped: Skipped | None = None
         """The next time that the operator could not plan. It may be over."""
+        self._cause_of_delay = _TOO_LATE
 
     @property
     def is_due(self) -> bool:
@@ -63,6 +64,15 @@ class DailyPlanner:
 
         Raises GridAccordError, and is then due again soon.
         """
+        try:
+            async for planned in self._plan_due_days():
+                yield planned
+        except GridAccordError as error:
+            self._cause_of_delay = str(error)
+            raise
+        self._cause_of_delay = _TOO_LATE
+
+    async def _plan_due_days(self) -> AsyncIterator[tuple[str, Result]]:
         self._next_s = time.time() + self._retry_s
         views = await self._planner.views()
         region = RegionIntervals.of(views.region)
@@ -84,7 +94,7 @@ class DailyPlanner:
         days = [day for day in (first, timetable.day_at(first.end_s)) if timetable.due_s(day) <= now_s]
         unplanned_s = _unplanned_s(books.days(), max(now_s, region.parameters.opens_s)) if is_operator else range(0)
         if not days:
-            self._skip(unplanned_s, from_s, _TOO_LATE)
+            self._skip(unplanned_s, from_s, self._cause_of_delay)
             self._next_s = timetable.due_s(first)
             return
         forecast = await asyncio.to_thread(self._settings.read_forecast, self._folder)
@@ -94,7 +104,7 @@ class DailyPlanner:
             fitted = forecast.fitted(day, region.parameters.duration_s)
             span = self._span(fitted, day, range(free_s, from_s), views)
             if day == first:
-                self._skip(unplanned_s, span.start_s if span else day.end_s, _TOO_LATE)
+                self._skip(unplanned_s, span.start_s if span else day.end_s, self._cause_of_delay)
             if span is None or span == self._finished:
                 continue
             try:

@@ -69,15 +69,17 @@ class Forecast:
         return self.rows if self.starts_s is None else tuple(resampled(self.rows, self.starts_s))
 
     def fitted(self, day: Interval, length_s: int) -> Forecast:
-        """Return the forecast in the market's intervals of `length_s`, unless a plan can have its own steps."""
+        """Return the forecast in steps that begin with the day, and fit the market's intervals of `length_s`.
+
+        A plan with prices keeps the length of the forecast's steps if it can, because all regions need the same.
+        """
         within = [timed for timed in self.intervals if day.start_s < timed.end_s and timed.start_s < day.end_s]
         step_s = within[0].duration_s if within and self.is_priced else length_s
-        has_own_steps = all(
-            timed.duration_s == step_s and (timed.start_s - day.start_s) % step_s == 0 for timed in within
-        )
-        if has_own_steps and step_s % length_s == 0 and day.duration_s % step_s == 0:
+        if step_s % length_s or day.duration_s % step_s:
+            step_s = length_s
+        if all(timed.duration_s == step_s and (timed.start_s - day.start_s) % step_s == 0 for timed in within):
             return self
-        return replace(self, starts_s=range(day.start_s, day.start_s + _RESAMPLED_DAYS * day.duration_s, length_s))
+        return replace(self, starts_s=range(day.start_s, day.start_s + _RESAMPLED_DAYS * day.duration_s, step_s))
 
     def time_at(self, time_s: int) -> datetime:
         """Return a time with the offset that the forecast has then."""

@@ -133,6 +133,19 @@ def test_a_day_that_the_forecast_lacks_has_an_alert_although_the_next_is_planned
         live.until(lambda: not live.alerts(Kind.MISSED_PLAN))
 
 
+def test_a_forecast_that_is_mended_too_late_stays_the_cause_of_the_missed_hours(tmp_path):
+    with pilot(tmp_path, series([1] * 2)) as live:
+        for region in REGIONS:
+            live.start_gateway(region)
+        assert "do not cover 4 hours" in live.until(live.alerts)
+        live.skip_to(0.5)
+        write(live.folder / "case", series([1] * 8))
+        assert live.planned("town", 1).day == hours(1, 3)
+        alert = live.until(lambda: live.alerts(Kind.MISSED_PLAN))
+        assert "the series do not cover" in alert
+        assert "too late" not in alert
+
+
 def test_a_forecast_whose_hours_begin_half_an_hour_earlier_is_planned(tmp_path):
     with pilot(tmp_path, series([1, 1.2, 1.4, 1, 1], first=-0.5) | {"stores.csv": STORES.format(0)}) as live:
         for region in REGIONS:

@@ -21,6 +21,7 @@ def hourly(tmp_path, files=None, *, is_priced=True):
         pytest.param(0.25, 0.75, 900, True, [1, 1], id="a day within a row"),
         pytest.param(0.75, 1.5, 900, True, [1, 2, 2], id="a day across the hour"),
         pytest.param(0.5, 2.5, 3600, True, [1.5, 3], id="hours in India"),
+        pytest.param(0.5, 2.5, 900, True, [1.5, 3], id="hours like those of a neighbour with local ones"),
         pytest.param(0.25, 2.25, 3600, True, [1.25, 2.5], id="hours in Nepal"),
         pytest.param(0, 4, 7200, True, [1.5, 6], id="a finer forecast"),
     ],
