@@ -23,7 +23,9 @@ ANNOUNCED = {
 def test_the_wind_park_gets_its_price_for_the_metered_energy(walked: Path) -> None:
     """The town takes 20 of 30 MW, so the park's offer sets the price. Real meters are read a moment late."""
     output = (walked / "output").read_text(encoding="utf-8")
-    metered_mwh, paid_eur = re.search(r"unit-breeze +20\.000 +1\.50 +([\d.]+) +([\d.]+) *\n", output).groups()
+    bill = re.search(r"unit-breeze +(20[.,0]+) +1\.50 +([\d.]+) +([\d.]+)", output)
+    scheduled, metered, paid_eur = (float(number.replace(",", "")) for number in bill.groups())
+    metered_mwh = 20 * metered / scheduled  # The table is in MW or in kW.
     most_mwh = 20 * (30 + 5) / 3600
-    assert most_mwh / 10 < float(metered_mwh) <= most_mwh, "the meter's scale is wrong"
-    assert float(paid_eur) == pytest.approx(1.50 * float(metered_mwh), abs=0.006)
+    assert most_mwh / 10 < metered_mwh <= most_mwh, "the meter's scale is wrong"
+    assert paid_eur == pytest.approx(1.50 * metered_mwh, abs=0.006)
