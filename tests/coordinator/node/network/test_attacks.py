@@ -216,7 +216,7 @@ def test_calls_that_are_cancelled_at_once_do_not_delay_others(quartet: Cluster) 
     async def scenario() -> None:
         before, context = resident_bytes(quartet), tls(quartet)
         async with payments_continue(quartet):
-            writers = [await open_tls(quartet, context) for _ in range(4)]
+            writers = [await open_tls(quartet, context, stays=True) for _ in range(4)]
             await asyncio.gather(*map(attack, writers))
             # On a busy machine gRPC cancels new calls while too many wait, so a client may have to try again.
             await quartet.wait_until(lambda chain: chain.may_vote, (VICTIM,))
