@@ -16,7 +16,11 @@ from tests.gridaccord.laws.figures import assert_same, differences, simulated
 from tests.gridaccord.laws.markets import HOURS, MODES, drawn_market, hourly
 
 pytestmark = pytest.mark.slow
-SEEDS = range(5)
+SEEDS = [seed for seed in range(17) if seed not in (9, 13, 15)]
+"""Seed 9 has two optima, because gas costs the same in two hours. `test_not_yet.py` has seeds 13 and 15.
+
+Before you add seeds, run them with `--all-seeds`.
+"""
 _SMALL_MARKET = 0.1
 """Offers have margins of some watts, which do not shrink with the market."""
 
