@@ -40,7 +40,8 @@ class Overview:
     def region_totals(self) -> dict[str, Known]:
         """The totals of each region, by the names of the figures."""
         values: dict[str, dict[str, FloatArray]] = {}
-        for place, (name, region) in enumerate(self.regions.columns.to_list()):
+        names, regions = map(self.regions.columns.get_level_values, (0, 1))
+        for place, (name, region) in enumerate(zip(names, regions, strict=True)):
             values.setdefault(region, {})[name] = self.regions.iloc[:, place].to_numpy()
         return {region: _known(totals_of(figures)) for region, figures in values.items()}
 

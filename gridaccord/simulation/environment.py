@@ -20,9 +20,10 @@ from pettingzoo import ParallelEnv
 
 from coordinator.market.offers import MICRO
 from gridaccord.scenario.cases import interval_at
+from gridaccord.simulation.outcome import Outcome
 from gridaccord.simulation.pricing import PricingRule
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import Outcome, Simulation
+from gridaccord.simulation.simulation import Simulation
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import IntArray

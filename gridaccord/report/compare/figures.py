@@ -294,7 +294,7 @@ def _figures(folder: Path, name: str) -> RunFigures:
     return replace(
         figures,
         is_verified=bool(len(failures)) and not failures.any(),
-        values=figures.values | of_chains,
+        values={**figures.values, **of_chains},
         releases=tuple(releases_of(manifest)),
         solver=str(manifest.get("solver", "")),
     )

@@ -74,7 +74,7 @@ def _of_release_0_5(read: ReadTable, hours: pd.Series[float]) -> tuple[pd.DataFr
     values["unit_profits"] = np.array([pd.Series(weighted("dispatch", "profit_eur_per_h")).sum(min_count=1)])
     binding = [_frame(read, name, "interval") for name in ("outages", "limits") if read(name)]
     binding.append(_frame(read, "flows", "interval", "binding").query("binding"))
-    values["congested_hours"] = hours[hours.index.isin(pd.concat(binding)["interval"])].to_numpy()
+    values["congested_hours"] = np.asarray(hours[hours.index.isin(pd.concat(binding)["interval"])], np.float64)
     for name, column in (("emissions", "co2_t"), ("stores", "missing_mwh"), ("stores", "spilled_mwh")):
         if table := read(name):
             values[column] = table[column].to_numpy()

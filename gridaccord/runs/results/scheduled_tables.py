@@ -101,7 +101,7 @@ class ScheduledTables:
 
     def figures(self, tables: Tables) -> dict[str, FloatArray]:
         """Return the values of each figure. They are unknown for a region that lacks its schedule."""
-        unknown: Mapping[int, BoolArray] = {1: self.lacks_schedule.any(axis=1), 2: self.lacks_schedule}
+        unknown: Mapping[int, BoolArray] = {1: np.asarray(self.lacks_schedule.any(axis=1)), 2: self.lacks_schedule}
         return {name: np.where(unknown[cells.ndim], np.nan, cells) for name, cells in all_figures(tables).items()}
 
     def zeros(self) -> FloatArray:

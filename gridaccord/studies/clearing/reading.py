@@ -136,7 +136,7 @@ def _regions(
     network = coupled.cut.network
     # The converter inside a lossy link is neither supply nor demand. What it does not deliver is a loss.
     in_links_w = np.zeros_like(site_w)
-    for place in np.flatnonzero(coupled.resources.is_link_loss):
+    for place in np.flatnonzero(coupled.resources.is_link_loss).tolist():
         site = network.site_ids.index(coupled.offers[place].bus)
         in_links_w[site] = site_w[site]
     site_w = site_w - in_links_w
