@@ -483,7 +483,8 @@ def _total(energy_mwh: Mapping[str, float]) -> str:
     if (total_mwh := sum(energy_mwh.values())) < 1:
         energy_kwh = {name: mwh * 1e3 for name, mwh in energy_mwh.items()}
         return f"{total_mwh * 1e3:,.1f} kWh: {_energies(energy_kwh, 'kWh')}"
-    return f"{total_mwh / 1e3:,.2f} GWh: {_energies(energy_mwh, 'MWh')}"
+    total = f"{total_mwh:,.1f} MWh" if total_mwh < 100 else f"{total_mwh / 1e3:,.2f} GWh"
+    return f"{total}: {_energies(energy_mwh, 'MWh')}"
 
 
 def _energies(by_name: Mapping[str, float], unit: str) -> str:
