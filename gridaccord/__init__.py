@@ -18,6 +18,7 @@ backup/      backs up and restores the folder of a node
 web/         serves pages for the public, for customers and for operators
 api/         the functions that this package exports
 cli/         the command `gridaccord`
+retired      small helpers of earlier releases, which only programs still use
 """
 
 from importlib import import_module

@@ -82,13 +82,19 @@ def _place(module: ModuleType, path: str) -> tuple[object, str]:
 
 
 class _OldMember:
-    """Stands for a method or a field that has another name today."""
+    """Stands for a method or a field that has another name or place today."""
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, place: str) -> None:
+        self._home, _, self._name = place.rpartition(":")
 
     def __get__(self, instance: object, owner: type) -> object:
-        return getattr(owner, self._name, self) if instance is None else attrgetter(self._name)(instance)
+        if not self._home:
+            return getattr(owner, self._name, self) if instance is None else attrgetter(self._name)(instance)
+        if instance is None:
+            return self
+        name, _, member = self._name.partition(".")
+        taker = getattr(import_module(self._home), name)
+        return getattr(taker(instance), member) if member else partial(taker, instance)
 
 
 def _with_old_parameters(function: Callable[..., object], new_names: Mapping[str, str]) -> Callable[..., object]:

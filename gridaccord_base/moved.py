@@ -542,6 +542,7 @@ NAMES = {
     },
     "gridaccord.runs.results.interval_outcome": {"per_mwh": "actors.fleet.production"},
     "gridaccord.runs.results.production": {
+        "STORE_TOTALS": "gridaccord.retired",
         "commitment_rows": "gridaccord.runs.results.economy_rows",
         "production_rows": "gridaccord.runs.results.scheduled_tables",
         "production_totals": "gridaccord.runs.results.overview",
@@ -583,6 +584,9 @@ NAMES = {
         "check_case": "gridaccord.studies.clearing.study",
         "relaxes_minimum": "gridaccord.studies.clearing.study",
     },
+    "gridaccord.studies.clearing.coupled": {
+        "SMALLEST_SHADOW_PRICE": "gridaccord.figures.tables:LEAST_SHADOW_PRICE_PER_MWH"
+    },
     "gridaccord.studies.clearing.output": {"input_files": "topology.case_files"},
     "gridaccord.studies.clearing.reading": {
         "SMALLEST_SHADOW_PRICE": "gridaccord.figures.tables:LEAST_SHADOW_PRICE_PER_MWH"
@@ -602,6 +606,12 @@ NAMES = {
     "coordinator.node.setup.home": {"File": "gridaccord_base.settings"},
     "topology.errors": {"nearest": "gridaccord_base.text", "suggestion": "gridaccord_base.text"},
     "gridaccord.runs.runner.grid_changes": {"networks_of": "gridaccord.scenario.horizon"},
+    "gridaccord.scenario.market": {
+        "Reshape": "gridaccord.scenario.market_model",
+        "pricing_warnings": "gridaccord.scenario.market_checks",
+    },
+    "gridaccord.report.lines": {"BINDING_TABLES": "gridaccord.retired", "congested_intervals": "gridaccord.retired"},
+    "gridaccord.billing.readings.importing": {"market_interval_s": "gridaccord.retired"},
 }
 """Maps today's name of a module to the names that have left it. Each leads to `module`, or to `module:new_name`."""
 
@@ -697,7 +707,21 @@ MEMBERS = {
     "gridaccord.runs.runner.driver": {"Driver.go": "run"},
     "gridaccord.runs.runner.run_folder": {"RunFolder.check": "has_chains", "RunFolder.keep": "save_interval"},
     "gridaccord.scenario.case_plan": {"FleetParameters.batteries": "stores"},
-    "gridaccord.scenario.market": {"ScenarioMarket.region_of_bus": "region_of_site"},
+    "gridaccord.scenario.market": {
+        "ScenarioMarket.as_sold": "gridaccord.scenario.market_stages:as_sold",
+        "ScenarioMarket.books": "gridaccord.retired:books",
+        "ScenarioMarket.effort": "planning.effort",
+        "ScenarioMarket.forecast_and_actual": "gridaccord.scenario.market_stages:forecast_and_actual",
+        "ScenarioMarket.has_long_plans": "gridaccord.scenario.market_stages:DayPlanner.takes_long",
+        "ScenarioMarket.is_committed": "planning.is_committed",
+        "ScenarioMarket.is_priced": "planning.is_priced",
+        "ScenarioMarket.look_ahead_h": "planning.look_ahead_h",
+        "ScenarioMarket.outages_before": "gridaccord.scenario.market_stages:outages_before",
+        "ScenarioMarket.planned_day": "gridaccord.scenario.market_stages:DayPlanner.planned_day",
+        "ScenarioMarket.planned_days": "gridaccord.scenario.market_stages:DayPlanner.planned_days",
+        "ScenarioMarket.region_of_bus": "region_of_site",
+        "ScenarioMarket.warm_up_until_s": "planning.warm_up_until_s",
+    },
     "gridaccord.studies.sweep.combinations": {"Sweep.digest": "config_hash"},
     "gridaccord.studies.sweep.market_day": {
         "IntervalFigures.charged_mw": "operation.charged_mw",
@@ -714,7 +738,10 @@ MEMBERS = {
         "IntervalSubmission.gate_loading_fine": "flowgate_loading_fine",
     },
 }
-"""Maps today's name of a module to the renamed methods and fields of its classes, each with today's name."""
+"""Maps today's name of a module to the renamed methods and fields of its classes, each with today's name.
+
+One that has left its class leads to `module:function` or `module:Class.member`. These take the object first.
+"""
 
 PARAMETERS = {
     "coordinator.market.direct.alone": {"clear_alone": {"held_injection_w": "fixed_injection_w"}},

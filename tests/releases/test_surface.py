@@ -2,9 +2,12 @@
 
 import lzma
 from pathlib import Path
+from types import SimpleNamespace
 
+import pyarrow as pa
 import pytest
 
+from tests.gridaccord.laws.markets import HOURS, drawn_market
 from tests.releases.stored import RELEASES
 from tests.releases.surface import problem
 
@@ -42,6 +45,28 @@ def test_old_names_work_as_they_did():
     assert errors.CallFailed("", is_passing=True).is_passing
     assert IntervalResult(priced_gate=[3]).priced_gate == IntervalResult(priced_flowgate=[3]).priced_gate == [3]
     assert Market(step_blocks=60, absent_blocks=21) == Market(step_s=15, absent_s=6)
+
+
+@pytest.mark.slow
+def test_internal_names_of_0_5_work_in_the_modules_of_earlier_releases():
+    from gridaccord.readings.importing import market_interval_s
+    from gridaccord.report.lines import congested_intervals
+    from gridaccord.scenario.market import market_of, pricing_warnings
+    from gridaccord.study.coupled import SMALLEST_SHADOW_PRICE
+
+    study = drawn_market(0, "day_ahead").with_keys(look_ahead_h=3).study()
+    market = market_of(study.scenario, study.case, on_chains=False)
+    assert (market.look_ahead_h, market.is_priced, market.ahead.is_priced) == (3, False, True)
+    assert market.has_long_plans is False
+    assert len(list(market.books())) == HOURS
+    assert [len(day.intervals) for day in market.ahead.planned_days()] == [HOURS]
+    assert market.outages_before(0) == {}
+    assert "demand:c" in market.forecast_and_actual()[1]
+    assert "pricing: zonal" in pricing_warnings(["borders.csv"])[0]
+    assert SMALLEST_SHADOW_PRICE == 1e-6
+    assert market_interval_s(SimpleNamespace(ledger=SimpleNamespace(has_market=False))) == 900
+    flows = pa.table({"interval": [1, 2, 3], "binding": [True, False, False]})
+    assert congested_intervals({"flows": flows, "limits": pa.table({"interval": [3]})}) == {1, 3}
 
 
 def sample(first, second=0, *, third=0):

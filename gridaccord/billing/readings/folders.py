@@ -313,7 +313,7 @@ def _log_size(view: View, device: str) -> int:
 def _punctual(market: Interval, series: MeterSeries) -> MeterSeries:
     if series.kind == "interval":
         return series
-    times_s = on_the_dot(series.end_s, market)
+    times_s = on_the_dot(series.end_s, market.duration_s, market.start_s)
     return replace(series, start_s=times_s, end_s=times_s)
 
 

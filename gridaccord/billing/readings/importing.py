@@ -142,9 +142,10 @@ def first_interval(own: OwnMeters) -> Interval:
 def plan_portion(own: OwnMeters, portion: Sequence[Entry]) -> dict[str, Plan]:
     """Return what to send for the values of different devices."""
     market = first_interval(own)
+    now_s = int(time.time())
     with own.ledger.meters() as (stored, facts):
         return {
-            device: Planner(stored, facts, market, int(time.time()), choices).plan(device, series)
+            device: Planner(stored, facts, market.duration_s, now_s, choices, market.start_s).plan(device, series)
             for device, series, choices in portion
         }
 

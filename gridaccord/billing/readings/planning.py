@@ -16,7 +16,6 @@ from typing import NamedTuple
 import numpy as np
 
 from coordinator.interval.metering.sieve import InColumns, columns_of
-from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Column, Reading
 from coordinator.ledger.machine.meter_log import SUM_ORIGIN_WH, Happened, Life, Mark, MeterEvent, MeterFacts, is_sum
@@ -70,18 +69,19 @@ class Plan:
 
 @dataclass(frozen=True)
 class Planner:
-    """Plans imports into one state of a ledger. `market` is the market's first interval."""
+    """Plans imports into one state of a ledger. The market's intervals last `market_s`, from `opens_s` on."""
 
     stored: StoredReadings
     facts: MeterFacts
-    market: Interval
+    market_s: int
     now_s: int
     choices: Choices
+    opens_s: int = 0
 
     def plan(self, device: str, series: MeterSeries) -> Plan:
         values = np.column_stack((series.start_s, series.end_s, series.energy_wh))
         if series.kind == "register":
-            values[:, 0] = values[:, 1] = on_the_dot(series.end_s, self.market)
+            values[:, 0] = values[:, 1] = on_the_dot(series.end_s, self.market_s, self.opens_s)
         line, rules = _TimeLine(self, device, values), reading_rules(self.facts.view)
         oldest_s = self.now_s - rules.late_limit_s + line.duration_s + min(_ON_THE_WAY_S, rules.late_limit_s // 10)
         plan, values = line.plan, cut_to_service(self.facts.life(device), values)
@@ -97,11 +97,11 @@ class Planner:
         return line.finished()
 
 
-def on_the_dot(times_s: IntArray, market: Interval) -> IntArray:
+def on_the_dot(times_s: IntArray, market_s: int, opens_s: int = 0) -> IntArray:
     """Let a register that was read just before or after the end of an interval count for that end."""
-    near_s = min(_NEAR_S, np.diff(times_s).min(initial=market.duration_s) // 10)
-    nearest = (times_s - market.start_s + market.duration_s // 2) // market.duration_s
-    ends_s = market.start_s + nearest * market.duration_s
+    near_s = min(_NEAR_S, np.diff(times_s).min(initial=market_s) // 10)
+    nearest = (times_s - opens_s + market_s // 2) // market_s
+    ends_s = opens_s + nearest * market_s
     return np.where(abs(ends_s - times_s) <= near_s, ends_s, times_s)
 
 
@@ -143,9 +143,9 @@ class _TimeLine:
         is_dense = ((steps_s > 0) & (steps_s <= _HOUR_S)).any()
         durations_s = (reading.duration_s for reading in self._stored.values() if first_s <= reading.end_s <= last_s)
         common_s = int(np.gcd.reduce(steps_s))
-        longest_s = gcd(_HOUR_S if is_dense else planner.market.duration_s, common_s, *durations_s)
+        longest_s = gcd(_HOUR_S if is_dense else planner.market_s, common_s, *durations_s)
         # Readings begin at multiples of their length, counted in UTC or from the opening of the market.
-        origins_s = (0, planner.market.start_s) if reading_rules(planner.facts.view).allows_any_start else (0,)
+        origins_s = (0, planner.opens_s) if reading_rules(planner.facts.view).allows_any_start else (0,)
         self.duration_s = max(gcd(longest_s, first_s - origin_s) for origin_s in origins_s)
 
     def is_marked(self, times_s: IntArray) -> BoolArray:

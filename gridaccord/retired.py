@@ -1,0 +1,31 @@
+"""Small helpers that earlier releases had, and that only programs still use. `gridaccord_base.moved` leads here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+
+import pyarrow as pa
+
+from coordinator.market.offers import OfferBook
+from gridaccord.billing.readings.importing import first_interval
+from gridaccord.billing.readings.own_meters import OwnMeters
+from gridaccord.scenario.market_model import ScenarioMarket
+
+STORE_TOTALS = ("missing_mwh", "spilled_mwh")
+BINDING_TABLES = ("outages", "limits")
+
+
+def congested_intervals(tables: Mapping[str, pa.Table]) -> set[datetime]:
+    """Return the intervals in which a limit of the grid binds: of a line, an outage, an interface or a voltage."""
+    full_lines = tables["flows"].filter(tables["flows"]["binding"])
+    binding = [full_lines, *(tables[name] for name in BINDING_TABLES if name in tables)]
+    return {start for table in binding for start in table["interval"].unique().to_pylist()}
+
+
+def books(market: ScenarioMarket) -> Iterator[OfferBook]:
+    return map(market.book, range(len(market.intervals)))
+
+
+def market_interval_s(own: OwnMeters) -> int:
+    return first_interval(own).duration_s
