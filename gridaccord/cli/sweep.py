@@ -99,18 +99,20 @@ def _show(summary: Mapping[str, Any]) -> None:
 
 def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield a table of the successful combinations, cheapest first. Savings are relative to combination 0."""
-    ranked = sorted((row for row in rows if not row["error"]), key=lambda row: round(row["net_cost"], 2))
+    # The tables of releases before 0.6.0 have no total cost.
+    cost = "total_cost" if all("total_cost" in row for row in rows if not row["error"]) else "net_cost"
+    ranked = sorted((row for row in rows if not row["error"]), key=lambda row: round(row[cost], 2))
     if not ranked:
         return
     varied = [key for key in (*keys, "seed") if len({row[key] for row in rows}) > 1]
-    yield f"{'row':>5} {'net cost':>16} {'saving against row 0':>21} {'shed MWh':>10}  {', '.join(varied)}"
+    yield f"{'row':>5} {cost.replace('_', ' '):>16} {'saving against row 0':>21} {'shed MWh':>10}  {', '.join(varied)}"
     for row in ranked[:_SHOWN_MOST]:
-        saving = "unknown" if rows[0]["error"] else f"{rows[0]['net_cost'] - row['net_cost']:z,.2f}"
+        saving = "unknown" if rows[0]["error"] else f"{rows[0][cost] - row[cost]:z,.2f}"
         values = ", ".join(str(row[key]) for key in varied)
-        yield f"{row['combination']:>5} {row['net_cost']:>16,.2f} {saving:>21} {row['shed_mwh']:>10,.2f}  {values}"
+        yield f"{row['combination']:>5} {row[cost]:>16,.2f} {saving:>21} {row['shed_mwh']:>10,.2f}  {values}"
     if len(ranked) > _SHOWN_MOST:
         yield f"These are the {_SHOWN_MOST} cheapest of {len(ranked)} rows."
-    if any(round(row["shed_mwh"], 2) for row in ranked):
+    if cost == "net_cost" and any(round(row["shed_mwh"], 2) for row in ranked):
         yield "The net cost does not include shed demand, so a row can be cheaper because it sheds more."
 
 
@@ -147,5 +149,7 @@ class _Progress:
         gap = one.row.get("worst_gap")
         if isinstance(gap, float) and combination.study.exchange is ExchangeKind.COUPLED:
             self.worst_gap = max(self.worst_gap, gap)
-        text = one.error or ("kept" if one.kept else f"{one.row['seconds']:.1f} s, net cost {one.row['net_cost']:,.2f}")
+        text = one.error or "kept"
+        if not (one.error or one.kept):
+            text = f"{one.row['seconds']:.1f} s, total cost {one.row['total_cost']:,.2f}"
         self.say(f"{one.number:>6}  {combination.label}: {text}")

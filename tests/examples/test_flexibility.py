@@ -40,4 +40,4 @@ def test_vehicles_that_wait_charge_in_the_cheapest_hours(walked: Path) -> None:
     assert careless_mw == pytest.approx([3, 3] + [0] * 16 + [3, 3, 3] + [0] * 3, abs=0.7)
     assert planned_mw[:6].sum() >= 9 - 6
     assert planned_mw[6:22] == pytest.approx(0, abs=1e-6)
-    assert f"saves the system {swept.net_cost[0] - swept.net_cost[1]:.0f} EUR" in text_of(*WALK)
+    assert f"saves the system {swept.total_cost[0] - swept.total_cost[1]:.0f} EUR" in text_of(*WALK)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import pytest
+
+import gridaccord as ga
 from gridaccord.cli.sweep import comparison
+from gridaccord.studies.sweep.sweeping import run_combination
+from tests.gridaccord.laws.markets import market_of
 
 
-def compared(*costs: float | None, shed_mwh: float = 0) -> list[str]:
+def compared(*costs: float | None, shed_mwh: float = 0, column: str = "total_cost") -> list[str]:
     """Return the lines below the heading. A combination without a cost has failed."""
     rows = [
-        {"combination": number, "seed": 1, "case": f"g{number}", "net_cost": cost, "shed_mwh": shed_mwh}
+        {"combination": number, "seed": 1, "case": f"g{number}", column: cost, "shed_mwh": shed_mwh}
         | {"error": "no agreement" if cost is None else None}
         for number, cost in enumerate(costs)
     ]
@@ -24,6 +29,29 @@ def test_savings_are_unknown_if_row_0_failed() -> None:
     assert compared(None) == []
 
 
-def test_notes_name_omitted_rows_and_shed_demand() -> None:
+def test_the_only_note_names_omitted_rows() -> None:
     assert compared(*range(30))[20:] == ["These are the 20 cheapest of 30 rows."]
-    assert "does not include shed demand" in compared(50, shed_mwh=2)[-1]
+    assert compared(50, shed_mwh=2) == ["0 50.00 0.00 2.00"]
+
+
+def test_a_table_of_an_earlier_release_is_ranked_by_its_net_cost() -> None:
+    *lines, note = compared(50, 20, shed_mwh=2, column="net_cost")
+    assert lines == ["1 20.00 30.00 2.00 g1", "0 50.00 0.00 2.00 g0"]
+    assert "does not include shed demand" in note
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore")
+def test_shedding_demand_instead_of_burning_diesel_is_no_saving() -> None:
+    """130 MWh of gas cost 60 each. The other 20 cost 150 from the diesel, and 10,000 if they are shed."""
+    units = {"gas": ("a", "gas", 0, 80, 0, 60), "diesel": ("a", "oil", 0, 50, 0, 150)}
+    study = market_of({"a": "A"}, units, {"demand:a": [50, 100]}).study()
+    plan = ga.make_sweep("shed", study, {"changes": [[], [{"remove": "unit", "id": "diesel"}]]})
+    rows = [
+        run_combination(one, one.scenario.read_case()) | {"combination": number, "seed": 1, "error": None}
+        for number, one in enumerate(plan.combinations)
+    ]
+    assert [line.split() for line in comparison([], rows)][1:] == [
+        ["0", "10,800.00", "0.00", "0.00"],
+        ["1", "207,800.00", "-197,000.00", "20.00"],
+    ]
