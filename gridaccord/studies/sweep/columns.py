@@ -36,7 +36,10 @@ OWN_COLUMNS = (
     ),
     Column("central_objective", _REAL, _MONEY, "objective of a single, central optimization of the same offers"),
     Column(
-        "worst_gap", _REAL, "", "largest relative difference between an interval's objective and its central_objective"
+        "worst_gap",
+        _REAL,
+        "",
+        "largest relative difference between an interval's objective and its central_objective, beyond 0.01 per hour",
     ),
     Column("foresight_cost", _REAL, _MONEY, "lowest possible net_cost, if all intervals were known in advance"),
     Column("foresight_shed_mwh", _REAL, _ENERGY, "demand that would be shed if all intervals were known in advance"),

@@ -20,7 +20,7 @@ from actors.fleet.area_price import PricedDemand
 from coordinator.interval.chain.region_records import Resource
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
-from coordinator.market.offers import MICRO, tabulate
+from coordinator.market.offers import MICRO, MarketRules, tabulate
 from coordinator.market.sites import electric_shares
 from gridaccord.scenario.cases import Row
 from gridaccord.scenario.day_ahead.planning import Account
@@ -40,6 +40,7 @@ from topology.grid import ELECTRICITY, Case
 
 _SMALLEST_OBJECTIVE = 1.0
 """The smallest denominator for a relative gap, in money per hour. It prevents a division by almost zero."""
+_FLOOR_PER_H = MarketRules().gap_floor_micro_per_h / MICRO
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,8 +71,8 @@ class IntervalFigures:
 
     @property
     def gap(self) -> float:
-        """The relative difference from the central optimum, never negative."""
-        return abs(self.objective - self.central) / max(abs(self.central), _SMALLEST_OBJECTIVE)
+        """The relative difference from the central optimum, beyond what the market allows at any objective."""
+        return max(abs(self.objective - self.central) - _FLOOR_PER_H, 0.0) / max(abs(self.central), _SMALLEST_OBJECTIVE)
 
 
 @dataclass(frozen=True, slots=True)

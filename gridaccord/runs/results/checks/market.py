@@ -47,6 +47,8 @@ from topology.units import W_PER_MW, WEIGHT_BITS
 _RELATIVE = 1e-6
 _LEAST_COST_EUR_PER_H = 1.0
 """The smallest denominator for relative differences in cost."""
+_FLOOR_EUR_PER_H = RULES.gap_floor_micro_per_h / MICRO
+"""The market allows this gap at any objective. Bids may cancel the costs, but not the rounding to whole watts."""
 _PRICE_EUR_PER_MWH = 1e-6
 _TOLERANCE_W = float(RULES.tolerance_w)
 _LOST_MICRO = RULES.value_of_lost_load_micro_per_mwh
@@ -94,7 +96,7 @@ class MarketChecks:
         self.limits = Check("limits", _TOLERANCE_W, "W")
         self.binding = Check("shadow_prices", _TOLERANCE_W, "W from the limit")
         self.prices = Check("prices", _PRICE_EUR_PER_MWH, "EUR/MWh")
-        self.acceptance = Check("acceptance", RULES.gap_floor_micro_per_h / MICRO, "EUR/h")
+        self.acceptance = Check("acceptance", _FLOOR_EUR_PER_H, "EUR/h")
         self.lines = LineChecks()
         self.limit_rows: list[Row] = []
         """The rows of the table `limits`."""
@@ -183,7 +185,8 @@ class MarketChecks:
         optimum = central_objective(problem) / MICRO
         least = max(abs(optimum), _LEAST_COST_EUR_PER_H)
         cost = self._cost_eur_per_h(part, outcome)
-        agreed, allowed = part.agreed_micro_per_h, _RELATIVE
+        agreed = part.agreed_micro_per_h
+        allowed = _RELATIVE + _FLOOR_EUR_PER_H / least
         if voltages is not None:
             cost += float(voltages.violation_w.sum()) / W_PER_MW * _VIOLATION_EUR_PER_MWH
             # Slopes are fractions, so no dispatch in whole watts meets a row exactly.
