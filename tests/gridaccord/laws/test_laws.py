@@ -9,6 +9,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from actors.look_ahead.program import LookAhead
 from gridaccord.scenario.market import market_of
 from tests.gridaccord.laws import ways
 from tests.gridaccord.laws.changes import CHANGES_OF_FORM, CHANGES_OF_THE_CASE, SCALINGS, another_time_zone, changed
@@ -16,8 +17,8 @@ from tests.gridaccord.laws.figures import assert_same, differences, simulated
 from tests.gridaccord.laws.markets import HOURS, MODES, drawn_market, hourly
 
 pytestmark = pytest.mark.slow
-SEEDS = [seed for seed in range(17) if seed not in (9, 13, 15)]
-"""Seed 9 has two optima, because gas costs the same in two hours. `test_not_yet.py` has seeds 13 and 15.
+SEEDS = [seed for seed in range(17) if seed != 9]
+"""Seed 9 has two optima, because gas costs the same in two hours.
 
 Before you add seeds, run them with `--all-seeds`.
 """
@@ -31,12 +32,22 @@ def drawn(seed, mode):
     return market, simulated(market)
 
 
+def unique(figures, seed, mode):
+    """With `day_ahead`, leave out the water values of hours at full power. They need not be unique."""
+    if mode != "day_ahead":
+        return figures
+    market, usual = drawn(seed, mode)
+    is_open = np.isclose(abs(usual["dispatch", "storage-lake"]), market.tables["stores"].charge_mw["lake"])
+    return figures | {key: figures[key][~is_open] for key in figures if key[0] == "energy_values"}
+
+
 def broken(seed, mode, laws):
     market, expected = changed(*drawn(seed, mode), laws)
-    return differences(simulated(market), expected, _SMALL_MARKET if SCALINGS[0] in laws else 1)
+    both = (unique(figures, seed, mode) for figures in (simulated(market), expected))
+    return differences(*both, _SMALL_MARKET if SCALINGS[0] in laws else 1)
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(3, keep=[13, 15])
 @pytest.mark.parametrize("laws", [CHANGES_OF_FORM, SCALINGS], ids=["form", "scale"])
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", SEEDS)
@@ -44,6 +55,29 @@ def test_every_figure_follows_the_laws(seed, mode, laws):
     if lines := broken(seed, mode, laws):
         alone = [law.__name__ for law in laws if broken(seed, mode, [law])]
         pytest.fail("\n".join([f"broken by: {', '.join(alone) or 'several changes together'}", *lines]))
+
+
+@pytest.mark.parametrize("laws", [(), SCALINGS[:1]], ids=["large", "small"])
+@pytest.mark.parametrize(
+    ("seed", "hour", "saving", "cost"), [(13, 1, 28.11 / 0.9, 51.554 * 0.9), (15, 2, 22.27 * 0.9, 45.57 * 0.9)]
+)
+def test_a_water_value_lies_between_the_saving_of_more_energy_and_the_cost_of_less(
+    seed, hour, saving, cost, laws, monkeypatch
+):
+    """An earlier plan has left the store exactly what it needs, so the next plan's cost has a kink at its level."""
+    market, _ = changed(*drawn(seed, "day_ahead"), laws)
+    by_hour = {}
+
+    def noted(periods, *others, **named):
+        by_hour[HOURS - len(periods)] = periods, *others
+        return LookAhead(periods, *others, **named)
+
+    monkeypatch.setattr("gridaccord.simulation.day.stores.LookAhead", noted)
+    value = simulated(market)["energy_values", "storage-lake"][hour]
+    periods, sites, limits, initial_wh, *others = by_hour[hour]
+    costs = [LookAhead(periods, sites, limits, initial_wh + wh, *others).plan().cost.sum() for wh in (-1e3, 0, 1e3)]
+    assert -np.diff(costs) * 1000 == pytest.approx([cost, saving], abs=0.05)
+    assert saving - 0.001 <= value <= cost + 0.001
 
 
 def assert_reports(way, market, expected, folder):

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.gridaccord.laws.changes import SCALINGS, a_line_as_two_circuits, changed
+from tests.gridaccord.laws.changes import a_line_as_two_circuits
 from tests.gridaccord.laws.figures import assert_same, simulated
 from tests.gridaccord.laws.markets import MODES, drawn_market, market_of
 
@@ -55,14 +55,6 @@ def test_a_tie_line_as_two_circuits_leaves_the_day_ahead_rent_alone():
     market = drawn_market(2, "day_ahead")
     doubled, expected = a_line_as_two_circuits(market, simulated(market), "ca")
     assert_same(simulated(doubled), expected)
-
-
-@broken("with `day_ahead`, a store's water value in one hour depends on the size of the market")
-@pytest.mark.parametrize("seed", [13, 15])
-def test_water_values_follow_the_scale(seed):
-    market = drawn_market(seed, "day_ahead")
-    smaller, expected = changed(market, simulated(market), SCALINGS)
-    assert_same(only(simulated(smaller), "energy_values"), only(expected, "energy_values"))
 
 
 @broken("the consumers of all carriers share the side payments of power plants")
