@@ -15,7 +15,7 @@ straight pieces of reactive power.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from typing import NamedTuple
@@ -39,6 +39,9 @@ from topology.series import Series
 
 BACK = ":back"
 """The id suffix that marks the reverse direction of a link with losses."""
+END = ":end"
+LOSSES = ":losses"
+"""The id suffixes of the extra bus and of the converter in a link with losses."""
 _MOST_CIRCUITS = 100
 _CURVE_ERROR = 0.002
 """Straight pieces follow a curve of power factors within about this share of its largest power."""
@@ -84,7 +87,7 @@ def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) 
         link, back = replace(link, saved_mw=max(0.0, saved_mw)), replace(back, saved_mw=max(0.0, -saved_mw))
     for one, fed in ((link, head), (back, tail)):
         if one.max_mw > 0:
-            end, name = Bus(f"{one.id}:end", area=fed.area, carrier=fed.carrier), f"{one.id}:losses"
+            end, name = Bus(one.id + END, area=fed.area, carrier=fed.carrier), one.id + LOSSES
             unit = Resource(name, name, 0.0, 2 * one.max_mw, fed.carrier, LINK_LOSSES, one.in_service)
             yield Mix(
                 (Converter(name, end.id, (Output(fed.id, efficiency),)),),
@@ -92,6 +95,11 @@ def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) 
                 (end,),
                 (replace(one, to_bus=end.id, min_mw=max(0.0, one.min_mw)),),
             )
+
+
+def extra_buses(buses: Iterable[str], used: Container[str]) -> frozenset[str]:
+    """Return the extra buses of lossy links, for results without a case. `used` are those with a branch or an offer."""
+    return frozenset(bus for bus in buses if bus.endswith(END) and bus not in used)
 
 
 def circuits_of(given: float) -> int:

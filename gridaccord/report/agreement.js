@@ -82,7 +82,7 @@ function showContracts() {
 // Feeders and tie-lines at which more energy is missing than line losses and normal metering errors can explain.
 function showMisfits() {
   if (!DATA.misfits.length) return;
-  const rows = DATA.misfits.map((one) => [area(one.region), one.place, one.blame ?? "unclear", one.interval_min.slice(0, 16).replace("T", " "), number(one.interval_count), scaled(one.missing_mwh_sum, 1)]);
+  const rows = DATA.misfits.map((one) => [area(one.region), one.place, one.blame ?? "unclear", clock(one.interval_min), number(one.interval_count), scaled(one.missing_mwh_sum, 1)]);
   put("misfits",
     el("h3", {}, "Readings that do not fit the grid"),
     grid(["area", "place", "wrong meters", "since", "intervals", `missing ${ENERGY_UNIT}`], rows, "ttttnn"));
@@ -92,7 +92,7 @@ function showMisfits() {
 function showSuspects() {
   if (!DATA.suspects.length) return;
   const named = (one) => one.device ?? `all households at ${one.bus}`;
-  const since = (one) => one.billed_from?.slice(0, 16).replace("T", " ") ?? "not yet";
+  const since = (one) => (one.billed_from ? clock(one.billed_from) : "not yet");
   const rows = DATA.suspects.map((one) => [named(one), percent(one.missing_share), scaled(one.missing_mwh, 1), number(one.missing_eur, 0), since(one)]);
   put("suspects",
     el("h3", {}, "Meters that show too little"),
@@ -103,7 +103,7 @@ function showSuspects() {
 // Tie-lines whose meters disagree, and the region whose own meters do not add up.
 function showDisputes() {
   if (!DATA.disputes.length) return;
-  const rows = DATA.disputes.map((one) => [one.branch, one.suspect ? area(one.suspect) : "unclear", one.since.slice(0, 16).replace("T", " "), scaled(one.mwh, 1), number(one.eur, 0)]);
+  const rows = DATA.disputes.map((one) => [one.branch, one.suspect ? area(one.suspect) : "unclear", clock(one.since), scaled(one.mwh, 1), number(one.eur, 0)]);
   put("disputes",
     el("h3", {}, "Tie-lines whose meters disagree"),
     note("The meters at the two ends differ by the energy shown. The suspect is the area whose reading contradicts its other meters."),
@@ -134,10 +134,12 @@ function showBills() {
   });
   rows.push([el("strong", {}, "all bills"), "", ...bills], ["settled with other areas", "", ...columns.map((region) => scale.cell(settled(region)))]);
   const [late, missing] = [total("corrections", null), total("substituted", null)];
+  const hasLinks = DATA.regions.some((region) => DATA.transfers[region].links);
   const left = columns.map((region) => scale.cell(settled(region) - total("credit_micro", region)));
   put("bills",
-    grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [`remainder: congestion rent${DATA.losses.length ? " and surplus of losses" : ""}`, "", ...left]),
-    note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : "All bills follow from signed meter readings."));
+    grid([scale.unit, ENERGY_UNIT, ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [`remainder: congestion rent${hasLinks ? " without links" : ""}${DATA.losses.length ? " and surplus of losses" : ""}`, "", ...left]),
+    note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : "All bills follow from signed meter readings."),
+    hasLinks ? note("The rent of a link is paid to its owner. The table of costs and surpluses counts half of it in the area at each end.") : []);
 }
 
 // Agreement, faults, proof, columns.

@@ -20,6 +20,7 @@ import pyarrow.compute as pc
 
 from coordinator.node.setup.members import validator_of
 from gridaccord.report.lines import limit_counts, loss_figures, outage_figures
+from gridaccord.report.links import both_ways, real_prices
 from gridaccord.report.totals import page_totals
 from gridaccord.runs.results.overview import overview_of
 from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
@@ -45,19 +46,22 @@ def figures(tables: Tables) -> Json:
     intervals = tables["intervals"].sort_by("interval")
     place = {start: number for number, start in enumerate(intervals["interval"].to_pylist())}
     regions = _distinct(tables["regions"], "region") or _distinct(tables["offers"], "region")
-    prices, balances = (tables[name].filter(pc.field("carrier") == ELECTRICITY) for name in ("prices", "balances"))
+    all_prices = real_prices(tables)
+    prices, balances = (one.filter(pc.field("carrier") == ELECTRICITY) for one in (all_prices, tables["balances"]))
     other_buses = tables["prices"].filter(pc.field("carrier") != ELECTRICITY)["bus"].unique()
-    electric_ties = tables["tie_lines"].filter(
-        ~pc.field("from_bus").isin(other_buses) & ~pc.field("to_bus").isin(other_buses)
-    )
+    is_electric = ~pc.field("from_bus").isin(other_buses) & ~pc.field("to_bus").isin(other_buses)
+    ties = _ties(tables["tie_lines"].filter(is_electric), place)
+    if "links" in tables:
+        links = tables["links"].filter(is_electric & (pc.field("from_region") != pc.field("to_region")))
+        ties += both_ways(_ties(links.rename_columns({"link": "branch"}), place))
     return {
         "regions": regions,
         "intervals": [_interval(row) for row in intervals.to_pylist()],
-        "areas": _areas(tables["regions"], regions, place),
+        "areas": _areas(tables["regions"], prices, regions, place),
         **page_totals(overview_of(tables.get)),
         "buses": _buses(prices, regions, place),
         "mix": _mix(balances if tables["balances"].num_rows else tables["dispatch"], regions, place),
-        "ties": _ties(electric_ties, place),
+        "ties": ties,
         "lost": {name: intervals[f"{name}_mw"].to_pylist() for name in ("curtailed", "shed")},
         "carriers": _carriers(tables["carriers"], place),
         "balances": _series(tables["balances"], ("region", "carrier", "role", "kind"), "power_mw", place),
@@ -122,12 +126,20 @@ def _by_interval(rows: Sequence[Mapping[str, object]], place: Place, value: str)
     return found
 
 
-def _areas(table: pa.Table, regions: Sequence[str], place: Place) -> Json:
-    """Return the prices and the demand of each region by interval."""
+def _areas(table: pa.Table, prices: pa.Table, regions: Sequence[str], place: Place) -> Json:
+    """Return the prices and the demand of each region by interval. The range of prices is that in `prices`."""
+    extremes = prices.group_by(["interval", "region"]).aggregate([("lmp_eur_per_mwh", one) for one in ("min", "max")])
+    range_of = {
+        (row["interval"], row["region"]): {
+            "lmp_min_eur_per_mwh": row["lmp_eur_per_mwh_min"],
+            "lmp_max_eur_per_mwh": row["lmp_eur_per_mwh_max"],
+        }
+        for row in extremes.to_pylist()
+    }
     columns = [name for name in table.column_names if name not in ("interval", "region")]
     found: dict[str, list[Mapping[str, object]]] = {region: [] for region in regions}
     for row in table.to_pylist():
-        found[row["region"]].append(row)
+        found[row["region"]].append(row | range_of.get((row["interval"], row["region"]), {}))
     return {region: {name: _by_interval(rows, place, name) for name in columns} for region, rows in found.items()}
 
 
@@ -193,12 +205,13 @@ def _coupling(table: pa.Table, intervals: pa.Table, place: Place) -> list[Json]:
 
 
 def _ties(table: pa.Table, place: Place) -> list[Json]:
-    """Return each tie-line with its columns by interval."""
+    """Return each tie-line or link with its columns by interval."""
     found: dict[str, list[Mapping[str, object]]] = {}
     for row in table.to_pylist():
         found.setdefault(row["branch"], []).append(row)
     names = ("branch", "from_bus", "to_bus", "from_region", "to_region")
-    series = ("flow_mw", "limit_mw", "binding", "shadow_price_eur_per_mwh", "rent_micro")
+    varying = ("flow_mw", "limit_mw", "binding", "shadow_price_eur_per_mwh", "rent_micro")
+    series = [name for name in varying if name in table.column_names]
     return [
         {name: rows[0][name] for name in names} | {name: _by_interval(rows, place, name) for name in series}
         for rows in found.values()

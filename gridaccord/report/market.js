@@ -74,7 +74,7 @@ function showSurpluses() {
   }), `s${"n".repeat(headings.length - 1)}`));
 }
 
-// The map: one arrow with the net flow for each pair of areas. The list beside it has their tie-lines.
+// The map: one arrow with the net flow for each pair of areas. The list beside it has their tie-lines and links.
 
 const MAPPED = allRegions();
 const PAIRS = pairs();
@@ -94,7 +94,7 @@ function pairs() {
 const netFlow = (pair, at) => sum(pair.ties.map((tie) => (tie.from_region === pair.ends[0] ? 1 : -1) * (tie.flow_mw[at] || 0)));
 const share = (tie, at) => (known(tie.flow_mw[at]) && tie.limit_mw[at] ? Math.abs(tie.flow_mw[at]) / tie.limit_mw[at] : null);
 const strongest = Math.max(1e-9, ...PAIRS.flatMap((pair) => labels.map((_, at) => Math.abs(netFlow(pair, at)))));
-const LEVELS = [["below 60 % of every limit", "var(--calm)"], ["a tie-line at 60 % or more", "var(--busy)"], ["at 90 % or more", "var(--full)"], ["at its limit", "var(--binding)"]];
+const LEVELS = [["below 60 % of every limit", "var(--calm)"], ["a line or link at 60 % or more", "var(--busy)"], ["at 90 % or more", "var(--full)"], ["at its limit", "var(--binding)"]];
 
 function level(pair, at) {
   if (pair.ties.some((tie) => tie.binding[at])) return 3;
@@ -162,7 +162,7 @@ function arrow(pair, flow, at, radius) {
     svg("path", { d: `M${start}L${neck}`, stroke: color, "stroke-width": wide }),
     svg("path", { d: `M${tip}L${neck[0] + side[0]} ${neck[1] + side[1]}L${neck[0] - side[0]} ${neck[1] - side[1]}Z`, fill: color }),
   ]);
-  const rows = pair.ties.map((tie) => [`tie-line ${tie.branch}`, `${powerText(tie.flow_mw[chosen])} · ${percent(share(tie, chosen))}`]);
+  const rows = pair.ties.map((tie) => [`${tie.is_link ? "link" : "tie-line"} ${tie.branch}`, `${powerText(tie.flow_mw[chosen])} · ${percent(share(tie, chosen))}`]);
   drawn.addEventListener("pointermove", (event) => showTip(event, `${area(from)} to ${area(to)}: ${powerText(Math.abs(flow))}`, rows.slice(0, 8)));
   drawn.addEventListener("pointerleave", hideTip);
   drawn.addEventListener("click", () => openPair(pair));
@@ -204,15 +204,20 @@ function openPair(pair) {
   details.firstElementChild.focus({ preventScroll: true });
 }
 
+function countOfTies({ ties }) {
+  const links = ties.filter((tie) => tie.is_link).length;
+  return [[ties.length - links, "line"], [links, "link"]].filter(([count]) => count).map(([count, word]) => plural(count, word)).join(", ");
+}
+
 // Each pair of areas. Expanding a pair shows its tie-lines.
 function showExchange() {
   const rows = PAIRS.map((pair, row) => {
     const flow = netFlow(pair, chosen), [from, to] = (flow >= 0 ? pair.ends : [...pair.ends].reverse()).map(area);
     const [state, color] = LEVELS[level(pair, chosen)];
     const details = el("details", { "data-number": row }, el("summary", {}, [
-      el("i", { style: `background:${color}`, title: state }), el("span", {}, `${from} → ${to}`), el("b", {}, powerText(Math.abs(flow))), el("small", {}, plural(pair.ties.length, "line"))]));
-    const ties = pair.ties.map((tie) => [`${tie.branch} (${tie.from_bus}–${tie.to_bus})`, el("span", { "data-tie": tie.branch, "data-flow": tie.flow_mw[chosen] ?? "" }, scaled(tie.flow_mw[chosen])), scaled(tie.limit_mw[chosen]), percent(share(tie, chosen)), number(tie.shadow_price_eur_per_mwh[chosen], 2)]);
-    const fill = () => details.append(grid(["tie-line", POWER.unit, "limit", "loading", PER_MWH], ties, "snnnn"));
+      el("i", { style: `background:${color}`, title: state }), el("span", {}, `${from} → ${to}`), el("b", {}, powerText(Math.abs(flow))), el("small", {}, countOfTies(pair))]));
+    const ties = pair.ties.map((tie) => [`${tie.branch} (${tie.from_bus ?? area(tie.from_region)}–${tie.to_bus ?? area(tie.to_region)})`, el("span", { "data-tie": tie.branch, "data-flow": tie.flow_mw[chosen] ?? "" }, scaled(tie.flow_mw[chosen])), scaled(tie.limit_mw[chosen]), percent(share(tie, chosen)), number(tie.shadow_price_eur_per_mwh[chosen], 2)]);
+    const fill = () => details.append(grid(["line or link", POWER.unit, "limit", "loading", PER_MWH], ties, "snnnn"));
     details.open = opened.has(pair.key);
     if (details.open) fill();
     details.addEventListener("toggle", () => {
@@ -222,7 +227,7 @@ function showExchange() {
     });
     return details;
   });
-  put("exchange", rows.length ? [el("h3", {}, "Exchange between areas"), el("div", { class: "list" }, rows)] : note(DATA.regions.length > 1 ? "No tie-line joins the areas. Controllable links are not drawn." : "There is only one area, so there is no exchange."));
+  put("exchange", rows.length ? [el("h3", {}, "Exchange between areas"), el("div", { class: "list" }, rows)] : note(DATA.regions.length > 1 ? "No tie-line or link joins the areas." : "There is only one area, so there is no exchange."));
 }
 
 function showInterval() {

@@ -11,6 +11,7 @@ import pyarrow.compute as pc
 
 from gridaccord.report.figures import Json, Place, Tables
 from gridaccord.report.layout import Coordinates, positions
+from gridaccord.report.links import real_prices
 from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.runs.runner.run_market import stored_case
 from gridaccord.scenario.scenario import read_scenario
@@ -33,7 +34,7 @@ def coordinates_of(run: Path) -> Coordinates:
 
 def network_figures(tables: Tables, coordinates: Coordinates) -> Json | None:
     """Return buses and branches with lists by interval, or None if there are no buses to draw."""
-    electric = tables["prices"].filter(pc.field("carrier") == ELECTRICITY)["bus"].unique()
+    electric = real_prices(tables).filter(pc.field("carrier") == ELECTRICITY)["bus"].unique()
     if not (names := electric.to_pylist()):
         return None
     place = {start: number for number, start in enumerate(sorted(tables["intervals"]["interval"].to_pylist()))}

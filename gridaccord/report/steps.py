@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable
+from datetime import UTC, datetime
 from math import isfinite
 
 import pandas as pd
@@ -12,9 +14,13 @@ _HOURS_OF_STEP = {"hour": 1, "day": 24, "week": 168}
 
 
 class Steps:
-    """The steps of a chart. `name` is `interval`, `hour`, `day` or `week`. They count from the first interval."""
+    """The steps of a chart. `name` is `interval`, `hour`, `day` or `week`. They count from the first interval.
 
-    def __init__(self, interval_starts: pd.Index) -> None:
+    The UTC offset of each of `case_times` holds until the next one. Without any, times are in UTC.
+    """
+
+    def __init__(self, interval_starts: pd.Index, case_times: Iterable[str] = ()) -> None:
+        self._case_times = sorted(dict.fromkeys(map(datetime.fromisoformat, case_times)))
         starts = pd.DatetimeIndex(interval_starts)
         self.name = "interval"
         self._step_of = starts
@@ -31,7 +37,18 @@ class Steps:
     @property
     def document(self) -> dict[str, object]:
         """The data for the time axis of a page."""
-        return {"step": self.name, "intervals": [{"interval": start.isoformat()} for start in self._step_of.unique()]}
+        starts = (self.local(start.to_pydatetime()) for start in self._step_of.unique())
+        return {"step": self.name, "intervals": [{"interval": start.isoformat()} for start in starts]}
+
+    def local(self, time: datetime) -> datetime:
+        """Return a time with the offset that the case then has."""
+        latest = max(0, bisect_right(self._case_times, time) - 1)
+        return time.astimezone(self._case_times[latest].tzinfo if self._case_times else UTC)
+
+    def period(self, start: datetime, end: datetime) -> str:
+        """Return the text for a page's heading, with all offsets of the case."""
+        offsets = ", ".join(dict.fromkeys(f"{time:%Z}" for time in self._case_times)) or "UTC"
+        return f"{self.local(start):%Y-%m-%d %H:%M} to {self.local(end):%Y-%m-%d %H:%M} {offsets}"
 
     def values(self, of_intervals: pd.Series[float], statistic: str = "mean") -> list[float | None]:
         """Return the `mean`, `min` or `max` in each step."""

@@ -23,7 +23,7 @@ function showSeams() {
   if (!STUDY.seams.length) return put("seam-note", "Each part begins in the state in which the part before it ends.");
   put("seam-note", "These states do not join: one part ends with another value than the next part begins with."
     + " For a unit, is_on is 1 while it runs, and held_h is the rest of its minimum up or down time.");
-  put("seam-table", grid(["time (UTC)", "element", "quantity", "before", "after"], STUDY.seams.map((seam) => [
-    clock(new Date(seam.start_s * 1000).toISOString()), ownName(seam.element), seam.quantity, number(seam.before, 3), number(seam.after, 3),
+  put("seam-table", grid(["time", "element", "quantity", "before", "after"], STUDY.seams.map((seam) => [
+    clock(seam.time), ownName(seam.element), seam.quantity, number(seam.before, 3), number(seam.after, 3),
   ]), "sttnn"));
 }

@@ -11,6 +11,7 @@ import pandas as pd
 
 from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
 from gridaccord.report.figures import Json
+from gridaccord.report.links import both_ways
 from gridaccord.report.network import drawing
 from gridaccord.report.page import page
 from gridaccord.report.steps import MOST_STEPS, Steps, shortened
@@ -70,7 +71,7 @@ def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
     manifest = study.folder.manifest()
     overview = study.overview
     starts = study.intervals.index
-    steps = Steps(starts)
+    steps = Steps(starts, study.case_times)
     end = datetime.fromtimestamp(starts[-1].timestamp() + study.intervals["duration_s"].iloc[-1], UTC)
     outline = study.folder.notes(study.numbers[0]).get("outline") or {}
     prices = overview.by_region("lmp_weighted")
@@ -87,13 +88,17 @@ def study_page(study: StoredStudy, summary: Mapping[str, Any]) -> str:
             "demand_mw": steps.values(demand_mw[region]),
         }
     lost_mwh = {name: overview.by_region(f"{name}_mwh").sum(axis=1) for name in ("curtailed", "shed")}
+    seams = [
+        seam | {"time": steps.local(datetime.fromtimestamp(seam["start_s"], UTC)).isoformat()}
+        for seam in summary["seams"]
+    ]
     document = {
         **steps.document,
         **page_totals(overview),
         **_grid(study, steps, outline, lmp),
-        "study": {key: summary[key] for key in ("complete", "parts", "seams", "adequacy")},
+        "study": {key: summary[key] for key in ("complete", "parts", "adequacy")} | {"seams": seams},
         "warnings": [*summary["warnings"], *summary["notes"]],
-        "period": f"{starts[0]:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M} UTC",
+        "period": steps.period(starts[0], end),
         "names": outline.get("names", {}),
         "regions": list(prices),
         "areas": areas,
@@ -125,16 +130,18 @@ def _grid(study: StoredStudy, steps: Steps, outline: Mapping[str, Any], lmp: pd.
         regions = {"from_region": region_of[line["from_bus"]], "to_region": region_of[line["to_bus"]]}
         if is_small or len({*regions.values()}) > 1:
             lines.append(line | regions | _flow(steps, line, flows_mw[line["branch"]], study.shadow_prices))
-    ties = [line for line in lines if line["from_region"] != line["to_region"]]
+    between = [line for line in lines if line["from_region"] != line["to_region"]]
+    ties = [line for line in between if not line["is_link"]] + both_ways([line for line in between if line["is_link"]])
     if not (is_small and region_of):
         return {"buses": [], "ties": ties, "network": None, "has_map": True}
     drawn = ("branch", "from_bus", "to_bus", "flow_mw", "limit_mw")
     branches = [{key: line[key] for key in drawn} for line in lines if not line["is_link"]]
+    coordinates = {bus: (north, east) for bus, (north, east) in outline["coordinates"].items()}
     in_order = (bus for region in study.overview.region_totals for bus in region_of if region_of[bus] == region)
     return {
         "buses": [{"region": region_of[bus], "bus": bus, "lmp": steps.values(lmp[bus])} for bus in in_order],
         "ties": ties,
-        "network": drawing(list(region_of), branches, outline["coordinates"]),
+        "network": drawing(list(region_of), branches, coordinates),
         "has_map": True,
     }
 

@@ -17,7 +17,7 @@ from gridaccord.figures.definitions import FIGURES, MONEY, PRICE
 from gridaccord.figures.overview import Overview
 from gridaccord.ledgers.errors import RunError
 from gridaccord.report.compare.adequacy import adequacy_changes, adequacy_values, indices
-from gridaccord.report.compare.gains import Gains, RegionTotals, gains, has_surpluses, regions_with_other_loads
+from gridaccord.report.compare.gains import GROUPS, Gains, RegionTotals, gains, has_surpluses, regions_with_other_loads
 from gridaccord.runs.results.overview import read_table, run_overview
 from gridaccord.runs.results.tables import FOLDER
 from gridaccord.runs.runner.run_folder import RunFolder, releases_of
@@ -74,6 +74,8 @@ class RunFigures:
     warnings: tuple[str, ...] = ()
     currency: str = "EUR"
     notes: tuple[str, ...] = ()
+    case_times: tuple[str, ...] = ()
+    """Times from which the case has their UTC offsets."""
 
     def has(self, figure: Figure) -> bool:
         """Return whether a figure needs a row. The parts of the total cost that are zero need none."""
@@ -235,7 +237,7 @@ def _read(folder: Path, name: str) -> RunFigures:
     if StudyFolder(folder).exists():
         return _with_adequacy(_study_figures(StoredStudy.read(folder), name), adequacy, warnings)
     if adequacy and not (folder / FOLDER).exists():
-        intervals = pd.DataFrame(columns=["hours", "price", "cost"], dtype=float)
+        intervals = pd.DataFrame(columns=["hours", "price", "cost", "total_cost"], dtype=float)
         figures = RunFigures(name, False, {}, intervals, is_study=True, title=adequacy.name)
         return _with_adequacy(figures, adequacy, warnings)
     try:
@@ -252,13 +254,22 @@ def _with_adequacy(run: RunFigures, adequacy: Adequacy | None, warnings: Sequenc
     return replace(run, values=values, adequacy=adequacy, warnings=(*run.warnings, *warnings))
 
 
+def _total_cost(overview: Overview) -> pd.Series[float]:
+    """Return the total cost in each interval. A study of release 0.5.0 has only the surpluses, which add up to it."""
+    parts = [overview.by_region("total_cost")]
+    if parts[0].empty:
+        parts = [-overview.by_region(name) for name in GROUPS.values()]
+    return pd.concat(parts, axis=1).sum(axis=1, skipna=False, min_count=1)
+
+
 def _of_overview(overview: Overview, name: str, cost_per_h: pd.Series[float]) -> RunFigures:
     prices = {f"lmp_weighted_{region}": totals["lmp_weighted"] for region, totals in overview.region_totals.items()}
+    by_interval = {"price": overview.prices, "cost": cost_per_h, "total_cost": _total_cost(overview) / overview.hours}
     return RunFigures(
         name,
         is_verified=False,
         values={"hours": float(overview.hours.sum()), **overview.keyed_totals, **prices},
-        intervals=pd.DataFrame({"hours": overview.hours, "price": overview.prices, "cost": cost_per_h}),
+        intervals=pd.DataFrame({"hours": overview.hours, **by_interval}),
         regions=overview.region_totals,
         currency=overview.currency,
     )
@@ -276,13 +287,14 @@ def _study_figures(study: StoredStudy, name: str) -> RunFigures:
         parts=manifest["parts"],
         warnings=tuple(study.folder.warnings()),
         notes=tuple(study.folder.notes_on_defaults()),
+        case_times=study.case_times,
     )
 
 
 def _figures(folder: Path, name: str) -> RunFigures:
     overview = run_overview(folder)
-    intervals = read_table(folder, "intervals", "interval", "coupled", "excluded", "production_cost_eur_per_h")
-    intervals = intervals.set_index("interval")
+    columns = ("interval", "case_time", "coupled", "excluded", "production_cost_eur_per_h")
+    intervals = read_table(folder, "intervals", *columns).set_index("interval")
     is_whole = intervals["coupled"] & (intervals["excluded"].map(len) == 0)
     of_chains = {
         "tie_rent_eur": float(read_table(folder, "tie_lines", "rent_eur")["rent_eur"].sum()),
@@ -297,4 +309,5 @@ def _figures(folder: Path, name: str) -> RunFigures:
         values={**figures.values, **of_chains},
         releases=tuple(releases_of(manifest)),
         solver=str(manifest.get("solver", "")),
+        case_times=tuple(intervals["case_time"].dropna()),
     )

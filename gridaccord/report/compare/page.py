@@ -9,15 +9,20 @@ from gridaccord.report.compare.gains import gain_rows
 from gridaccord.report.page import filled
 from gridaccord.report.steps import Steps
 
+_DRAWN = ("price", "cost", "total_cost")
+
 
 def page(comparison: Comparison) -> str:
-    """Return the HTML of a comparison. Charts follow each time at which an interval of any run starts."""
+    """Return the HTML of a comparison. Charts follow each time at which an interval of any run starts.
+
+    Times have the offsets of the first run that knows those of its case.
+    """
     runs = comparison.runs
     starts = pd.DatetimeIndex(sorted({start for run in runs for start in run.intervals.index}))
-    steps = Steps(starts)
+    steps = Steps(starts, next((run.case_times for run in runs if run.case_times), ()))
     document = {
         **steps.document,
-        "period": f"{starts[0]:%Y-%m-%d %H:%M} to {starts[-1]:%Y-%m-%d %H:%M} UTC" if len(starts) else "",
+        "period": steps.period(starts[0], starts[-1]) if len(starts) else "",
         "only_studies": all(run.is_study for run in runs),
         "currency": comparison.currency,
         "notes": comparison.notes,
@@ -27,7 +32,7 @@ def page(comparison: Comparison) -> str:
         "verified": [run.is_verified for run in runs],
         "warnings": comparison.warnings,
         "figures": [{**figure._asdict(), "cells": comparison.cells(figure)} for figure in comparison.figures],
-        **{column: [steps.values(_at(starts, run, column)) for run in runs] for column in ("price", "cost")},
+        **{column: [steps.values(_at(starts, run, column)) for run in runs] for column in _DRAWN},
     }
     return filled("gridaccord.report.compare", "page.html", document)
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
 from math import nan
 from pathlib import Path
 
@@ -11,9 +13,13 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from coordinator.interval.chain.hub_books import HubIntervals
 from gridaccord.figures.overview import Overview
 from gridaccord.figures.totals import totals_of
+from gridaccord.ledgers.run_ledgers import complete_chains
 from gridaccord.runs.results.tables import FOLDER, PRODUCTION, PRODUCTION_FIGURES
+from gridaccord.scenario.scenario import read_scenario
+from gridaccord_base.errors import GridAccordError
 from topology.arrays import FloatArray
 from topology.series import SECONDS_PER_HOUR
 
@@ -30,7 +36,17 @@ def read_table(run: Path, name: str, *columns: str) -> pd.DataFrame:
 def run_overview(run: Path) -> Overview:
     """Return the figures of a run. Raises OSError, KeyError, ArrowException."""
     files = {file.stem: file for file in (run / FOLDER).glob("*.parquet")}
-    return overview_of(lambda name: pq.read_table(files[name]) if name in files else None)
+    overview = overview_of(lambda name: pq.read_table(files[name]) if name in files else None)
+    return overview if "figures" in files else replace(overview, currency=_asset(run) or overview.currency)
+
+
+def _asset(run: Path) -> str | None:
+    """Return the market's asset, which the tables of release 0.5.0 lack. The folder of a node has no scenario."""
+    with suppress(GridAccordError):
+        return read_scenario(run / "scenario.yaml").market.asset
+    with suppress(GridAccordError):
+        return HubIntervals.of(complete_chains(run).hub.view()).parameters.asset
+    return None
 
 
 def overview_of(read: ReadTable) -> Overview:

@@ -730,6 +730,20 @@ FIGURE_VALUES = Table(
 OPTIONAL_TABLES = (
     FIGURE_VALUES,
     Table(
+        "links",
+        "coupled interval and controllable link",
+        (
+            _INTERVAL,
+            Column("link", _TEXT, "", "id of the link; a link with losses has `ID:back` for its reverse direction"),
+            Column("from_bus", _TEXT, "", "bus where positive flow starts; null without the ledger of its region"),
+            Column("to_bus", _TEXT, "", "bus where positive flow ends; null without the ledger of its region"),
+            Column("from_region", _TEXT, "", "region of from_bus"),
+            Column("to_region", _TEXT, "", "region of to_bus"),
+            Column("flow_mw", _REAL, "MW", "agreed flow, before losses; positive towards to_bus"),
+            *_FLOW[1:],
+        ),
+    ),
+    Table(
         "positions",
         "interval and resource in the day-ahead market",
         (

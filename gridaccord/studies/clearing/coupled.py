@@ -199,6 +199,8 @@ class IntervalResult:
     """What prices collect per hour for marginal losses, beyond the cost of the losses."""
     limits: tuple[LimitFlow, ...] = ()
     co2_t_per_h: float = 0.0
+    extra_buses: frozenset[str] = frozenset()
+    """The buses inside links with losses."""
 
     @property
     def loss_mw(self) -> float:
@@ -237,6 +239,12 @@ class IntervalResult:
     def lmp_max(self) -> float:
         """The highest LMP."""
         return max(price.lmp for price in self.prices)
+
+    def real_range(self, region: RegionResult | None = None) -> tuple[float, float]:
+        """Return the lowest and the highest LMP without `extra_buses`, in one region and carrier or in all."""
+        real = (price for price in self.prices if price.bus not in self.extra_buses)
+        lmps = [one.lmp for one in real if not region or (one.region, one.carrier) == (region.name, region.carrier)]
+        return min(lmps), max(lmps)
 
     @property
     def lmp_mean(self) -> float:

@@ -20,6 +20,7 @@ from gridaccord.studies.clearing.coupled import (
     LimitFlow,
     NamedPower,
     OutageFlow,
+    RegionResult,
 )
 from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAheadReport, PlanRow
 from gridaccord.studies.clearing.output import records
@@ -141,7 +142,7 @@ def scenario_json(folder: str, name: str, warnings: Sequence[str], summary: RunS
     return {
         "folder": folder,
         "case": name,
-        **asdict(summary),
+        **{key: value for key, value in asdict(summary).items() if key != "real_range"},
         "warnings": list(warnings),
         "interval_results": intervals,
     }
@@ -263,7 +264,7 @@ def show_clear(report: ClearReport, case: str) -> None:
     }
     for carrier in result.carriers:
         own, measure = result.of_carrier(carrier), result.measures[carrier]
-        low, mean, high = (_per_unit(price, measure) for price in (own.lmp_min, own.lmp_weighted, own.lmp_max))
+        low, high, mean = (_per_unit(price, measure) for price in (*own.real_range(), own.lmp_weighted))
         pairs["LMP" if own.regions == result.regions else f"LMP of {carrier}"] = (
             f"{low} to {high} {asset}/{measure.unit}, demand-weighted average {mean}"
         )
@@ -327,11 +328,16 @@ def _per_unit(price_per_mwh: float | None, measure: Measure) -> str:
     return _money(None if price_per_mwh is None else price_per_mwh * measure.mwh_per_unit)
 
 
+def _region_prices(result: IntervalResult, region: RegionResult) -> list[str]:
+    low, high = result.real_range(region)
+    return [_money(price) for price in (low, region.lmp_weighted, high)]
+
+
 def _show_regions(console: Console, result: IntervalResult, asset: str) -> None:
     lmps = (f"LMP {asset}/MWh min", "weighted", "max")
     table = _table("region", "buses", "bytes", *lmps, "supply MW", "demand MW", "net export MW")
     for region in result.regions:
-        prices = (_money(price) for price in (region.lmp_min, region.lmp_weighted, region.lmp_max))
+        prices = _region_prices(result, region)
         powers = (f"{power:.1f}" for power in (region.supply_mw, region.demand_mw, region.net_position_mw))
         table.add_row(region.label, str(region.buses), f"{region.bytes_sent:,}", *prices, *powers)
     console.print()
@@ -384,10 +390,7 @@ def interval_heading(regions: Sequence[str], asset: str) -> str:
 
 def interval_line(result: IntervalResult) -> str:
     """Return one line about an interval."""
-    prices = "  ".join(
-        "".join(f"{_money(price):>8}" for price in (region.lmp_min, region.lmp_weighted, region.lmp_max))
-        for region in result.regions
-    )
+    prices = "  ".join("".join(f"{price:>8}" for price in _region_prices(result, region)) for region in result.regions)
     ties = ", ".join(
         f"{tie.from_bus}-{tie.to_bus} {tie.shadow_price:.2f}" for tie in _by_shadow_price(result.congested_ties)
     )
@@ -426,7 +429,7 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
             "bytes": f"{summary.bytes:,} in the rounds, {summary.bytes_setup:,} before the first",
             "disclosed": f"{summary.disclosed_share:.1%} of the offers on average",
             "seconds": f"{summary.seconds:.2f} on the critical path",
-            "LMP": f"{_money(summary.lmp_min)} to {_money(summary.lmp_max)} {asset}/MWh, "
+            "LMP": f"{' to '.join(map(_money, summary.real_range))} {asset}/MWh, "
             f"demand-weighted average by region: {means}",
             "ties bind": f"in {summary.tie_bound_hours:g} of {summary.hours:g} hours" + (f": {ties}" if ties else ""),
             "curtailed": _total(summary.curtailed_mwh),

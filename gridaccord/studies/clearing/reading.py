@@ -34,6 +34,7 @@ from gridaccord.studies.clearing.coupled import (
     UnitDispatch,
 )
 from topology.arrays import FloatArray, IntArray
+from topology.composites import extra_buses
 from topology.dc import UNLIMITED_W, DcNetwork
 from topology.grid import INSIDE
 from topology.regions import RegionCut
@@ -80,6 +81,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         true_w = int(clearing.losses.true_w(flow_w).sum())
         if abs(missing_w := true_w - int(clearing.loss_w.sum())) > true_w // 50:
             broken.append(NamedPower("difference from the true losses", abs(missing_w) / W_PER_MW))
+    used = {offer.bus for offer in coupled.offers} | {bus for one in flows for bus in (one.from_bus, one.to_bus)}
     return IntervalResult(
         interval=coupled.interval,
         objective=outcome.agreement.objective_micro_per_h / MICRO,
@@ -105,6 +107,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         measures={carrier: cut.network.measure(carrier) for carrier in cut.network.markets},
         outages=outages,
         limits=limits,
+        extra_buses=extra_buses(cut.network.bus_ids, used),
         loss_surplus=0.0 if clearing.losses is None else clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS),
     )
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from math import nan
 from statistics import fmean
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
@@ -86,6 +87,8 @@ class RunSummary:
     spilled_mwh: float = 0.0
     totals: dict[str, float] = field(default_factory=dict)
     """The figures of the simulation, as a study has them."""
+    real_range: tuple[float, float] = (nan, nan)
+    """The lowest and the highest LMP without the buses inside links, for printing."""
 
     def with_day_ahead(self, report: DayAheadReport) -> RunSummary:
         """Return the totals with the costs of starts and stops. Units then have their own rules for ramps."""
@@ -113,6 +116,7 @@ class _IntervalFigures:
     gap_relative: float
     lmp_min: float
     lmp_max: float
+    real_range: tuple[float, float]
     region_prices: tuple[PricedDemand, ...]
     region_lmp_mean: tuple[float, ...]
     tie_bound: bool
@@ -169,6 +173,7 @@ def summarize(
         gap_relative_max=max(one.gap_relative for one in figures),
         lmp_min=min(one.lmp_min for one in figures),
         lmp_max=max(one.lmp_max for one in figures),
+        real_range=(min(one.real_range[0] for one in figures), max(one.real_range[1] for one in figures)),
         region_lmp_weighted=dict(zip(names, map(weighted_lmp, prices), strict=True)),
         region_lmp_mean=dict(zip(names, map(fmean, means), strict=True)),
         tie_bound_hours=sum(one.hours for one in figures if one.tie_bound),
@@ -203,6 +208,7 @@ def _figures(result: IntervalResult, commitment: CommitmentReport) -> _IntervalF
         gap_relative=result.gap_relative or 0.0,
         lmp_min=result.lmp_min,
         lmp_max=result.lmp_max,
+        real_range=result.real_range(),
         region_prices=tuple(
             PricedDemand(region.lmp_weighted, region.priced_mw * result.interval.hours) for region in result.regions
         ),

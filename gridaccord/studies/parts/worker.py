@@ -13,7 +13,7 @@ from gridaccord.studies.parts.inputs import Inputs
 from gridaccord.studies.parts.seams import State, state_of
 from gridaccord.studies.parts.spans import Span
 from gridaccord.studies.parts.strategies import without_memory
-from gridaccord.studies.study_folder.outline import outline
+from gridaccord.studies.study_folder.outline import clock_changes, outline
 from gridaccord.studies.study_folder.part import Part
 from topology.grid import Case
 
@@ -40,6 +40,7 @@ class Notes(TypedDict):
     incidents: list[dict[str, Any]]
     figures: Any
     defaults: list[str]
+    clock_changes: list[str]
     outline: dict[str, Any] | None
     """Only a part without a warm-up has it, so that it is not stored many times."""
 
@@ -74,6 +75,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         incidents=simulation.monitor.log.records(),
         figures=observer.figures(dict(result.totals)) if observer else None,
         defaults=scenario.devices.notes_on_defaults,
+        clock_changes=clock_changes(setting),
         outline=outline(setting) if span.warm_up_s == span.start_s else None,
     )
     return Part.of(result, warnings, notes)

@@ -1,7 +1,9 @@
-"""What a report needs of a study's case, which its folder does not hold: the places, lines and names."""
+"""What a report needs of a study's case, which its folder does not hold: the places, lines, names and clock."""
 
 from __future__ import annotations
 
+from datetime import datetime
+from itertools import groupby
 from typing import Any
 
 from actors.fleet.roles import shown_names
@@ -14,12 +16,18 @@ from topology.units import W_PER_MW
 _SERIES_OF_LIMITS = ("rating", "reverse_rating", "link_min", "link_max")
 
 
+def clock_changes(setting: Setting) -> list[str]:
+    """Return the case's time of the first interval, and of each that has another UTC offset than the one before."""
+    times = (interval.time for interval in setting.market.intervals if interval.time)
+    return [next(alike) for _, alike in groupby(times, lambda time: datetime.fromisoformat(time).utcoffset())]
+
+
 def outline(setting: Setting) -> dict[str, Any]:
     """Return the electric grid as JSON values. A line has a limit for each direction, unless that varies."""
     market = setting.market
     grid = market.case.grid
     network = market.network_of(grid)
-    buses = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY}
+    buses = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY and bus.id not in grid.link_ends}
     varying = {owner for quantity, owner in market.intervals[0].changes if quantity in _SERIES_OF_LIMITS}
     link_columns = line_columns(grid)[1]
     kinds = (
@@ -30,7 +38,7 @@ def outline(setting: Setting) -> dict[str, Any]:
         {
             "branch": link_columns[name] if is_link else name,
             "from_bus": network.bus_ids[from_bus],
-            "to_bus": network.bus_ids[to_bus],
+            "to_bus": grid.link_ends.get(network.bus_ids[to_bus], network.bus_ids[to_bus]),
             "is_link": is_link,
             "limits_mw": [None if name in varying or w >= UNLIMITED_W else int(w) / W_PER_MW for w in limits_w],
         }

@@ -40,6 +40,11 @@ class StoredStudy:
         return self.table("intervals")
 
     @cached_property
+    def case_times(self) -> tuple[str, ...]:
+        """Times from which the case has their UTC offsets. Release 0.5.0 stored none."""
+        return tuple(time for number in self.numbers for time in self.folder.notes(number).get("clock_changes", ()))
+
+    @cached_property
     def shadow_prices(self) -> pd.DataFrame:
         return self.table("shadow_prices").reindex(self.intervals.index)
 

@@ -3,6 +3,7 @@
 record     reads the history of a run
 own_flows  the flows in one region, for an organization that lacks the ledgers of others
 own_rows   the rows of prices and flows that such an organization knows
+link_rows  the flows on controllable links
 figure_rows  the figures of a run
 rows       builds all tables and writes them
 """

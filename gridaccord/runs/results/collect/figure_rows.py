@@ -13,6 +13,7 @@ from actors.fleet.production import per_mwh
 from coordinator.market.offers import MICRO
 from gridaccord.figures.definitions import FIGURES
 from gridaccord.figures.tables import link_shadow_prices
+from gridaccord.runs.results.collect.link_rows import price_differences
 from gridaccord.runs.results.collect.record import RunRecord
 from gridaccord.runs.results.hub_history import EndedInterval
 from gridaccord.runs.results.interval_outcome import RULES
@@ -91,9 +92,7 @@ def _links(record: RunRecord, ended: EndedInterval) -> tuple[float, list[float]]
     public = ended.public(record.folder.public).without_ties(ended.ties_out)
     links = public.interconnection
     outcome = ended.agreement.outcome
-    difference = np.zeros(len(outcome.link_w))
-    for end, price in zip(public.link_ends, outcome.link_end_price.tolist(), strict=True):
-        difference[end.link] += end.sign * per_mwh(price)
+    difference = price_differences(public, outcome.link_end_price)
     rents_per_h = dict.fromkeys(links.region_names, 0.0)
     for end in public.link_ends:
         rents_per_h[links.region_names[end.region]] += difference[end.link] * outcome.link_w[end.link] / W_PER_MW / 2

@@ -22,6 +22,7 @@ from gridaccord.ledgers.ledger_blocks import read_blocks, validator_names
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
 from gridaccord.runs.results.collect.figure_rows import figure_rows, run_figures
+from gridaccord.runs.results.collect.link_rows import link_rows
 from gridaccord.runs.results.collect.own_rows import Identities, TieFlow, agreed_ties, own_rows, region_row
 from gridaccord.runs.results.collect.record import RunRecord, complete_manifest, read_run
 from gridaccord.runs.results.economy_rows import (
@@ -107,6 +108,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
             row for region in record.regions if not record.folder.hub.is_format_2 for row in _score_rows(region)
         ],
         "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
+        "links": [row for ended in record.hub.ended for row in link_rows(record.folder, ended)],
         "commitment": [row for region in record.regions for row in commitment_rows(region)],
         "side_payments": [row for region in record.regions for row in side_payment_rows(region)],
         "positions": [
