@@ -69,7 +69,7 @@ def test_a_store_that_moves_no_price_keeps_the_whole_saving() -> None:
     assert comparison["gains"]["variant"] == {"west": gains(), "east": gains(stores=5 * (50 - 20))}
     assert of_both(comparison, "total_cost_eur") == [2900, 2750]
     assert of_both(comparison, "demand_mwh") == [260, 260]
-    assert of_both(comparison, "lmp_weighted_east") == [(60 * 20 + 100 * 50) / 160, (65 * 20 + 100 * 50) / 165]
+    assert of_both(comparison, "lmp_weighted_east") == [(60 * 20 + 100 * 50) / 160] * 2
 
 
 def test_shed_demand_is_no_saving() -> None:
