@@ -105,8 +105,8 @@ def test_the_report_draws_each_bus_and_names_who_was_curtailed(noon, tmp_path):
     shown_mwh = float(re.search(r'data-figure="feeders_curtailed_mwh" data-value="(.*?)"', text)[1])
     assert shown_mwh == pytest.approx(ga.read_tables(noon)["intervals"]["curtailed_mw"].to_numpy().sum())
     assert shown_mwh > 0.05
-    assert "<td>unit-roof-farm-4</td><td>farm-4</td>" in text
-    assert "<td>unit-roof-church" not in text
+    assert "<td>roof-farm-4</td><td>farm-4</td>" in text
+    assert "<td>roof-church" not in text
     assert "peak 22 MW<" in text
     assert 'data-figure="congested_h" data-value="2"' in text
     assert re.search(r"\d voltage limits? bind", text)
