@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from collections.abc import Collection
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -189,7 +190,7 @@ def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Add
 
 def _propose(path: Path, address: str, chain: str, kind: str, parties: Collection[str], content: Record) -> None:
     """Submit a proposal, and print the parties that still have to accept it."""
-    until_ms = int((datetime.now(UTC) + _OPEN).timestamp() * 1000)
+    until_ms = int((time.time() + _OPEN.total_seconds()) * 1000)
     agreement = Agreement(tuple(sorted(parties)), until_ms, kind, content.encode())
     _submit(path, address, chain, PROPOSE, agreement.encode())
     others, number = sorted({*parties} - {Home(path).settings.organization}), _ids(agreement)[0].hex()
