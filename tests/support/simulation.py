@@ -16,6 +16,8 @@ import selectors
 import signal
 import subprocess
 import sys
+import threading
+import time
 import traceback
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -41,6 +43,7 @@ START_S = 1_735_689_600
 _LATENCY_S = 0.005
 _LONGEST_WAIT_S = 600.0
 _flock = fcntl.flock
+_sleep = time.sleep
 
 
 class Simulation:
@@ -54,6 +57,7 @@ class Simulation:
         self.network = Network(_LATENCY_S)
         self.programs: dict[Process, Program] = {}
         self._pages = {}
+        self._thread = threading.get_ident()
 
     def wait(self, event: asyncio.Future, timeout_s: float) -> bool:
         """Let the programs run until an event or a timeout. Return whether the event has come."""
@@ -66,7 +70,11 @@ class Simulation:
         return event.done()
 
     def sleep(self, seconds: float) -> None:
-        self.wait(self.loop.create_future(), seconds)
+        """Let the programs run. A thread that a library has left behind really sleeps, since it must not run them."""
+        if threading.get_ident() == self._thread:
+            self.wait(self.loop.create_future(), seconds)
+        else:
+            _sleep(seconds)
 
     @property
     def running(self) -> Program | None:
