@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from actors.fleet.plan import STORES
 from actors.fleet.production import per_mwh, profit
-from actors.fleet.roles import Identity
+from actors.fleet.roles import Identity, Role
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.conduct.scores import resource_entry
@@ -233,6 +234,9 @@ def _dispatch_rows(
         price, earned = per_mwh(row.price), None
         if costs is not None and identities[row.resource].role.is_unit:
             earned = profit(costs.get((interval, row.resource), curve), row.power_w, price)
+        elif costs is not None and identities[row.resource].role is Role.STORE and not row.resource.startswith(STORES):
+            # The released column also has the stores that are named like units. Their bids are no cost.
+            earned = price * _mw(row.power_w)
         yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
 
 
