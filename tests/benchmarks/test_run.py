@@ -264,7 +264,7 @@ def test_a_run_must_be_verified_and_fit_into_memory(peak_mb: int, error: str | N
         ("ray::validators-alpha.process", Role.VALIDATORS),
         ("ray::RegionActor.run_interval", Role.GATEWAY),
         ("ray::DeviceFleet.operate", Role.FLEET),
-        ("python\0-P\0-m\0gridaccord.runner.audit_worker\0follow", Role.AUDIT),
+        ("python\0-P\0-m\0gridaccord.runs.runner.audit_worker\0follow", Role.AUDIT),
         ("ray::IDLE", Role.RAY),
     ],
 )
