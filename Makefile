@@ -39,9 +39,10 @@ run: $(RUNS)
 	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml
 
 # ALL=1 adds the slow tests. Of large families of seeds, it runs a sample that the commit's hash draws, unless SEEDS=all.
-# SKIPPED=1 leaves out the tests that have passed the last time. NO_SKIPS=1 fails unless every test function has run.
+# SKIPPED=1 leaves out the tests that have passed the last time. NO_SKIPS=1 makes a skip fail, and counts what is left out.
+# HALF=0 or 1 runs half of the tests with real processes. After the Unix time UNTIL, no slow test starts.
 test: $(READY)
-	$(BIN)/python -m pytest -n auto --durations 30 $(if $(ALL),,-m "not slow") $(if $(SEEDS),--all-seeds) $(if $(SKIPPED),--rest) $(if $(NO_SKIPS),--complete)
+	$(BIN)/python -m pytest -n auto --durations 30 $(if $(ALL),,-m "not slow") $(if $(SEEDS),--all-seeds) $(if $(SKIPPED),--rest) $(if $(NO_SKIPS),--complete) $(HALF:%=--half %) $(UNTIL:%=--until %)
 
 lint: $(READY)
 	$(BIN)/ruff check

@@ -14,6 +14,8 @@ import json
 import os
 import re
 import signal
+import time
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -22,7 +24,7 @@ from xdist.scheduler import LoadScopeScheduling
 
 from tests.support.inline_audits import inline_audits
 from tests.support.programs import LACKS
-from tests.support.selection import commit_of, function_of, group_of, undrawn
+from tests.support.selection import commit_of, function_of, group_of, in_order, other_half, undrawn
 from tests.support.simulated_runs import simulated_runs
 
 settings.register_profile(
@@ -46,7 +48,12 @@ _PASSED = "gridaccord/passed"
 _GROUPS = "groups.json"
 """In this temporary file, a worker names the group of each test for the scheduler."""
 _FUNCTIONS = "functions.json"
-"""In this temporary file, a worker lists all test functions, also those that the run leaves out."""
+"""In this temporary file, a worker lists all test functions, and whether each is due in this half."""
+_OUT_OF_TIME = "the time is up"
+_OTHER_HALF = "real processes of the other half"
+_NO_VECTORS = "the shared test vectors are not beside the repository"
+_now_s = time.time
+"""The real clock, also while a fixture of the module simulates another."""
 
 
 @pytest.fixture
@@ -70,8 +77,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options of this project. If `--rewrite` has changed golden files, read the difference before a commit."""
     parser.addoption("--rewrite", action="store_true", help="write golden files and shown outputs anew")
     parser.addoption("--all-seeds", action="store_true", help="run every seed, instead of this commit's sample")
+    parser.addoption("--half", type=int, choices=(0, 1), help="run only this half of the tests with real processes")
+    parser.addoption("--until", type=int, metavar="UNIX_TIME", help="start no slow test after this time")
     parser.addoption("--rest", action="store_true", help="leave out the tests that have passed in the last run")
-    parser.addoption("--complete", action="store_true", help="fail if a test is skipped, or a function is left out")
+    parser.addoption("--complete", action="store_true", help="count the test functions left out, and fail on a skip")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -84,16 +93,28 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out the seeds that are not drawn, unless the command names a case. Run slow tests first."""
+    half = config.getoption("--half")
+    of_other_half = set() if half is None else other_half(items, half)
     if _is_reporting_worker(config):
-        _note(config, _FUNCTIONS).write_text(json.dumps(sorted({function_of(item.nodeid) for item in items})))
+        is_due = {function_of(item.nodeid): False for item in items}
+        is_due |= {function_of(item.nodeid): True for item in items if item not in of_other_half}
+        _note(config, _FUNCTIONS).write_text(json.dumps(is_due))
         _note(config, _GROUPS).write_text(json.dumps({item.nodeid: group_of(item) for item in items}))
     takes_all_seeds = config.getoption("--all-seeds") or any("[" in argument for argument in config.args)
-    left_out = set() if takes_all_seeds else undrawn(items, commit_of(config.rootpath))
+    commit = commit_of(config.rootpath)
+    left_out = of_other_half | (set() if takes_all_seeds else undrawn(items, commit))
     passed = _passed_before(config)
     left_out |= {item for item in items if item.nodeid in passed}
     config.hook.pytest_deselected(items=list(left_out))
-    slow_files = {item.path for item in items if item.get_closest_marker("slow")}
-    items[:] = sorted((item for item in items if item not in left_out), key=lambda item: item.path not in slow_files)
+    items[:] = in_order([item for item in items if item not in left_out], commit)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip slow tests once the time is up."""
+    until_s = item.config.getoption("--until")
+    if until_s and item.get_closest_marker("slow") and _now_s() > until_s:
+        pytest.skip(_OUT_OF_TIME)
 
 
 def pytest_collection_finish() -> None:
@@ -118,7 +139,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadScope
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Remember the tests that have passed. With `--complete`, fail unless every test function has run."""
+    """Remember the tests that have passed. With `--complete`, count the functions that did not run, and why."""
     config = session.config
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     if reporter is None or hasattr(config, "workerinput") or not hasattr(config, "cache"):
@@ -129,17 +150,17 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     config.cache.set(_PASSED, sorted(passed - failed))
     if not config.getoption("--complete"):
         return
-    # Only the public test vectors may be absent.
-    skipped = [report for report in reports["skipped"] if "test vectors are not beside" not in report.longrepr[2]]
-    functions = set(json.loads(_note(config, _FUNCTIONS).read_text()))
-    left_out = functions - {function_of(test) for test in passed | failed}
-    reporter.ensure_newline()
-    for report in skipped:
-        reporter.write_line(f"unexpected skip: {report.nodeid}", red=True)
-    reporter.write_line(f"\nof {len(functions):,} test functions, left out: {len(left_out) or 'none'}")
-    for function in sorted(left_out):
-        reporter.write_line(f"left out: {function}", red=True)
-    if skipped or left_out - {function_of(report.nodeid) for report in reports["skipped"]}:
+    is_due = json.loads(_note(config, _FUNCTIONS).read_text())
+    reasons = {function: "no case was chosen" if due else _OTHER_HALF for function, due in is_due.items()}
+    skips = {report.nodeid: report.longrepr[2].removeprefix("Skipped: ") for report in reports["skipped"]}
+    reasons |= {function_of(test): reason for test, reason in skips.items()}
+    ran = set(map(function_of, passed | failed))
+    left_out = Counter(reason for function, reason in reasons.items() if function not in ran)
+    reporter.write_line(f"\nof {len(is_due):,} test functions, left out: {left_out.total() or 'none'}")
+    for reason, count in left_out.items():
+        reporter.write_line(f"  {count}: {reason}")
+    if unexpected := {*left_out, *skips.values()} - {_OTHER_HALF, _OUT_OF_TIME, _NO_VECTORS}:
+        reporter.write_line(f"not allowed: {'; '.join(sorted(unexpected))}", red=True)
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 

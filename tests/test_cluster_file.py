@@ -53,6 +53,7 @@ def test_the_launcher_refuses_unknown_keys() -> None:
         launched({**given, "workers_least": 3})
 
 
+@pytest.mark.slow
 def test_rsync_copies_every_module_and_the_examples_but_no_environment(tmp_path: Path) -> None:
     excluded = [f"--exclude={one}" for one in yaml.safe_load(CLUSTER.read_text(encoding="utf-8"))["rsync_exclude"]]
     command = [program("rsync"), "-a", "--dry-run", "--out-format=%n", *excluded, f"{CLUSTER.parent}/", tmp_path]

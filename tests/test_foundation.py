@@ -52,6 +52,7 @@ def test_readme_names_the_two_commands_and_make_has_them() -> None:
         assert target in targets
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", MODULES)
 def test_every_module_has_a_docstring(module: str) -> None:
     assert ast.get_docstring(ast.parse((ROOT / module).read_text(encoding="utf-8")))

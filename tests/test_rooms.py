@@ -59,6 +59,7 @@ def test_a_package_lists_all_its_modules(package: str) -> None:
     assert sorted(entries(package)) == sorted(modules + packages), f"correct the list in {package}/__init__.py"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("package", PACKAGES)
 def test_imports_go_up_the_list(package: str) -> None:
     """So there is no import cycle, neither between modules nor between packages."""

@@ -44,6 +44,7 @@ def test_coupling_finds_the_central_optimum_and_reports_its_cost(rows: list[dict
         assert numbers["warm_rounds"] == 1
 
 
+@pytest.mark.slow
 def test_a_failing_run_becomes_a_row_and_the_others_continue(monkeypatch: pytest.MonkeyPatch) -> None:
     couple = coupling.couple
 

@@ -4,7 +4,7 @@ import pytest
 
 
 @pytest.mark.slow
-@pytest.mark.sample(1, keep=[1])
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("seed", "part_days"), [*((seed, None) for seed in range(1, 6)), (1, 14)])
 def test_a_year_of_seasonal_stores_is_near_the_optimum(seed, part_days, tmp_path):
     from benchmarks.seasonal import ours, seasonal_network, with_pypsa  # PyPSA takes seconds to import.

@@ -68,6 +68,7 @@ def test_only_the_listed_blocks_may_be_left_out() -> None:
     assert left_out == allowed, "make the block run, or add it to EXCEPTIONS with the reason"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
 def test_every_block_has_a_known_language(page: str) -> None:
     """Commands in a block with another language, or with none, would escape all tests."""

@@ -76,6 +76,7 @@ def test_files_of_couple_have_the_columns_of_the_page(tmp_path: Path) -> None:
             assert set(next(csv.reader(stream))) <= names(columns)
 
 
+@pytest.mark.slow
 def test_json_output_has_the_keys_of_the_page() -> None:
     known = {name for row in rows("reference/output", "Key") for name in names(row[0])}
     cleared = gridaccord("clear", GRID, "--check", "--prices", "--json", "--quiet").json

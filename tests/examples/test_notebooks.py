@@ -38,6 +38,7 @@ def test_it_has_no_outputs(path: Path) -> None:
     assert [(cell.outputs, cell.execution_count) for cell in cells] == [([], None)] * len(cells)
 
 
+@pytest.mark.processes(half=0)
 @proves("notebooks/sweep.ipynb", "rts_gmlc/storage.yaml")
 def test_the_batteries_save_against_an_independent_optimum_without_them(tmp_path: Path) -> None:
     (path,) = NOTEBOOKS

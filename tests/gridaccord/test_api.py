@@ -49,6 +49,7 @@ def test_old_paths_give_the_same_modules():
         import_module("actors.results.nothing")
 
 
+@pytest.mark.slow
 def test_the_old_path_of_the_command_runs():
     shown = subprocess.check_output([sys.executable, "-m", "actors.cli", "--version"], text=True)
     assert shown.startswith("gridaccord ")

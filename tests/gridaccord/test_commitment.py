@@ -64,6 +64,7 @@ def test_regions_commit_a_unit_behind_a_full_line_and_cover_its_loss(tmp_path):
     assert "commitment/units.csv" in json.loads((tmp_path / "out" / "manifest.json").read_text())["inputs"]
 
 
+@pytest.mark.slow
 def test_clear_shows_one_interval_of_the_planned_day(tmp_path):
     found = run("clear", case_folder(tmp_path), "--time", TIMES[2], "--check")
     assert {row["unit"]: row["dispatched_mw"] for row in found["dispatch"]} == {"coal": 120, "gas": 70, "oil": 0}
@@ -71,6 +72,7 @@ def test_clear_shows_one_interval_of_the_planned_day(tmp_path):
     assert [row["on"] for row in found["plan"]] == [1, 1]
 
 
+@pytest.mark.slow
 def test_a_store_and_a_link_replace_the_start(tmp_path):
     store = "id,bus,max_mwh,charge_mw,discharge_mw,charge_efficiency\nlake,east-bus,100,60,60,0.9\n"
     link = "id,from_bus,to_bus,min_mw,max_mw\ncable,west-bus,east-bus,-30,30\n"

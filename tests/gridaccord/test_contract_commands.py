@@ -83,6 +83,7 @@ def test_a_contract_keeps_the_id_of_its_proposal(monkeypatch: pytest.MonkeyPatch
     assert json.loads(output_of(region, monkeypatch, "show", "home", number, "--json"))["state"] == "in force"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("template", TEMPLATES)
 def test_each_template_is_a_contract(template: str) -> None:
     written = CliRunner().invoke(contract.commands, ["new", template]).output

@@ -106,6 +106,7 @@ def test_an_outage_that_cuts_a_bus_off_is_accepted_with_a_warning(consortium: Pa
     assert "warning: from 2030-01-01T02:00:00Z, no line leads to harbour" in ran.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("convention", ["pglib", "matpower"])
 def test_a_file_gives_the_network_that_init_builds_from_the_changed_case(convention: str) -> None:
     grid = read_case(JANUARY).with_convention(convention).operated_with("n-1", True).grid

@@ -24,6 +24,7 @@ def change(ledger, statement):
         assert connection.execute(statement).rowcount
 
 
+@pytest.mark.slow
 def test_the_audit_says_what_it_checked(format_2):
     report = gridaccord("audit", LEDGER, "--json").json
     assert report["valid"]
@@ -60,6 +61,7 @@ def test_a_later_ledger_cannot_get_the_weaker_audit(format_3):
         assert problem in gridaccord("audit", ledger).err
 
 
+@pytest.mark.slow
 def test_proofs_verify_and_changed_ones_do_not(format_2):
     printed = read_json("printed.json")
     chain_id = printed["prove"]["chain_id"]
@@ -86,6 +88,7 @@ def test_proofs_verify_and_changed_ones_do_not(format_2):
     assert short == printed["prove"] | {"height": short["height"], "block": short["block"]}
 
 
+@pytest.mark.slow
 def test_commands_for_nodes_point_to_migrate(format_2):
     equip(format_2 / "consortium")
     assert "gridaccord migrate" in gridaccord("submit", "consortium/alpha", "transfer", "{}").err

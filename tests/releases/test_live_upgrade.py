@@ -22,6 +22,7 @@ from tests.support.shortcuts import shortcuts
 pytestmark = pytest.mark.slow
 
 DURATION_S = 15
+OLDER_UPGRADES = ((FORMAT_3, 2), (FORMAT_4, 3), (RELEASE_0_4, 4))
 FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
 
 
@@ -84,7 +85,13 @@ def payments(pilot, name):
 
 
 @pytest.mark.sample(1, of="commit", keep=[RELEASE_0_5])
-@pytest.mark.parametrize(("commit", "version"), [(FORMAT_3, 2), (FORMAT_4, 3), (RELEASE_0_4, 4), (RELEASE_0_5, 5)])
+@pytest.mark.parametrize(
+    ("commit", "version"),
+    [
+        *(pytest.param(*older, marks=pytest.mark.processes(half=1)) for older in OLDER_UPGRADES),
+        pytest.param(RELEASE_0_5, 5, marks=pytest.mark.processes),
+    ],
+)
 def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
     signal = ("version", f'{{"version": {version}}}')
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:

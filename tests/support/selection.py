@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import pytest
@@ -34,7 +34,7 @@ def commit_of(root: Path) -> str:
 
 def drawn(seeds: Iterable[object], count: int, commit: str) -> set[object]:
     """Return `count` of the seeds. Tests with the same seeds draw alike, so they can share their results."""
-    return set(sorted(set(seeds), key=lambda seed: hashlib.sha256(f"{commit} {seed}".encode()).digest())[:count])
+    return set(sorted(set(seeds), key=lambda seed: _rank(commit, seed))[:count])
 
 
 def undrawn(items: Iterable[pytest.Item], commit: str) -> set[pytest.Item]:
@@ -53,14 +53,48 @@ def undrawn(items: Iterable[pytest.Item], commit: str) -> set[pytest.Item]:
     return left
 
 
+def other_half(items: Iterable[pytest.Item], half: int) -> set[pytest.Item]:
+    """Return the tests with real processes that belong to the other half. Those without a half run with both."""
+    marks = {item: item.get_closest_marker("processes") for item in items}
+    return {item for item, mark in marks.items() if mark and mark.kwargs.get("half", half) != half}
+
+
+def in_order(items: Sequence[pytest.Item], commit: str) -> list[pytest.Item]:
+    """Return the tests with real processes, those of earlier releases, other slow files, and then the quick files.
+
+    The commit's hash draws the slow file that comes first. So if time runs out, each commit leaves out other ones.
+    """
+    slow_files = {item.path for item in items if item.get_closest_marker("slow")}
+    first = min(slow_files, key=lambda path: (_rank(commit, path.name), path), default=Path())
+
+    def place(item: pytest.Item) -> tuple[bool, ...]:
+        is_real = bool(item.get_closest_marker("processes"))
+        is_quick = item.path not in slow_files
+        return not is_real, item.path.parent.name != "releases", is_quick, not is_quick and item.path < first
+
+    return sorted(items, key=place)
+
+
+def _rank(commit: str, name: object) -> bytes:
+    return hashlib.sha256(f"{commit} {name}".encode()).digest()
+
+
 def group_of(item: pytest.Item) -> str:
-    """Return the name of the tests that one core runs in a row: a file, or a slow function that shares nothing."""
-    fixtures = [found for named in item._fixtureinfo.name2fixturedefs.values() for found in named]
-    shares_fixture = any(fixture.scope in ("class", "module", "package") for fixture in fixtures)
-    shares_results = any(hasattr(type(value), "cache_info") for value in vars(item.module).values())
-    if shares_fixture or shares_results or not item.get_closest_marker("slow"):
+    """Return the name of the tests that one worker runs in a row: a file, or a slow function that shares nothing.
+
+    All tests with real processes are one group. Side by side, their nodes would slow each other into timeouts.
+    """
+    if item.get_closest_marker("processes"):
+        return "processes"
+    if _shares_work(item) or not item.get_closest_marker("slow"):
         return item.nodeid.partition("::")[0]
     return function_of(item.nodeid)
+
+
+def _shares_work(item: pytest.Item) -> bool:
+    fixtures = [found for named in item._fixtureinfo.name2fixturedefs.values() for found in named]
+    shares_fixture = any(fixture.scope in ("class", "module", "package") for fixture in fixtures)
+    return shares_fixture or any(hasattr(type(value), "cache_info") for value in vars(item.module).values())
 
 
 def function_of(test_id: str) -> str:

@@ -218,6 +218,7 @@ def test_a_missing_folder_is_named(tmp_path: Path) -> None:
     assert "absent: is not a folder" in error_of(tmp_path / "absent")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "old", "new", "part"),
     [

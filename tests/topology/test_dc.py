@@ -161,6 +161,7 @@ def test_factors_agree_with_the_pseudo_inverse(recipe: Recipe) -> None:
         assert transfer.row(network.branch_count - 1) == pytest.approx(expected[-1], abs=1e-8)
 
 
+@pytest.mark.slow
 @given(recipes(most_buses=25))
 @settings(max_examples=40)
 def test_angles_satisfy_the_network_equations(recipe: Recipe) -> None:

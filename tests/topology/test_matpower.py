@@ -325,6 +325,7 @@ def test_at_most_five_ids_are_listed(read: Read) -> None:
     assert "generators out of service: 6 (gen2, gen3, gen4, gen5, gen6, ...)" in warnings
 
 
+@pytest.mark.slow
 def test_importing_the_reader_does_not_import_pandas() -> None:
     program = "import sys, topology.matpower; sys.exit('pandas' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0

@@ -92,6 +92,7 @@ def test_every_bus_and_branch_has_one_owner(recipe: Recipe) -> None:
     assert sorted(ends) == sorted((link, sign) for link in range(len(network.link_ids)) for sign in (-1, 1))
 
 
+@pytest.mark.slow
 @given(recipes())
 @settings(max_examples=30)
 def test_tie_lines_join_different_regions(recipe: Recipe) -> None:

@@ -45,6 +45,7 @@ def rts_plans(parameters: FleetParameters, hours: int) -> dict[str, FleetPlan]:
     return plans_of_case(case, intervals, region_of_bus, dict.fromkeys("123", "alice"), parameters)
 
 
+@pytest.mark.slow
 def test_without_flexible_loads_fleets_offer_the_curves_of_the_case() -> None:
     plans, (cut, day) = rts_plans(FleetParameters(flexible_per_mille=0), 2), rts_day(2)
     assert sum(plan.meters for plan in plans.values()) == 3000
@@ -67,6 +68,7 @@ def test_flexible_demand_is_part_of_what_a_bus_withdraws() -> None:
             assert before == after
 
 
+@pytest.mark.slow
 def test_every_offer_of_the_day_is_valid() -> None:
     for plan in rts_plans(FleetParameters(stores=SITES), 48).values():
         assert all(min(prices) >= 0 for prices in plan.forecast_micro_per_mwh.values())

@@ -100,6 +100,7 @@ def test_households_share_a_bus_s_demand_to_the_watt_hour(
     assert not book.refused
 
 
+@pytest.mark.slow
 def test_validators_accept_registers_and_columns() -> None:
     made = plan()
     book, batches = Book(made), run(made)
@@ -164,6 +165,7 @@ def test_a_wrong_reading_is_refused_and_the_others_count(lie: Lie) -> None:
     assert all(book.energy_wh(name, made.intervals[1]) is not None for name in liars), "they lie from then on"
 
 
+@pytest.mark.slow
 def test_a_slow_meter_shows_half_and_nothing_refuses_it() -> None:
     made = plan(lying=(Lying(10**6, (Lie.SLOW,)),))
     book, honest = Book(made), Book(plan())

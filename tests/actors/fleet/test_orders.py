@@ -167,6 +167,7 @@ def test_shards_verify_orders_and_obey_their_part(site: Site) -> None:
         assert len(batch.columns) == part.meters
 
 
+@pytest.mark.slow
 @given(st.data())
 @settings(max_examples=60, deadline=None)
 def test_an_order_with_any_byte_changed_is_refused(site: Site, data: st.DataObject) -> None:
@@ -205,6 +206,7 @@ def test_a_root_for_another_interval_does_not_move_an_instruction(site: Site) ->
     assert DISPATCH_EVENT == "dispatch"
 
 
+@pytest.mark.slow
 @given(st.data())
 @settings(max_examples=8, deadline=None)
 def test_state_of_charge_keeps_its_bounds_under_any_dispatch(data: st.DataObject) -> None:

@@ -124,6 +124,7 @@ def test_errors_name_the_place(code: str | None, problem: str) -> None:
     assert "\n" not in str(raised.value)
 
 
+@pytest.mark.slow
 def test_six_learners_earn_more_than_honest_units() -> None:
     learning = read_scenario(EXAMPLE / "market.yaml")
     case, study = read_case(learning.case), Study(foresight=False)

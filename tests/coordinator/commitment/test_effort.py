@@ -37,10 +37,11 @@ def lumpy(tmp_path_factory):
     return path, central.solve(instance, 8, None, 1e-7, 10_000, tight=False).cost
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_large", [False, True])
 @pytest.mark.parametrize(
     "keys",
-    [pytest.param({"plan_gap": 0}, marks=pytest.mark.slow), {"plan_gap": 0.05}, {"plan_nodes": 0}, {"plan_nodes": 1}],
+    [{"plan_gap": 0}, {"plan_gap": 0.05}, {"plan_nodes": 0}, {"plan_nodes": 1}],
 )
 def test_the_optimum_lies_between_the_bound_and_the_cost(lumpy, keys, is_large, request):
     path, optimum = lumpy
@@ -70,6 +71,7 @@ def test_a_plan_that_misses_its_gap_says_so(lumpy, stage):
     assert "after 0 of at most 0 nodes" in shown.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["1", "-0.1", "nan"])
 def test_a_gap_must_be_a_small_share(lumpy, text):
     assert "give a share" in gridaccord("couple", lumpy[0], "--commitment", f"--plan-gap={text}").err
@@ -80,6 +82,7 @@ def planned(regions):
     return plan_day(in_order(cut, regions), coupling, RULES).planned
 
 
+@pytest.mark.slow
 def test_lazy_rows_give_the_same_plan_and_prices(request):
     regions = [replace(day, reserve_w=[0] * 3, reserves=Reserves()) for day in days()]
     usual = planned(regions)["east"]

@@ -64,6 +64,7 @@ def reserve(tmp_path_factory):
     return priced_day(written(tmp_path_factory.mktemp("reserve"), RESERVE))
 
 
+@pytest.mark.slow
 def test_wind_is_sold_by_its_forecast(tmp_path):
     day = priced_day(written(tmp_path, WINDY))
     assert prices(day) == {"north": [20, 20, 50, 20], "south": [50] * 4}
@@ -77,6 +78,7 @@ def test_wind_is_sold_by_its_forecast(tmp_path):
     assert bill + paid(day, "bought_back", lambda site, number: real[site][number])["unit-wind"] == -7770
 
 
+@pytest.mark.slow
 def test_energy_prices_include_the_cost_of_reserve(reserve):
     assert prices(reserve) == {"north": [50, 50, 90, 90, 60], "south": [50, 50, 90, 90, 90], "all": [0, 30, 70, 40, 40]}
     power, up, units = table(reserve), table(reserve, "up_w"), ("unit-coal", "unit-gas", "unit-oil")
@@ -86,6 +88,7 @@ def test_energy_prices_include_the_cost_of_reserve(reserve):
     assert paid(reserve, "reserve_charge").total() == pytest.approx(-5380, abs=1e-4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("interfaces", "awards", "price", "cost"),
     [(False, [25, 15, 0, 0, 20, 0], 5.33007, 177.5), (True, [25, 15, 0, 0, 16.9, 3.1], 5.5, 179.05)],
@@ -113,6 +116,7 @@ ONE_PRICE = two_areas(500, {"coal": ("north", 10, 100, 20), "gas": ("south", 10,
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "share", "price", "field", "awards"),
     [
@@ -180,6 +184,7 @@ def test_a_unit_starts_for_reserve_and_missing_reserve_has_its_price(tmp_path):
     assert paid(day, "reserve").total() == -paid(day, "reserve_charge").total() == 110 * 2500
 
 
+@pytest.mark.slow
 def test_of_several_optimal_prices_that_of_the_last_mw_counts(tmp_path):
     files = {"series.csv": series(demand_south=[200, 20, 160]), "commitment/series.csv": series(reserve_all=[0, 0, 40])}
     day = priced_day(written(tmp_path, ONE_PRICE | files))
@@ -229,6 +234,7 @@ def test_random_days_have_a_certificate_and_their_money_adds_up(tmp_path, seed):
     assert paid(day, "reserve").total() + paid(day, "reserve_charge").total() == pytest.approx(0, abs=0.01)
 
 
+@pytest.mark.slow
 def test_the_round_names_nobody_and_its_sender_is_blamed_for_a_wrong_price(monkeypatch):
     holder, required = Holder(test_stage.GAS.name, ("all",)), Requirement("all", False, (5 * M,) * 3)
     west, east = (replace(one, reserve_w=[0] * 3) for one in test_stage.days())

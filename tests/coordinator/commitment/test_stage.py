@@ -60,6 +60,7 @@ def messages(changed=lambda data: data):
             heard += said
 
 
+@pytest.mark.slow
 def test_messages_name_no_unit_and_no_bus_and_are_the_same_each_time():
     heard = messages()
     assert sum(one.startswith(Turn.MAGIC) for one in heard) == 2

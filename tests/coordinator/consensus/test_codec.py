@@ -104,6 +104,7 @@ def test_messages_round_trip(message: messages.Message) -> None:
     assert messages.decode(messages.encode(message)) == message
 
 
+@pytest.mark.slow
 @given(records())
 def test_records_round_trip(record: journal.Record) -> None:
     assert journal.decode_record(journal.encode_record(record)) == record
@@ -177,6 +178,7 @@ def test_damaged_messages(data: st.DataObject, message: messages.Message) -> Non
     check_canonical(0, data.draw(mutated(messages.encode(message))))
 
 
+@pytest.mark.slow
 @given(st.data(), certificates())
 def test_damaged_certificates(data: st.DataObject, certificate: Certificate) -> None:
     check_canonical(1, data.draw(mutated(certificate.encode())))

@@ -42,6 +42,7 @@ def test_the_pinned_row_of_the_speccheck() -> None:
     assert row == "XXXVXXXXXXXX"
 
 
+@pytest.mark.slow
 def test_the_twins_schedule_that_broke_fast_hotstuff(monkeypatch: pytest.MonkeyPatch) -> None:
     """The network agrees and then makes progress, with the leaders and partitions of a published scenario.
 

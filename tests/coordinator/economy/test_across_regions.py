@@ -101,6 +101,7 @@ class Economy(Net):
         return sum(books.held("alice").values()), books.escrowed_wh(HOUR), books.totals(HOUR).claimed_wh
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("allowed", "debited"), [(1000, 700), (200, 200), (0, 0)])
 def test_the_money_of_a_contract_crosses_with_the_netting(allowed: int, debited: int) -> None:
     net = Economy()

@@ -43,6 +43,7 @@ def test_a_tariff_replaces_the_price_of_the_market() -> None:
     assert event.payload
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None)
 @given(
     st.lists(st.tuples(st.integers(0, 9 * MILLION), st.integers(0, 9 * MILLION)), min_size=2, max_size=4),

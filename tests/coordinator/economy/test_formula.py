@@ -36,6 +36,7 @@ def outcome(compute, formula, *version):
         return None
 
 
+@pytest.mark.slow
 @given(st.recursive(_numbers, _combined, max_leaves=12))
 def test_results_are_those_of_cel(formula: str) -> None:
     assert outcome(evaluate, formula) == outcome(contract_rules.result, formula) == outcome(cel.evaluate, formula)

@@ -105,6 +105,7 @@ def test_an_event_pays_for_what_is_below_the_baseline_up_to_the_wanted_power() -
         assert pays("demand_response", position(-used_wh, 0), baseline_wh=5_000) == paid
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ["Europe/Rome", "Australia/Adelaide", "UTC"])
 def test_local_time_is_right_when_clocks_change(zone: str) -> None:
     """The hour that summer time skips has no interval, and the hour that winter time repeats has two."""

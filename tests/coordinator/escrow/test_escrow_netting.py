@@ -31,6 +31,7 @@ def reading(scheduled_wh: int, first: int | None, second: int | None) -> TieRead
     return TieReading("A", "B", scheduled_wh * 3600, first, second)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from("ABCDE"), AMOUNTS), max_size=30))
 def test_each_region_has_one_leg_and_the_legs_sum_to_zero(pairs: list[tuple[str, int]]) -> None:
     legs = net("EUR", [Contribution(region, amount) for region, amount in pairs])

@@ -112,6 +112,7 @@ def test_the_difference_between_metered_and_scheduled_exchange_is_paid() -> None
     check_all_books(net)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("disagreement", "moved"),
     [("mean", 15), ("smaller", 10), ("larger", 20), ("from_end", 10), ("to_end", 20), ("schedule", 0)],

@@ -30,6 +30,8 @@ from topology.case_files import choose_regions, read_case
 from topology.dc import build_dc_network
 from topology.regions import RegionCut, cut_network
 
+pytestmark = pytest.mark.slow
+
 DAY = Path(__file__).parents[3] / "examples" / "rts_gmlc" / "2020-01-27"
 TIE_METERS: dict[str, object] = {
     "tolerance_wh": 10,
@@ -91,7 +93,6 @@ def objective(net: IntervalNet) -> list[int]:
     return [agreement.objective_micro_per_h for agreement in net.agreements()]
 
 
-@pytest.mark.slow
 def test_several_hours_reach_the_central_optimum_and_balance_all_payments() -> None:
     net, day = net_of(3)
     for hour in day:
@@ -123,7 +124,6 @@ def test_the_schedules_of_all_regions_balance() -> None:
     assert abs(total) <= RULES.tolerance_w * 73
 
 
-@pytest.mark.slow
 def test_a_silent_region_is_excluded_and_returns() -> None:
     net, day = net_of(3)
     offer_all(net, day[0])
@@ -141,7 +141,6 @@ def test_a_silent_region_is_excluded_and_returns() -> None:
     assert abs(reached[2] - day[2][2]) <= 1e-6 * day[2][2]
 
 
-@pytest.mark.slow
 def test_one_validator_of_each_chain_can_be_down() -> None:
     net, day = net_of(2)
     net.idle_validators = {(-1, "v0"), (0, "v1"), (1, "v2"), (2, "v3")}
@@ -152,7 +151,6 @@ def test_one_validator_of_each_chain_can_be_down() -> None:
         assert abs(reached - optimum) <= 1e-6 * abs(optimum)
 
 
-@pytest.mark.slow
 def test_an_excluded_region_clears_its_own_market() -> None:
     net, day = net_of(2)
     net.silent = {1}
@@ -174,7 +172,6 @@ def test_an_excluded_region_clears_its_own_market() -> None:
     assert abs(objective(net)[-1] - day[1][2]) <= 1e-6 * day[1][2]
 
 
-@pytest.mark.slow
 def test_a_region_can_commit_again_after_an_interval_that_never_began() -> None:
     net, day = net_of(2)
     net.silent = {1, 2}
@@ -190,7 +187,6 @@ def test_a_region_can_commit_again_after_an_interval_that_never_began() -> None:
     assert HubIntervals.of(net.hub.state.view).absent == (2,)
 
 
-@pytest.mark.slow
 def test_an_excluded_region_exchanges_nothing_if_its_collateral_is_too_small() -> None:
     net, day = net_of(2)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, fallback="held")
@@ -207,7 +203,6 @@ def test_an_excluded_region_exchanges_nothing_if_its_collateral_is_too_small() -
     assert abs(net_export_w(net, 0, day[1]) + net_export_w(net, 2, day[1])) <= RULES.tolerance_w * 73
 
 
-@pytest.mark.slow
 def test_metered_exchange_is_settled_while_the_next_interval_is_coupled() -> None:
     net, day = net_of(2)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, tie_meters=TIE_METERS)
@@ -231,7 +226,6 @@ def test_metered_exchange_is_settled_while_the_next_interval_is_coupled() -> Non
         check_books(chain.state.tree)
 
 
-@pytest.mark.slow
 def test_scheduled_tie_flows_equal_the_net_export_of_each_region() -> None:
     net, day = net_of(1)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, tie_meters=TIE_METERS)
@@ -266,7 +260,6 @@ def net_export_w(net: IntervalNet, number: int, hour: Hour) -> int:
     return sum(position.power_w for position in positions.values())
 
 
-@pytest.mark.slow
 def test_with_the_rule_held_an_excluded_region_keeps_its_last_exchange() -> None:
     net, day = net_of(3)
     net = IntervalNet(net.cut, net.resources, net.opens_s, HUB_NUMBERS, fallback="held")
@@ -292,7 +285,6 @@ def test_with_the_rule_held_an_excluded_region_keeps_its_last_exchange() -> None
         check_books(chain.state.tree)
 
 
-@pytest.mark.slow
 def test_under_version_3_energy_of_an_hour_without_any_offer_waits_for_the_next_price() -> None:
     net, (empty, following) = net_of(2)
     net = IntervalNet(net.cut, net.resources, net.opens_s, version=3)
@@ -304,7 +296,6 @@ def test_under_version_3_energy_of_an_hour_without_any_offer_waits_for_the_next_
     assert RegionIntervals.of(net.regions[0].state.view).period(following[0]).from_s == empty[0].start_s
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_regions_agree_while_demand_is_shed_behind_congested_lines(seed: int) -> None:
     """Regression: at 10,000 per MWh, half a watt on a tie-line is worth more than the hub allows for rounding."""

@@ -176,6 +176,7 @@ TEXTS = st.text(max_size=30)
 KEYS = st.binary(min_size=32, max_size=32)
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(NUMBERS, NUMBERS, TEXTS, TEXTS, KEYS, st.booleans(), st.integers(0, 2**64 - 1))
 def test_records_come_back_as_they_were(

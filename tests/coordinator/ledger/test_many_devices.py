@@ -116,6 +116,7 @@ def test_a_large_document_keeps_no_devices_but_still_gives_them(content):
     assert genesis.secret == hashlib.sha256(b"gridaccord/salts" + encoded).digest()
 
 
+@pytest.mark.slow
 def test_a_process_holds_a_large_document_once_and_only_while_it_is_used(content):
     genesis = decode_genesis(encode_genesis(content))
     assert decode_genesis(encode_genesis(content)) is genesis

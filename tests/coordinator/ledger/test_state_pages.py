@@ -90,6 +90,7 @@ def test_other_threads_read_and_write_during_a_sweep(tmp_path):
     assert {root.result() for root in roots} == {expected}
 
 
+@pytest.mark.slow
 def test_the_file_stops_growing_when_old_entries_are_deleted(tmp_path):
     pages, tree, sizes = StatePages(tmp_path, [b"bill/"]), StateTree(), []
     for number in range(9000):

@@ -54,6 +54,7 @@ def test_items_begin_behind_a_key(entries: dict[bytes, bytes], prefix: bytes, en
     assert list(tree_of(entries.items()).items(prefix, prefix + end)) == expected
 
 
+@pytest.mark.slow
 @given(ENTRIES, KEYS, st.binary(max_size=6))
 def test_proofs_show_presence_and_absence(entries: dict[bytes, bytes], key: bytes, other: bytes) -> None:
     tree = tree_of(entries.items())
@@ -67,6 +68,7 @@ def test_proofs_show_presence_and_absence(entries: dict[bytes, bytes], key: byte
         verify_state(b"r" * 32, key, entries.get(key), proof)
 
 
+@pytest.mark.slow
 @given(ENTRIES.filter(len), st.data())
 def test_a_changed_proof_shows_nothing(entries: dict[bytes, bytes], data: st.DataObject) -> None:
     tree = tree_of(entries.items())

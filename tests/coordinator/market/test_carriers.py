@@ -67,6 +67,7 @@ def test_the_cost_equals_that_of_a_plain_linear_program(first: int) -> None:
             assert certificate.objective.per_h == pytest.approx(expected, rel=1e-6), (seed, solve)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_another_conversion_ratio_is_rejected(seed: int) -> None:
     problem, clearing = cleared(seed)

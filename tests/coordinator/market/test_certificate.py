@@ -298,6 +298,7 @@ class TestEveryBindingValueIsChecked:
                 outside = not network.link_min_w[link] <= mutant.link_w[link] <= network.link_max_w[link]
                 assert rejected(problem, mutant).condition == ("range" if outside else "bus")
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("seed", SEEDS)
     def test_violations(self, seed: int) -> None:
         problem, clearing = cleared(recipe_of(seed))
@@ -387,6 +388,7 @@ def test_the_gap_bounds_the_additional_cost_of_a_feasible_clearing(seed: int, ra
 EXTREMES = [2**40, 2**50, 2**60, 2**61, 2**62, 2**63 - 1, -(2**61), -(2**62), -(2**63)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", EXTREMES)
 @pytest.mark.parametrize("field", ["accepted_w", "angle", "price", "shadow_price", "link_w", "violation_w"])
 @pytest.mark.parametrize("everywhere", [False, True])

@@ -212,6 +212,7 @@ def test_a_roof_is_curtailed_by_the_watts_that_its_cable_lacks(way, count, surpl
     assert (clearing.price / (MICRO << PRICE_BITS)).tolist() == pytest.approx([100, 100, *[0] * count], abs=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("groups", [None, 2])
 def test_a_line_that_fills_up_over_a_day_is_kept_to_the_watt(groups):
     """As in a village of SimBench: the line is a flowgate already, and the roof's offer is not published."""

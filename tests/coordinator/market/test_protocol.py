@@ -176,6 +176,7 @@ def test_the_message_of_another_region(kind: str) -> None:
     assert_names(error_of(Tamper(kind, REGION, lambda _: foreign)), REGION)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", ["Submission", "CouplingResult", "BoundaryInjection", "BoundaryState", "Vote", "RoundOpening"]
 )
@@ -520,6 +521,7 @@ OPENING = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", OPENING)
 def test_tampered_openings(name: str) -> None:
     error_of(Tamper("RoundOpening", HUB, edited("RoundOpening", OPENING[name])))

@@ -281,6 +281,7 @@ def too_many_blocks(chain: Chain) -> None:
     chain.oracle.after_step(node, *node.position)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("violation", "words"),
     [

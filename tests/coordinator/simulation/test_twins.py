@@ -32,6 +32,7 @@ def test_sampled_scenarios_of_four_views(first: int) -> None:
             raise AssertionError(f"{scenario}: {error}") from error
 
 
+@pytest.mark.slow
 def test_every_scenario_of_one_view() -> None:
     for scenario in scenarios(1):
         run_scenario(scenario)
@@ -45,8 +46,9 @@ def test_only_one_of_two_equivalent_scenarios_is_run() -> None:
     assert all(scenario.swapped().swapped() == scenario for scenario in every)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ledger_ahead", [False, True], ids=["a torn end", "ledger ahead"])
-@pytest.mark.parametrize("node", [0, *(pytest.param(node, marks=pytest.mark.slow) for node in range(1, SIZE))])
+@pytest.mark.parametrize("node", range(SIZE))
 def test_a_crash_between_any_two_effects(node: int, ledger_ahead: bool) -> None:
     points = [point for point in crash_points() if point[0] == node]
     assert len(points) > 10 * CRASH_VIEWS

@@ -67,6 +67,7 @@ def test_a_founding_member_gets_back_its_secrets_its_authority_and_later_terms(t
     assert [file for file in files if (tmp_path / "again" / file).read_bytes() != (home / file).read_bytes()] == []
 
 
+@pytest.mark.slow
 def test_mistakes_and_damage_change_nothing(tmp_path):
     home, backup, other, new = node(tmp_path / "x"), tmp_path / "backup", tmp_path / "other", tmp_path / "new"
     gridaccord("backup", home, "-o", backup)

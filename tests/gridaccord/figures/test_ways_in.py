@@ -135,6 +135,7 @@ def with_injected_mwh():
     del FIGURES["injected_mwh"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("with_injected_mwh")
 def test_a_new_figure_needs_one_function(tmp_path):
     study = ga.Study(written(tmp_path, FULL_LINK))

@@ -389,6 +389,7 @@ def test_a_report_comes_back_as_it_was_sent(home, tmp_path):
         assert call(address, "GET", "/reports", token=token)[1] == [reply]
 
 
+@pytest.mark.slow
 def test_only_the_client_of_a_resource_sees_the_call_to_use_less(address: tuple[str, int]) -> None:
     with pytest.importorskip("openadr3.api").OpenADRClient(f"http://{address[0]}:{address[1]}") as client:
         client.fetch_token("mill", SECRET)

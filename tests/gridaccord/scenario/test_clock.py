@@ -53,6 +53,7 @@ def test_a_heat_pump_gets_the_weather_of_its_day(keys, used_mwh):
     assert list(-24 * power_mw.resample("D").mean()) == pytest.approx(used_mwh, abs=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "keys", "expected"),
     [

@@ -48,6 +48,7 @@ def test_households_give_up_demand_at_lower_prices_in_an_event(market: ScenarioM
     assert lowest == [30_000_000, 0]
 
 
+@pytest.mark.slow
 def test_each_household_has_its_contracts(scenario: Scenario, market: ScenarioMarket) -> None:
     terms = agreed(scenario, market)
     sides = {(one.name, one.payer, one.payee) for one in terms}

@@ -6,6 +6,8 @@ import gridaccord as ga
 from gridaccord.runs.results.collect import read_run
 from tests.gridaccord.simulation.stages import curved, random_days, two_areas
 
+pytestmark = pytest.mark.slow
+
 COAL = {"coal": ("north", 0, 300, 30)}
 
 
@@ -18,7 +20,6 @@ def far_coal(units=COAL, **keys):
     return lossy(two_areas(units, {"demand:south": [200] * 3}), devices={"meters": 6, "flexible_share": 0}, **keys)
 
 
-@pytest.mark.slow
 def test_a_right_forecast_costs_what_one_stage_costs():
     result = far_coal().simulate()
     single = far_coal(day_ahead=False).simulate(coupled=True)
@@ -26,7 +27,6 @@ def test_a_right_forecast_costs_what_one_stage_costs():
     assert result.payments.to_numpy() == pytest.approx(single.payments.to_numpy(), rel=1e-3)
 
 
-@pytest.mark.slow
 def test_a_dearer_unit_sells_ahead_if_it_saves_losses():
     result = far_coal(COAL | {"gas": ("south", 0, 120, 30.5)}).simulate()
     assert result.positions["gas"].tolist() == pytest.approx([120] * 3)
@@ -39,7 +39,6 @@ def test_marginal_losses_collect_twice_the_cost_of_the_losses():
     assert [totals["operator_surplus"], totals["loss_refund"]] == pytest.approx([375, 375], rel=0.05)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [None, *range(4)])
 def test_ramps_stores_and_quadratic_costs_leave_a_surplus(seed):
     frames = curved(5) if seed is None else random_days(seed, hours=8)
@@ -47,7 +46,6 @@ def test_ramps_stores_and_quadratic_costs_leave_a_surplus(seed):
     assert lossy(frames).simulate().totals[["operator_surplus", "loss_refund"]].sum() > 0
 
 
-@pytest.mark.slow
 def test_no_neutral_account_bears_the_losses(tmp_path):
 
     run = far_coal().run(output=tmp_path / "run", in_process=True)

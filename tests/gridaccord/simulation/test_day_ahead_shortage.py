@@ -7,6 +7,8 @@ import gridaccord as ga
 from tests.gridaccord.simulation.stages import two_areas
 from tests.gridaccord.ways_in.test_warnings import UNITS, lake, simulated
 
+pytestmark = pytest.mark.slow
+
 ASSUMED = "its plan assumed that the outage of line north-south lasts all day"
 
 
@@ -27,7 +29,6 @@ def test_demand_that_the_plan_cannot_serve_has_no_position():
     assert ["in 2 intervals" in text for text in texts if ASSUMED in text] == [True]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("series", "rating_mw", "bought_mw", "price"),
     [
@@ -49,7 +50,6 @@ def test_a_store_serves_the_day_before_its_look_ahead():
     assert [*result.positions["storage-lake"][:2]] == pytest.approx([10, 10], abs=0.01)
 
 
-@pytest.mark.slow
 def test_chains_pay_the_same_positions(tmp_path):
     frames = cut_off_over_midnight()
     run = ga.Study(frames, day_ahead=True, devices={"meters": 10}).run(output=tmp_path / "run", in_process=True)

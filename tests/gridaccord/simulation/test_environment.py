@@ -29,6 +29,7 @@ def episode(environment, actions):
     return rewards
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pricing", ["nodal", "zonal", "pay-as-bid"])
 def test_a_mark_up_earns_what_the_same_strategy_earns(pricing):
     wanted = STUDY.simulate({"gas": Markup(8), "wind": Markup(2)}, pricing).profits

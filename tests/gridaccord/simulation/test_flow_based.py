@@ -74,6 +74,7 @@ def test_a_phase_shifter_moves_the_margins():
     same(margins["reverse", "hill-port"], [320, 214, 214])
 
 
+@pytest.mark.slow
 def test_without_the_minimum_margin_less_is_traded():
     study = ga.Study(ring(), pricing="flow-based", min_margin=0)
     for result in (study.simulate(), ga.Study(ring()).simulate(pricing=ga.FlowBased(min_margin=0))):
@@ -101,6 +102,7 @@ def test_a_quadratic_cost_is_refined_within_the_margins():
     same(ga.Study(ring(cost_polynomials=costs)).simulate(pricing="flow-based").zonal_prices, PRICES)
 
 
+@pytest.mark.slow
 def test_a_line_that_is_out_or_hardly_loaded_is_not_critical():
     tables = ring(series=ring()["series"].assign(**{"branch_in_service:port-mill": [1, 0, 1]}))
     margins = ga.Study(tables).simulate(pricing="flow-based").margins["forward"]
@@ -202,6 +204,7 @@ def test_a_line_and_a_link_share_the_capacity_of_their_border():
     same(result.net_positions, [[45, -45]] * 2)
 
 
+@pytest.mark.slow
 def test_other_ways_report_the_files_as_unused(tmp_path):
     folder = folder_of(ring(borders=borders(("north", "east", 150))), tmp_path)
     study = ga.Study(folder, min_margin=0.2)
@@ -221,6 +224,7 @@ def test_other_ways_report_the_files_as_unused(tmp_path):
         ga.Study(folder).run(pricing="flow-based", output=tmp_path / "run")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tables", "rule", "message"),
     [

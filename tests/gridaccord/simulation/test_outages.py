@@ -78,6 +78,7 @@ def test_a_unit_does_not_stop_if_an_outage_needs_it_within_its_minimum_down_time
     assert_columns(result.dispatch, gas=[40] * 4, coal=[100, 50, 50, 90])
 
 
+@pytest.mark.slow
 def test_a_unit_ramps_up_in_time_for_a_peak_that_an_outage_leaves_to_it():
     units = {"coal": ("north", 0, 100, 20), "hydro": ("south", 0, 90, 30), "gas": ("south", 10, 100, 40)}
     rules = {"gas": {"must_run": True, "ramp_up_mw_per_h": 30}}
@@ -97,6 +98,7 @@ def test_a_unit_stops_rather_than_run_below_its_minimum(min_down_h, last_mw):
     assert_columns(result.prices.iloc[:3], south=[20, 50, 50])
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 def test_a_unit_does_not_stop_for_a_surplus_if_demand_would_then_be_shed():
     units = {"coal": ("south", 60, 200, 20), "gas": ("south", 0, 99, 50)}
@@ -114,6 +116,7 @@ def test_a_slow_unit_starts_if_a_strategy_withholds_power():
     assert_columns(simulated(frames, {"coal": Withholding}).dispatch, coal=[40, 40], gas=[50, 50])
 
 
+@pytest.mark.slow
 def test_drawn_errors_come_on_top_of_an_outage():
     result = simulated(over_midnight({"unit_in_service:coal": [1, 0, 0, 0, 0]}), forecast_errors={"demand": 0.03})
     demand_mw = result.actuals["demand:south"]
@@ -121,6 +124,7 @@ def test_drawn_errors_come_on_top_of_an_outage():
     assert_columns(result.dispatch, gas=[0, *demand_mw.iloc[1:]])
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("before", [{}, {"power_before_mw": 70}])
 def test_quarter_hours_make_no_scarcity_where_ramps_can_follow_the_hours(before):
@@ -162,6 +166,7 @@ def with_hand_over():
     return two_areas(PLANTS, {"demand:south": [90, 120, 90, 60]}, rules=rules)
 
 
+@pytest.mark.slow
 def test_a_start_or_stop_takes_as_many_short_intervals_as_the_other_ramps_need():
     with pytest.warns(UserWarning, match="gradual start or stop of gas"):
         result = simulated(with_hand_over(), real_time_minutes=15)

@@ -47,6 +47,7 @@ def test_zones_can_be_chosen_and_their_ties_limited():
     assert second(halved.redispatch) == {"wind": 25, "gas": -25, "oil": 0, "load-b": 0}
 
 
+@pytest.mark.slow
 def test_equal_offers_cause_no_redispatch_without_congestion():
     result = ga.example("rts").simulate(pricing="zonal")
     is_free = (result.lmp.max(axis=1) - result.lmp.min(axis=1)) < 1e-6

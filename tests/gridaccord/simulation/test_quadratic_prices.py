@@ -27,6 +27,7 @@ def test_congested_grids_have_the_prices_of_another_solver(seed):
     assert result.totals[["planned_cost", "production_cost"]].tolist() == pytest.approx([cost] * 2, rel=1e-6)
 
 
+@pytest.mark.slow
 def test_a_ramp_between_two_hours_has_its_price():
     """With coal at x and x + 20, both hours together cost least where 44 + 0.4 x = 136.26 - 0.4 x."""
     result = ga.Study(curved(), day_ahead=True, **INFLEXIBLE).simulate()
@@ -42,11 +43,13 @@ def test_segments_keep_equal_steps():
     assert result.day_ahead_prices["south"].iloc[1] == pytest.approx(30 + 0.1 * 200)
 
 
+@pytest.mark.slow
 def test_commitment_alone_says_that_its_steps_are_wide():
     with pytest.warns(StudyWarning, match="prices in ten steps.*coal"):
         ga.Study(curved(), commitment=True).simulate()
 
 
+@pytest.mark.slow
 def test_a_strategy_keeps_its_own_offer():
     """Gas has equal steps of about 1 MW, and asks 5 more. So 0.8 x = 102.26."""
     with pytest.warns(StudyWarning, match="limited number of steps"):

@@ -25,6 +25,7 @@ def assert_columns(frame, **wanted):
         assert frame[name.replace("_", "-")].tolist() == pytest.approx(values, abs=0.01), name
 
 
+@pytest.mark.slow
 def test_only_deviations_are_settled_at_the_real_time_price():
     result = simulated(windy())
     assert_columns(result.day_ahead_prices, north=[20, 20, 50, 20], south=[50] * 4)
@@ -41,6 +42,7 @@ def test_only_deviations_are_settled_at_the_real_time_price():
     assert result.actuals["available:wind"].tolist() == [70, 30, 140, 5]
 
 
+@pytest.mark.slow
 def test_a_right_forecast_leaves_reserve_uncalled_and_keeps_the_prices():
     result = simulated(with_reserve())
     assert_columns(result.reserve_prices, all=[0, 30, 70, 40, 40])
@@ -52,6 +54,7 @@ def test_a_right_forecast_leaves_reserve_uncalled_and_keeps_the_prices():
     assert result.totals["production_cost"] == pytest.approx(31970, abs=0.01)
 
 
+@pytest.mark.slow
 def test_reserve_is_called_before_demand_is_shed():
     """At 10:00, oil has 50 MW left, and the reserve of 35 MW has to give 30."""
     result = simulated(with_reserve({"demand:north": [40, 40, 75, 60, 15], "demand:south": [95, 95, 200, 140, 170]}))
@@ -77,6 +80,7 @@ def test_a_unit_ramps_from_its_last_output(minutes, coal_mw):
     assert result.day_ahead_payments["coal"].sum() == pytest.approx(4 * 50 * 20)
 
 
+@pytest.mark.slow
 def test_a_unit_stays_high_for_a_ramp_that_the_plan_needs():
     units = WIND | {"coal": ("north", 0, 200, 20)}
     rules = {"coal": {"ramp_up_mw_per_h": 30, "must_run": True}}
@@ -93,6 +97,7 @@ def calm(rules, start_cost=300, oil_cost=None):
     return simulated(two_areas(units, forecast, actual, rules=rules, starts={"turbine": start_cost}))
 
 
+@pytest.mark.slow
 def test_a_quick_unit_starts_runs_its_minimum_time_and_is_kept_from_a_loss():
     result = calm({"min_up_h": 2})
     assert_columns(result.dispatch, turbine=[0, 50, 20, 0, 0])
@@ -140,6 +145,7 @@ def test_the_next_day_is_planned_from_the_real_output():
     assert_columns(result.positions.iloc[14:], coal=[50, 50, 80, 70])
 
 
+@pytest.mark.slow
 def test_an_outage_cuts_a_unit_off_and_it_buys_its_position_back():
     units = {"coal": ("north", 30, 100, 20), "gas": ("south", 0, 200, 50)}
     rules = {"coal": {"ramp_down_mw_per_h": 10, "min_down_h": 2}}
@@ -149,6 +155,7 @@ def test_an_outage_cuts_a_unit_off_and_it_buys_its_position_back():
     assert_columns(result.real_time_payments, coal=[0, -5000, -5000, 0])
 
 
+@pytest.mark.slow
 def test_a_store_helps_with_the_energy_that_it_has():
     store = pd.DataFrame(
         {"bus": "south", "max_mwh": 30, "charge_mw": 20, "discharge_mw": 20, "initial_mwh": 30}, ["lake"]
@@ -173,6 +180,7 @@ class Cautious(ga.Strategy):
         self.profits.append(result.profit)
 
 
+@pytest.mark.slow
 def test_a_strategy_sees_forecasts_and_offers_in_both_stages():
     result = simulated(windy(), {"wind": Cautious})
     strategy = result.strategies["wind"]
@@ -182,6 +190,7 @@ def test_a_strategy_sees_forecasts_and_offers_in_both_stages():
     assert strategy.profits == pytest.approx(result.profits["wind"].tolist())
 
 
+@pytest.mark.slow
 def test_a_mark_up_of_a_planned_unit_moves_prices_but_not_costs():
     result = simulated(with_reserve(), {"oil": Markup(5)})
     assert_columns(result.day_ahead_prices, south=[50, 50, 95, 95, 95])
@@ -205,6 +214,7 @@ def test_errors_follow_the_seed_and_have_the_stated_size():
     assert drawn(2, available=0.2, hours=2)["available:wind"].tolist() != wind.tolist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("minutes", "wind_mw"), [(None, [10, 20, 30, 40, 50, 50]), (60, [20, 140 / 3]), (30, [40 / 3, 80 / 3, 130 / 3, 50])]
 )
@@ -216,6 +226,7 @@ def test_real_time_has_the_steps_of_the_actual_values_or_their_means(minutes, wi
     assert result.totals["production_cost"] == pytest.approx(50 * (200 - 200 / 3))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("actual", "keys", "message"),
     [

@@ -160,6 +160,7 @@ def assert_paid(run, uplift):
     assert lines.loc[lines["resource"] == "unit-it", "amount_micro"].sum() / 1e6 == pytest.approx(uplift, abs=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["commitment", "day_ahead"])
 def test_consumer_payments_include_uplift(key):
     assert ga.Study(gas(), **{key: True}).simulate().totals["consumer_payments"] == pytest.approx(240 * 20 + 4000)

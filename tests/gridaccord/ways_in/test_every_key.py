@@ -179,11 +179,10 @@ def prepared(given, _, folder):
     return run.times, [plan.digest for part in run.parts for plan in part.fleets]
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
-@pytest.mark.parametrize("way", [simulated, *(pytest.param(way, marks=pytest.mark.slow) for way in (swept, prepared))])
-@pytest.mark.parametrize(
-    "key", [pytest.param(key, marks=[pytest.mark.slow] * (key == "plan")) for key in CHANGES if key != "allow_unread"]
-)
+@pytest.mark.parametrize("way", [simulated, swept, prepared])
+@pytest.mark.parametrize("key", [key for key in CHANGES if key != "allow_unread"])
 def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path, monkeypatch):
     """A key counts if it changes the result, the coupling of the regions, or what the chains agree on."""
     (folder, stored), (value, others), seen = cases, CHANGES[key], []
@@ -216,6 +215,7 @@ def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path,
     assert key != "intervals" or outcome(others, "again", is_refused=False) == usual
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "keys",
     [
@@ -245,6 +245,7 @@ def test_a_key_that_needs_chains_gets_a_warning(keys, cases):
     assert text in swept(given, "seed", None)["warnings"]
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
 @pytest.mark.parametrize("way", [simulated, swept, prepared])
 def test_a_way_in_reads_an_incomplete_case_only_if_allowed(way, tmp_path):

@@ -100,6 +100,7 @@ def test_the_zonal_market_comes_before_redispatch(commitment):
         assert [one.profit for one in strategy.results] == pytest.approx(marked.profits[unit].tolist(), abs=1e-6)
 
 
+@pytest.mark.slow
 def test_the_zonal_market_keeps_minimums_and_refines_quadratic_costs():
     """At 105 MW the second unit runs at its minimum, and the first sets the price."""
     lower = ZONE | {"series": ZONE["series"].assign(**{"demand:south": 105})}
@@ -109,6 +110,7 @@ def test_the_zonal_market_keeps_minimums_and_refines_quadratic_costs():
     assert result.prices.iloc[0].tolist() == pytest.approx([43.3, 43.3], abs=1e-3)
 
 
+@pytest.mark.slow
 def test_results_show_overloads_and_shadow_prices():
     tables = market({"a": 0, "b": 0, "c": 100}, {"g": ("a", 0, 200, 0, 10)})
     lines = {"from_bus": [*"aab"], "to_bus": [*"cbc"], "reactance_pu": [0.01, 0.1, 0.1], "rating_a_mw": [500, 2, 500]}
@@ -140,6 +142,7 @@ def test_a_store_plans_with_the_prices_of_its_bus():
     assert [study.simulate().totals["net_cost"], rows(study)[0]["net_cost"]] == pytest.approx([52_320] * 2, rel=0.001)
 
 
+@pytest.mark.slow
 def test_a_run_keeps_the_forecast_with_which_it_began(tmp_path):
     stores = [BATTERY.model_copy(update=update) for update in ({"plans_ahead": False}, {"name": "planned"})]
     scenario = ga.Study(folder_of(BEHIND_LINE, tmp_path), stores=stores, devices={"meters": 9}).scenario
@@ -166,6 +169,7 @@ def test_couple_lets_the_stores_of_a_case_bid(tmp_path):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_selling_the_initial_charge_is_no_profit(seed):
     battery = ga.Battery(name="b", bus="b", power_mw=50, energy_mwh=200)
@@ -191,6 +195,7 @@ def test_quadratic_costs_are_refined_after_strategies():
     assert [study.simulate().lmp.iloc[0, 0], rows(study)[0]["lmp_mean"]] == pytest.approx([110, 110], abs=1e-3)
 
 
+@pytest.mark.slow
 def test_a_study_from_frames_is_swept_over_pricing_rules():
     def free(_):
         return ga.Settlement(0.0)
@@ -207,6 +212,7 @@ def test_a_study_from_frames_is_swept_over_pricing_rules():
     assert len(hashes) == 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["--commitment", "--keep-minimum"])
 def test_a_unit_with_less_than_its_minimum_is_off_unless_it_is_not_committable(way, tmp_path):
     units = {"coal": ("b", 40, 100, 0, 20), "gas": ("b", 0, 100, 0, 70), "roof": ("b", 5, 5, 0, 0)}
@@ -218,6 +224,7 @@ def test_a_unit_with_less_than_its_minimum_is_off_unless_it_is_not_committable(w
     assert [coupled["production_cost"], result.totals["production_cost"]] == pytest.approx([1500 + 157 * 70] * 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("sun_mw", "exported_mw"), [(0, 0), (10, 4)])
 def test_only_the_power_that_a_unit_withdraws_is_demand(sun_mw, exported_mw, tmp_path):
     units = {"grid": ("a", -1000, 1000, 0, 40), "diesel": ("b", 0, 9, 0, 150), "sun": ("b", 0, sun_mw, 0, 0)}

@@ -56,6 +56,7 @@ def without_wind(gas_mw, forecast):
     return tables | {"actual": series({"available:wind": [0] * 4}, first=MIDNIGHT)}
 
 
+@pytest.mark.slow
 def test_a_store_keeps_what_a_later_hour_needs():
     """Gas can replace the wind. Coal and gas lack 35 MW in the last hour."""
     result = served(without_wind(30, {"demand:x": [125, 125, 100, 165]}), day_ahead=True)
@@ -63,12 +64,14 @@ def test_a_store_keeps_what_a_later_hour_needs():
     assert result.prices["x"].max() <= 80 + SAME_PRICE
 
 
+@pytest.mark.slow
 def test_a_store_reaches_its_last_level_although_the_wind_fails():
     result = served(without_wind(60, {"demand:x": [120, 120, 90, 90], "min_mwh:s": [0, 0, 0, 70]}), day_ahead=True)
     assert result.stored["storage-s"].iloc[-1] == pytest.approx(70, abs=SLACK_MW)
     assert result.dispatch["storage-s"].sum() == pytest.approx(0, abs=SLACK_MW)
 
 
+@pytest.mark.slow
 def test_a_store_with_losses_sets_the_same_price_in_both_stages():
     store = {"max_mwh": 200, "charge_mw": 60, "discharge_mw": 50}
     store |= {"charge_efficiency": 0.93, "discharge_efficiency": 0.91}
@@ -105,6 +108,7 @@ def full_lake():
     return one_bus({"coal": (600, 30), "gas": (600, 100)}, {"demand:x": [500, 500, 1000, 1000]}, **lake)
 
 
+@pytest.mark.slow
 @in_each_mode
 def test_a_full_lake_spills_nothing_while_coal_burns(keys):
     result = served(full_lake(), **keys)
@@ -138,6 +142,7 @@ LARGE_LAKES = {
 }
 
 
+@pytest.mark.slow
 @in_quick_mode
 @pytest.mark.parametrize(("lake", "cost"), LARGE_LAKES.values(), ids=LARGE_LAKES)
 def test_a_store_may_hold_the_water_of_a_country(lake, cost, keys):
@@ -274,6 +279,7 @@ def test_more_home_batteries_than_a_plan_can_hold_still_shave_the_peak():
     assert study.simulate().dispatch.filter(like="battery").iloc[1].sum() == pytest.approx(5.5, rel=0.01)
 
 
+@pytest.mark.slow
 def test_a_planned_battery_may_be_redispatched_after_a_zonal_market():
     """The zone sees no reason to store. Behind the full line, the battery replaces 10 MWh of gas."""
     tables = one_bus({"coal": (200, 20), "gas": (100, 50)}, {"demand:x": [40, 70]})

@@ -11,8 +11,8 @@ from tests.gridaccord.ways_in import ways
 from tests.gridaccord.ways_in.markets import central, random_market
 from topology.csv_folder import write_csv_folder
 
-QUICK = (0, 1, 2, 3, 5, 7, 11, 13, 15, 20, 23)
-"""These seeds cover each option. The others up to 40 are slow tests."""
+KEPT = (0, 1, 2, 3, 5, 7, 11, 13, 15, 20, 23)
+"""These seeds cover each option, so they always run."""
 WATTS = 1e-4
 """Each way rounds to whole watts. This many MW cover all roundings of a market."""
 
@@ -51,10 +51,9 @@ def without(text, warnings):
     return {one for one in warnings if text not in one}
 
 
-@pytest.mark.sample(4)
-@pytest.mark.parametrize(
-    "seed", [*QUICK, *(pytest.param(one, marks=pytest.mark.slow) for one in range(40) if one not in QUICK)]
-)
+@pytest.mark.slow
+@pytest.mark.sample(4, keep=KEPT)
+@pytest.mark.parametrize("seed", sorted({*KEPT, *range(40)}))
 def test_all_ways_in_memory_agree(seed, tmp_path):
     market, folder = random_market(seed), tmp_path / "case"
     wanted = checked_answer(market, folder)
@@ -76,8 +75,9 @@ def test_all_ways_in_memory_agree(seed, tmp_path):
             assert found.mean_price == pytest.approx(mean, abs=price, rel=1e-5)
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("seed", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in (1, 2))])
+@pytest.mark.slow
+@pytest.mark.sample(1, keep=[0])
+@pytest.mark.parametrize("seed", range(3))
 def test_a_run_agrees(seed, tmp_path):
     market, folder = random_market(seed), tmp_path / "case"
     wanted, found = checked_answer(market, folder), ways.run(market, folder)

@@ -63,6 +63,7 @@ def test_a_file_without_costs_keeps_its_dispatch(tmp_path):
     assert any("keeps its saved dispatch" in text for text in result["warnings"])
 
 
+@pytest.mark.slow
 def test_overloads_come_worst_first_and_then_the_smallest_redispatch(tmp_path):
     """Moving 15 MW from `a` to `c` takes 10 MW off the direct line. Moving them to `b` would take only 5 MW."""
     result = gridaccord("clear", triangle(tmp_path), "--json", "--check").json
@@ -80,6 +81,7 @@ def test_overloads_come_worst_first_and_then_the_smallest_redispatch(tmp_path):
     assert secure["objective"] == pytest.approx(100, abs=1e-4)
 
 
+@pytest.mark.slow
 def test_a_case_with_costs_keeps_its_dispatch_on_request_by_every_way_in_memory(tmp_path):
     costs = tuple(CostRow(unit, (0, price)) for unit, price in (("swing", 90), ("spare", 5), ("city", 40)))
     folder = triangle(tmp_path, costs=costs, series=[SeriesRow(hour(0), "marginal_cost", "spare", 7)])

@@ -90,6 +90,7 @@ def test_chains_refuse_a_feeder_whose_branches_change(tmp_path):
         prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
 
 
+@pytest.mark.slow
 def test_the_ac_check_of_a_study_finds_what_a_market_without_voltages_causes(tmp_path):
     case = saved(tmp_path, demand__far=[0.002] * 2, demand_mvar__far=[0, 0.004])
     blind = ga.Study(case).simulate(ac=True).ac

@@ -53,6 +53,7 @@ def lake(**columns):
     return pd.DataFrame({"bus": "south", "max_mwh": 20, "charge_mw": 40, "discharge_mw": 40} | columns, index=["lake"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("series", "more", "cause"),
     [

@@ -63,6 +63,7 @@ def test_only_a_true_proof_can_be_recertified(histories: Path, tmp_path: Path) -
     assert not (tmp_path / "forged.json").exists()
 
 
+@pytest.mark.slow
 def test_an_audit_finds_another_history(histories: Path, tmp_path: Path) -> None:
     def audit(home: Path, checkpoint: int) -> str:
         return gridaccord("audit", home / "chains" / "north", "--checkpoint", histories / f"{checkpoint}.txt").err

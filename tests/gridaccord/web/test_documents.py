@@ -151,6 +151,7 @@ def test_erasure_leaves_no_name_and_touches_nobody_else(street: Path, encoding: 
     assert "was erased" in gridaccord("customer", "link", street, "C2").err
 
 
+@pytest.mark.slow
 def test_a_lost_secret_is_noticed_and_has_a_remedy(street: Path) -> None:
     before = gridaccord("customer", "link", street, "C1", "--qr", street / "code.png").out.strip()
     assert f'href="{before}"' in page_of(street, 2).read_text("utf-8")

@@ -98,6 +98,7 @@ def test_three_windings_phase_shifters_and_boundary_points():
     assert all(branch.ratings.normal_mw for branch in grid.branches)
 
 
+@pytest.mark.slow
 def test_a_tie_line_between_380_and_400_kv_is_one_line():
     network = pypowsybl.network.create_micro_grid_be_network()
     network.merge(pypowsybl.network.create_micro_grid_nl_network())

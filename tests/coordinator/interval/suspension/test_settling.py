@@ -27,7 +27,8 @@ _STAKES = st.builds(
 _SPELLS = st.lists(st.tuples(_STAKES, _STAKES, _STAKES), min_size=1, max_size=3)
 
 
-@pytest.mark.parametrize("fallback", ["zero_exchange", pytest.param("held", marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("fallback", ["zero_exchange", "held"])
 def test_the_town_pays_the_plant_whose_node_was_off(tmp_path: Path, fallback: str) -> None:
     valley = Valley(tmp_path, fallback=fallback)
     valley.trade(0)

@@ -155,6 +155,7 @@ def test_a_steep_curve_just_above_the_limit_does_not_keep_the_passes_from_ending
     assert 1.03 < clearing.voltages.voltage_pu(4)[3] < 1.05002
 
 
+@pytest.mark.slow
 def test_the_certificate_refuses_each_mutated_setting():
     market, _, clearing = controlled()
     notches, reactive_var = clearing.voltages.feeders[0].settings

@@ -44,6 +44,7 @@ def test_the_example_gives_its_right_invoices(tmp_path):
     assert len(list(tmp_path.glob("invoices/2025-06/*.html"))) == 6
 
 
+@pytest.mark.slow
 def test_a_weekend_rate_applies_on_local_saturdays_and_sundays(tmp_path):
     """Each hour of day n takes n kWh. The weekend days of June 2025 add up to 145, and the others to 320."""
     rates = "[{days: [sat, sun], price: 0.1}, {price: 0.3}]"

@@ -33,6 +33,7 @@ def street(utility):
     return site
 
 
+@pytest.mark.slow
 def test_files_are_found_by_their_names_and_read_once(street, monkeypatch):
     street.write("M1.csv", "time,import register Wh", {0: 500, 1: 510, 2: 530})
     street.write("M2/first.csv", "end,EAN,usage Wh", {1: "5414,7", 2: "5414,5"})
@@ -51,6 +52,7 @@ def test_files_are_found_by_their_names_and_read_once(street, monkeypatch):
     street.check()
 
 
+@pytest.mark.slow
 def test_files_that_contradict_each_other_are_reported_until_one_is_corrected(street):
     street.write("M1.csv", "time,import register Wh", {0: 500, 1: 510, 2: 530})
     street.write("M2.csv", "end,usage Wh", {1: 7, 2: 5})

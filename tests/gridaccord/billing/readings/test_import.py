@@ -7,6 +7,8 @@ from itertools import permutations
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 METER = "load.withdrawn"
 
 
@@ -18,7 +20,6 @@ def site(utility):
     return made
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("order", [*permutations(({1: 11, 2: 12}, {3: 13, 4: 14}, {5: 15, 6: 16}))][1::2])
 def test_files_of_interval_values_may_come_in_any_order(site, order):
     known = {}
@@ -32,7 +33,6 @@ def test_files_of_interval_values_may_come_in_any_order(site, order):
     site.check()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "first", "revised"),
     [
@@ -64,7 +64,6 @@ def test_interval_values_fill_a_gap_between_registers(site):
     assert site.billed_wh() == [30, 7, 7, 7, 7, 2]
 
 
-@pytest.mark.slow
 def test_a_nem12_file_with_half_hours_and_both_directions(site):
     day = datetime.fromtimestamp(site.seconds(0), timezone(timedelta(hours=10)))
     lines = ["100,NEM12,203003190000,MDP,RETAILER"]

@@ -93,6 +93,7 @@ def test_other_events_with_true_registers(site):
     assert site.billed_wh() == [2000, 1500, 2500, 2000]
 
 
+@pytest.mark.slow
 def test_a_gateway_cannot_continue_a_sum_with_a_register(site):
     hours(site, 1, 2, 3, 4)
     site.start_gateway([METER])
@@ -101,6 +102,7 @@ def test_a_gateway_cannot_continue_a_sum_with_a_register(site):
     assert [refusal.code for refusal in site.refusals] == ["backwards"]
 
 
+@pytest.mark.slow
 def test_a_sum_of_an_earlier_release_is_not_closed_with_a_register(site):
     site.load_file(METER, "register", {0: 0, 1: 2000, 2: 4000})
     exchange = ("exchange", METER, "--at", site.time(2 + 1 / 3), "--new", "0kWh")
@@ -110,6 +112,7 @@ def test_a_sum_of_an_earlier_release_is_not_closed_with_a_register(site):
     assert site.billed_wh() == [2000] * 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "targets", [[METER], [f"M1/{rate} volume kWh={METER}.{rate}" for rate in ("night", "day")]], ids=["one", "two"]
 )
@@ -125,6 +128,7 @@ def test_an_import_that_bills_nothing_fails(site):
     assert "give --measured" in output
 
 
+@pytest.mark.slow
 def test_the_folder_remembers_options_and_meters(site):
     options = ("--meter", "load", "--unit", "kWh", "--measured", "M")
     table(site, "EAN,import,quality", ["5414,2,M"] * 2, *options)

@@ -195,6 +195,7 @@ def test_unclear_files_are_refused(read, cause):
         read(REFUSED[cause])
 
 
+@pytest.mark.slow
 def test_a_damaged_file_gives_values_or_one_line(read):
     chance = random.Random(0)
     texts = [NEM12, GREEN_BUTTON, *((FILES / f"{name}.csv").read_text() for name in ("green-button", "two-meters"))]

@@ -126,6 +126,7 @@ def test_a_run_resumes_without_its_files_but_not_with_changed_ones():
     assert moved.has_chains(ga.read_scenario("moved/scenario.yaml"))
 
 
+@pytest.mark.processes(half=1)
 @pytest.mark.slow
 def test_a_sweep_sends_each_variant_its_own_series():
     plan = ga.make_sweep("growth", ga.Study("study.yaml"), {"series.0.scale": [1, 2]})
@@ -140,6 +141,7 @@ def autumn(header: str = "time,MW", hours: str = "00 01 02 03 04 05") -> dict[st
     return {"file": "autumn.csv", "element": "demand", "id": "b", "time_zone": "Europe/Berlin"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hours", ["00 01 02 03 04 05", "00 01 04 05 06 07"], ids=["ambiguous", "missing"])
 def test_only_the_period_of_the_study_needs_values(hours):
     entry = autumn(hours=hours)

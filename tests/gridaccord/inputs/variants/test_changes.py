@@ -48,6 +48,7 @@ def test_a_change_has_the_cost_of_the_edited_grid(change, expected):
     assert cost(change) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("series", "change", "expected"),
     [
@@ -119,6 +120,7 @@ def test_a_study_of_a_variant_changes_the_case_once():
     assert cost(source=scenario) == 90 * 10 + 40 * 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "message"),
     [

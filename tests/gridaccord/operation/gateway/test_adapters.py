@@ -133,6 +133,7 @@ def test_an_inverter_is_read_and_limited_over_modbus(inverter: str, tmp_path: Pa
     assert (tmp_path / "log").read_text().splitlines() == ["inverter set to 12,345 kW", "inverter set to 0 kW"]
 
 
+@pytest.mark.slow
 def test_an_inverter_without_an_energy_counter_does_not_read_as_zero(inverter: str, tmp_path: Path) -> None:
     adapter = SunSpecSettings(address=inverter).connect(tmp_path)
     assert soon(adapter.read)

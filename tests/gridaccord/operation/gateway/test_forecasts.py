@@ -50,6 +50,7 @@ def test_an_ended_forecast_is_named_and_its_last_day_stands_in(town):
     assert (load_w(town, hourly([-1, -1])), town.alerts) == (-1_000_000, {})
 
 
+@pytest.mark.slow
 def test_a_file_that_is_cut_off_anywhere_changes_no_offer(town):
     text = f"start_s,power_w\n{OPENS_S - 3600},-100\n{OPENS_S},-400000\n{OPENS_S + 3600},-200\n"
     for length in range(len(text)):

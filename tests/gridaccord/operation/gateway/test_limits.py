@@ -166,6 +166,7 @@ def test_the_limit_is_at_the_connection(wanted_w, flow, allowed_w):
 DER_CONTROLS = {"ID": 704, "WMaxLimPct": 1000, "WMaxLimPct_SF": -1, "WMaxLimPctEna": 0}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("controls", "positive"), [(LIMIT, "import"), (DER_CONTROLS, "export")])
 def test_an_inverter_also_covers_what_the_house_uses(tmp_path, monkeypatch, controls, positive):
     with device({"ID": 103, "W": 0, "W_SF": 0}, TEN_KW, controls) as inverter, device() as meter:

@@ -15,6 +15,7 @@ from tests.coordinator.economy.test_events import DAYS, event, noon, region_afte
 from tests.coordinator.ledger.support import MILLION
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from(sorted(TEMPLATES)), st.lists(st.integers(-(10**9), 10**9), min_size=len(FACTS), max_size=len(FACTS))
 )

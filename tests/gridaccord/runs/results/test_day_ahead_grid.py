@@ -16,6 +16,8 @@ from gridaccord.scenario.scenario import Scenario
 from tests.coordinator.commitment.markets import BRANCHES, M, priced_day, series, two_areas, written
 from tests.coordinator.commitment.test_prices import RULES, results
 
+pytestmark = pytest.mark.slow
+
 ANY_FLOWS = "the flows of day-ahead positions in intervals "
 UNITS = {"coal": ("a", 0, 300, 20), "gas": ("d", 0, 200, 50), "oil": ("c", 0, 200, 90), "diesel": ("isle", 0, 50, 120)}
 LINES = {"ab": 0.1, "ac": 0.13, "bc": 0.07, "bd": 0.2, "ce": 0.11, "de": 0.05, "cd": 0.3}
@@ -68,7 +70,6 @@ def priced_rows(day):
     return [row.name for row, price in pairs if price and row.name != "balance"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "keys", "row"),
     [
@@ -86,7 +87,6 @@ def test_honest_results_fit_the_grid(tmp_path, files, keys, row):
     assert compared(network, results(day)) == ({}, "")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("files", "keys"), [(meshed(ac=110), {"security": "n-1"}), (meshed(ce=50) | HEAT, {})])
 def test_honest_prices_with_losses_fit_the_grid(tmp_path, files, keys):
     network, day = planned(tmp_path, files, losses=True, **keys)
@@ -115,7 +115,6 @@ def limits(**changes):
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "keys", "change", "element", "problem"),
     [

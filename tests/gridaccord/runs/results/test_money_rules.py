@@ -79,6 +79,7 @@ ENERGIES_WH = st.none() | WATTS | st.sampled_from([7, -7, 2**40, 2**40 + 1, -(2*
 """Some values exceed the energy of any resource or tie-line in an hour."""
 
 
+@pytest.mark.slow
 @given(power_w=WATTS, points=st.lists(ENERGIES_WH, max_size=5), duration_s=st.sampled_from([60, 900, 3600]))
 def test_the_energy_of_a_resource_equals_that_of_the_validators(
     power_w: int, points: list[int | None], duration_s: int
@@ -140,6 +141,7 @@ def test_a_credit_equals_that_of_the_chain(
     assert own == credit(power_w, lmp, metered_wh, duration_s, spread)
 
 
+@pytest.mark.slow
 @given(
     rule=st.sampled_from(MeterRule),
     flow_w=WATTS,

@@ -112,6 +112,7 @@ def test_prices_split_into_energy_and_congestion(tables: dict[str, pa.Table]) ->
     assert scheduled.items() <= by_bus.items()
 
 
+@pytest.mark.slow
 def test_an_area_has_the_same_price_as_in_couple(tables: dict[str, pa.Table]) -> None:
     case = read_case(DAY)
     coupled = Study(case, Settings(relax_minimum=True)).couple(run_intervals(case, "", 1)[0])

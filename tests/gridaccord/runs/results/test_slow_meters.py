@@ -20,6 +20,7 @@ def some(*numbers: int) -> BoolArray:
     return np.isin(np.arange(HOUSEHOLDS), numbers)
 
 
+@pytest.mark.slow
 def test_a_slow_meter_is_named_with_its_missing_energy() -> None:
     found = find_slow_meters(readings(some(7, 30)), TOLERANCES)
     assert [one.number for one in found] == [7, 30]
@@ -46,6 +47,7 @@ def test_a_single_meter_is_not_named_after_a_few_hours() -> None:
     assert not [one for one in find_slow_meters(early, Tolerances()) if one.number is not None]
 
 
+@pytest.mark.slow
 def test_a_meter_without_readings_leads_to_no_false_accusation() -> None:
     whole = readings(some(7))
     whole.households_wh[:, 3] = np.nan
@@ -65,6 +67,7 @@ def test_a_thief_cannot_hide_by_holding_readings_back() -> None:
     assert [one.number for one in find_slow_meters(whole, TOLERANCES)] == [7]
 
 
+@pytest.mark.slow
 def test_a_thief_cannot_hide_behind_silent_meters_that_measure_nothing() -> None:
     whole = readings(some(7))
     with_silent = replace(whole, households_wh=np.pad(whole.households_wh, ((0, 0), (0, 5)), constant_values=np.nan))

@@ -19,6 +19,7 @@ def lane(grid=None, rules=True, **keys):
     return ga.Study(feeder_case(grid or sunny_lane(), (*SUN,)), voltage=True, connection_limits=rules, **keys)
 
 
+@pytest.mark.slow
 def test_the_limits_cut_the_schedule_only_if_the_loads_may_vanish():
     firm, free = (lane(rules={"base_load_share": share}).simulate() for share in (1, 0))
     assert list(free.export_limits) == [f"load-{bus}+roof-{bus}" for bus in ("far", "middle", "near")]

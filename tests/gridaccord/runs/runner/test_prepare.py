@@ -57,6 +57,7 @@ def test_the_place_of_a_region_is_the_mean_of_its_buses(tmp_path: Path) -> None:
     assert market.places == {"north": (51.0, 7.5)}
 
 
+@pytest.mark.slow
 def test_a_prepared_run_leaves_no_settings_of_devices_in_memory(tmp_path: Path) -> None:
     def count() -> int:
         return sum(type(one) is DeviceSettings for one in gc.get_objects())

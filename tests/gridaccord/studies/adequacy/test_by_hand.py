@@ -43,6 +43,7 @@ def test_an_interface_limits_the_import():
     assert totals(frames({"demand:c": [60, 85]}, interfaces=interfaces, **TRIANGLE)) == (1, 15)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "connection",
     [
@@ -89,6 +90,7 @@ def test_the_store_that_lasts_longest_discharges_first():
     assert totals(frames({"demand:a": [110, 120]}, units=[("coal", "a", 100)], stores=stores)) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("demand_mw", "unserved_mwh"),
     [

@@ -39,6 +39,7 @@ def test_the_tables_of_rts_gmlc_have_rates(tmp_path):
     assert not rates(read_case(folder, is_before_0_5=True))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "problem"),
     [

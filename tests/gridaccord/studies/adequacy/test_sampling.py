@@ -9,6 +9,8 @@ from tests.gridaccord.studies.adequacy.support import adequacy, two_towns
 from tests.gridaccord.support import gridaccord
 from topology.csv_folder import write_csv_folder
 
+pytestmark = pytest.mark.slow
+
 
 def test_variants_share_the_outages_of_their_common_elements():
     base = adequacy(two_towns(), 20)
@@ -23,7 +25,6 @@ def test_variants_share_the_outages_of_their_common_elements():
         base.change_from(adequacy(Study(two_towns(), hours=1)), "lole_h")
 
 
-@pytest.mark.slow
 def test_a_folder_resumes_only_the_same_study(tmp_path):
     study = Study(two_towns())
     assert read_adequacy(tmp_path) is None
@@ -44,7 +45,7 @@ def test_a_folder_resumes_only_the_same_study(tmp_path):
     assert resumed.summary() == read_adequacy(tmp_path).summary() == adequacy(study, 50).summary()
 
 
-@pytest.mark.slow
+@pytest.mark.processes(half=1)
 def test_the_command_on_ray_gives_the_samples_of_one_process(tmp_path):
     case = tmp_path / "case"
     write_csv_folder(Study(two_towns()).case, case)

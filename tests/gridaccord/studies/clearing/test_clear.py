@@ -56,6 +56,7 @@ def test_congested_lines_are_at_their_limit_and_worth_something() -> None:
     assert line["flow_mw"] == pytest.approx(line["limit_mw"]) == pytest.approx(-240.0)
 
 
+@pytest.mark.slow
 def test_regions_by_number_area_and_file_reach_the_same_optimum(tmp_path: Path) -> None:
     mapping = tmp_path / "regions.csv"
     mapping.write_text("bus,region\n1,west\n2,west\n3,east\n4,east\n5,west\n", encoding="utf-8")
@@ -93,6 +94,7 @@ def test_regions_balance_with_their_exports() -> None:
         assert region["lmp_min"] <= region["lmp_weighted"] <= region["lmp_max"]
 
 
+@pytest.mark.slow
 def test_the_conventions_differ() -> None:
     pglib_way, matpower_way = (
         gridaccord("clear", pglib("118_ieee"), "--convention", convention, "--json").json
@@ -148,6 +150,7 @@ def test_a_limit_that_nothing_can_keep_is_violated_by_name(areas: str, names: st
     assert violations == pytest.approx({f"{names} 1 (a-b)": 186.799, f"{names} 2 (a-b)": 136.799}, abs=1e-3)
 
 
+@pytest.mark.slow
 def test_a_folder_with_series_clears_the_time_that_is_asked_for() -> None:
     first = gridaccord("clear", JANUARY, "--json").json
     noon = gridaccord("clear", JANUARY, "--time", "2020-01-27T19:00:00Z", "--check", "--json").json
@@ -221,6 +224,7 @@ def test_costs_given_as_points_and_as_a_polynomial_clear_alike(tmp_path: Path) -
     assert objectives == pytest.approx([500.0, 500.0])
 
 
+@pytest.mark.slow
 def test_control_characters_of_a_grid_file_never_reach_the_terminal(tmp_path):
     name = "ri\x1b]0;title\x07dge"
     for path in (ROOT / "examples/five_buses/grid").glob("*.csv"):

@@ -19,6 +19,7 @@ def in_any_order(case: Case) -> Case:
     return replace(case, grid=replace(case.grid, branches=tuple(branches)), warnings=())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["5_pjm", "73_ieee_rts"])
 def test_a_converted_case_reads_as_the_same_case(name: str, tmp_path: Path) -> None:
     ran = gridaccord("convert", pglib(name), tmp_path / "folder")

@@ -91,6 +91,7 @@ def test_every_command_and_an_independent_program_agree(tmp_path: Path, polynomi
     assert coupled["production_cost"] == pytest.approx(sum(expected))
 
 
+@pytest.mark.slow
 def test_with_minimums_kept_clear_and_couple_agree_and_say_so(tmp_path: Path) -> None:
     folder = case_folder(tmp_path, polynomial=True, committed=False)
     cleared = gridaccord("clear", folder, "--keep-minimum", "--json").json

@@ -66,6 +66,7 @@ def test_the_relaxed_commitment_is_reported() -> None:
         assert report["ramp_breaches"] > 0
 
 
+@pytest.mark.slow
 def test_a_line_an_interval_then_the_totals() -> None:
     ran = gridaccord("couple", JANUARY, "--hours", "3")
     assert (ran.code, ran.err) == (0, "")
@@ -87,6 +88,7 @@ def test_with_json_the_lines_are_progress_and_quiet_stops_them() -> None:
     assert gridaccord("couple", JANUARY, "--hours", "2", "--quiet").out.startswith("\nRTS-GMLC 2020-01-27\nobjective")
 
 
+@pytest.mark.slow
 def test_an_interval_of_a_run_costs_what_it_costs_alone() -> None:
     interval = example()["2020-01-27"]["interval_results"][12]
     alone = gridaccord("clear", JANUARY, "--time", interval["time"], "--json").json
@@ -124,6 +126,7 @@ def test_must_take_runs_first_then_what_is_cheap_up_to_what_is_available(tmp_pat
     assert float(interval["objective"]) == pytest.approx(15 * 32.0 + 150 + 50)
 
 
+@pytest.mark.slow
 def test_wind_that_does_not_fit_is_curtailed_and_costs_nothing(tmp_path: Path) -> None:
     units = [Resource("wind", "a", 0.0, 80.0), Resource("gas", "b", 0.0, 100.0)]
     series = [
@@ -153,6 +156,7 @@ def test_running_below_the_minimum_and_ramping_too_fast_are_counted(tmp_path: Pa
     assert report["ramp_breaches"] == 1
 
 
+@pytest.mark.slow
 def test_quarter_hours_are_a_quarter_of_the_money(tmp_path: Path) -> None:
     times = [f"2030-05-01T00:{minute:02}:00+00:00" for minute in (0, 15, 30, 45)]
     series = [SeriesRow(time, "demand", "b", 40.0) for time in times]
@@ -165,6 +169,7 @@ def test_quarter_hours_are_a_quarter_of_the_money(tmp_path: Path) -> None:
     assert part["intervals"] == 4
 
 
+@pytest.mark.slow
 def test_the_folder_of_results_is_complete_and_documented(tmp_path: Path) -> None:
     out = tmp_path / "results"
     assert gridaccord("couple", JANUARY, "--hours", "3", "--seed", "5", "--output", out).code == 0
@@ -179,6 +184,7 @@ def test_the_folder_of_results_is_complete_and_documented(tmp_path: Path) -> Non
         assert all(f"`{column}`" in line for column in header)
 
 
+@pytest.mark.slow
 def test_the_manifest_says_what_was_run(tmp_path: Path) -> None:
     out = tmp_path / "results"
     assert gridaccord("couple", JANUARY, "--hours", "1", "--seed", "5", "--output", out).code == 0
@@ -215,6 +221,7 @@ def test_each_scenario_has_its_own_folder(tmp_path: Path) -> None:
     assert (tmp_path / "out" / "2020-01-27" / "manifest.json").is_file()
 
 
+@pytest.mark.slow
 def test_other_regions_than_the_areas() -> None:
     (scenario,) = gridaccord("couple", JANUARY, "--hours", "2", "--regions", "4", "--json").json["scenarios"]
     assert len(scenario["region_lmp_weighted"]) == 4

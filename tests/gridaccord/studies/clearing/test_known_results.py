@@ -102,6 +102,7 @@ def test_warnings_name_free_units_and_ignored_shifts():
     assert any("pglib ignores" in warning for warning in ignored["warnings"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("convention", "shifted_mw"), [(None, SHIFTED_MW), ("pglib", 0)])
 def test_the_chains_of_a_run_get_the_convention(tmp_path, convention, shifted_mw):
     prepare(scenario(CASES / "phase_shifter.m", convention=convention), RunFolder(tmp_path), resume=False)
@@ -109,6 +110,7 @@ def test_the_chains_of_a_run_get_the_convention(tmp_path, convention, shifted_mw
     assert network.shift_flow_w.tolist() == [0, -round(shifted_mw * 1e6)]
 
 
+@pytest.mark.slow
 def test_a_run_offers_the_true_cost_at_the_optimum_and_bounds_the_error_elsewhere(tmp_path):
     day, folder = scenario(CASES / "quadratic_cost.m"), RunFolder(tmp_path)
     run = prepare(day, folder, resume=False)

@@ -72,6 +72,7 @@ def test_a_store_may_fill_a_line_as_planned(tmp_path):
     assert 0 <= coupled(case, "--commitment")["objective"] - 4 * (200 * 20 + 7.6 * 90) <= 4 * 0.07
 
 
+@pytest.mark.slow
 def test_quadratic_costs_settle_with_losses(tmp_path):
     """A nonlinear program gives 3,642.80 with 0.265 MW of losses. The market may miss the losses by 1.5 %."""
     case = written(
@@ -113,6 +114,7 @@ def test_prices_beside_many_bus_couplers_are_certified(tmp_path):
     assert found["gap"] < 0.002
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("outage", "flow_mw"), [(None, 8.244), (11, 10.814)])
 def test_interfaces_give_the_results_of_matpower(tmp_path, outage, flow_mw):
     """MATPOWER's test t_opf_userfcns limits the imports of two areas of case30."""
@@ -136,6 +138,7 @@ def two_hours(path):
     return folder_with(path, **{"series.csv": hourly("demand:s", 150, 150)})
 
 
+@pytest.mark.slow
 def test_clear_names_the_interface_that_binds(tmp_path):
     for options in ((), ("--regions", "3", "--group-size", "2")):
         found = cleared(folder_with(tmp_path), *options)
@@ -150,6 +153,7 @@ def test_an_interface_that_cannot_be_kept_is_a_violation(tmp_path):
     assert found["violations"] == [{"name": "interface export", "mw": 5}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--commitment",), ("--security", "n-1")])
 def test_couple_keeps_an_interface(tmp_path, options):
     found = coupled(two_hours(tmp_path), *options)

@@ -28,6 +28,7 @@ def corridor(path, outages=TOWER, group=""):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("security", "cost"), [("n-1", COST), ("tower", COST), ("a,b,c", 150 * 20)])
 def test_a_named_outage_counts_if_it_is_selected(tmp_path, security, cost):
     assert cleared(corridor(tmp_path), "--security", security)["objective"] == pytest.approx(cost, abs=0.01)
@@ -38,6 +39,7 @@ def test_branches_of_a_group_fail_together(tmp_path):
     assert "branch c after the outage of tower" in found.out
 
 
+@pytest.mark.slow
 def test_a_series_survives_a_named_outage(tmp_path):
     assert coupled(corridor(tmp_path), "--security", "tower")["objective"] == pytest.approx(2 * COST, abs=0.01)
     result = ga.Study(tmp_path, security=["tower"]).simulate()

@@ -72,6 +72,7 @@ def test_a_store_that_moves_no_price_keeps_the_whole_saving() -> None:
     assert of_both(comparison, "lmp_weighted_east") == [(60 * 20 + 100 * 50) / 160] * 2
 
 
+@pytest.mark.slow
 def test_shed_demand_is_no_saving() -> None:
     """For two hours, the east sheds 10 of 130 MW at the value of lost load, 10,000. The stronger line ends that."""
     comparison = compared(two_towns(20, (130, 130)), two_towns(70, (130, 130)))

@@ -38,6 +38,7 @@ def test_parts_read_back_as_the_whole_simulation(tmp_path: Path, keys: dict[str,
     assert repr(result.ac) == repr(whole.ac)
 
 
+@pytest.mark.slow
 def test_pandas_sees_a_limit_that_binds_only_in_a_later_part(tmp_path: Path, parts: list[Part]) -> None:
     tables = {**parts[1].tables, "shadow_prices": parts[1].tables["shadow_prices"].assign(interface=7.0)}
     folder = stored(tmp_path, [parts[0], replace(parts[1], tables=tables)])

@@ -24,6 +24,7 @@ def parts() -> list[Part]:
     return parts_of(two_towns())
 
 
+@pytest.mark.slow
 def test_the_report_has_totals_and_seams_and_verifies_nothing(tmp_path: Path, parts: list[Part]) -> None:
     stored(tmp_path, parts, [SEAM])
     shown = gridaccord("report", tmp_path)

@@ -10,6 +10,8 @@ from gridaccord.studies.sweep.market_day import run_day
 from tests.gridaccord.test_commitment import COST, DEMAND_MW, case_folder
 from topology.case_files import read_case
 
+pytestmark = pytest.mark.slow
+
 
 def row(folder, **study):
     scenario = Scenario(name="day", case=folder, commitment=True, devices=Devices(meters=10, flexible_share=0))
@@ -24,7 +26,6 @@ def test_starts_count_in_the_cost_and_no_unit_makes_a_loss(tmp_path):
     assert found["profit_unit-gas"] == pytest.approx(0, abs=1e-3)
 
 
-@pytest.mark.slow
 def test_the_plan_knows_the_ties_of_the_study(tmp_path):
     folder = case_folder(
         tmp_path,

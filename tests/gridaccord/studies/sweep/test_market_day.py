@@ -32,6 +32,7 @@ def day(study: Study = COUPLED, *, stored: bool = True, share: float = 0.0, seed
     return run_day(scenario.model_copy(update={"devices": devices}), study, read_case(JANUARY))
 
 
+@pytest.mark.slow
 def test_every_interval_is_the_central_optimum() -> None:
     assert max(one.gap for one in day().intervals) <= 1e-6
     assert [one.hours for one in day().intervals] == [1.0] * HOURS

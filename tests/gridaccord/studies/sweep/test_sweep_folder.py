@@ -98,6 +98,7 @@ def test_a_folder_is_new_or_a_sweeps(tmp_path: Path) -> None:
     assert {path.name for path in case.iterdir() if path.suffix != ".csv"} == set()
 
 
+@pytest.mark.slow
 def test_what_cannot_be_cleared_says_why(tmp_path: Path) -> None:
     plan = read_sweep(sweep_file(tmp_path, intervals=1, parameters={"market.round_limit": [1]}, seeds=[1]))
     (combination,) = plan.combinations
