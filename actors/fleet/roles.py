@@ -1,4 +1,4 @@
-"""What each resource is in the market, and what its user calls it.
+"""The role of each resource in the market, and its user's own name for it.
 
 The name of a resource, such as `unit-coal`, only identifies it. Results and warnings ask its `Identity` for the rest.
 A market has the identities of its resources. `registered_identities` has those of the resources on chains.
@@ -41,12 +41,12 @@ class Role(StrEnum):
 
     @property
     def is_converter(self) -> bool:
-        """Whether the resource stands between buses, so that its power is what it draws."""
+        """True if the resource stands between buses, so that its power is what it draws."""
         return self in (Role.CONVERTER, Role.LINK_LOSSES)
 
     @property
     def is_unit(self) -> bool:
-        """Whether a case lists the resource among its units, with a cost."""
+        """True if a case lists the resource among its units, with a cost."""
         return self not in (Role.LOAD, Role.STORE)
 
 

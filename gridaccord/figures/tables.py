@@ -68,7 +68,7 @@ class Tables:
     electric_share: FloatArray = field(default_factory=_zeros)
     """The electricity that a resource injects for each MW of its power."""
     wanted_mw: FloatArray = field(default_factory=_zeros)
-    """What a resource would withdraw if it accepted any price."""
+    """The power that a resource would withdraw if it accepted any price."""
     shed_mw: FloatArray = field(default_factory=_zeros)
     curtailed_mw: FloatArray = field(default_factory=_zeros)
     redispatch_mw: FloatArray = field(default_factory=_zeros)
@@ -76,13 +76,13 @@ class Tables:
     """The true cost of production, with the `switching_cost` of starts and stops."""
     switching_cost: FloatArray = field(default_factory=_zeros)
     value: FloatArray = field(default_factory=_zeros)
-    """What a resource bids for its withdrawal."""
+    """The sum that a resource bids for its withdrawal."""
     forgone_value: FloatArray = field(default_factory=_zeros)
-    """What it bids for the withdrawal that it has given up."""
+    """The sum that it bids for the withdrawal that it has given up."""
     payment: FloatArray = field(default_factory=_zeros)
     """All that it receives, with the three payments that follow."""
     extra_payment: FloatArray = field(default_factory=_zeros)
-    """What the pricing rule pays beyond price times energy."""
+    """The payment of the pricing rule beyond price times energy."""
     side_payment: FloatArray = field(default_factory=_zeros)
     loss_refund: FloatArray = field(default_factory=_zeros)
     redispatch_payment: FloatArray = field(default_factory=_zeros)
@@ -120,7 +120,7 @@ class Tables:
 
     @cached_property
     def is_priced(self) -> BoolArray:
-        """Whether a resource trades electricity at a bus."""
+        """True if a resource trades electricity at a bus."""
         return np.asarray((self.electric_share != 0) & ~self.resources.is_converter)
 
     @cached_property
