@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -13,7 +14,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from gridaccord.studies.sweep.combinations import read_sweep
-from gridaccord.studies.sweep.sweeping import SweepWarning, run_combination, sweep
+from gridaccord.studies.sweep.sweeping import run_combination
 from tests.actors.cluster.ray_nodes import WITHIN_S, RayNodes, descendants, end, environment, ray_nodes, title, wait
 from tests.gridaccord.studies.sweep.support import sweep_file
 from tests.gridaccord.support import folder_that_hides_modules
@@ -25,6 +26,15 @@ pytestmark = [
 ]
 GRIDACCORD = Path(sys.executable).with_name("gridaccord")
 HOURS = 12
+SWEEP_IN_PYTHON = """
+import sys
+from pathlib import Path
+import pyarrow.parquet as pq
+from gridaccord.studies.sweep.combinations import read_sweep
+from gridaccord.studies.sweep.sweeping import sweep
+file, folder = map(Path, sys.argv[1:3])
+pq.write_table(sweep(read_sweep(file), folder / "results", address=sys.argv[3]), folder / "returned.parquet")
+"""
 
 
 @pytest.fixture(scope="module")
@@ -110,10 +120,12 @@ def test_a_combination_whose_worker_keeps_crashing_is_a_named_failure(nodes: Ray
 
 @pytest.mark.processes(half=1)
 def test_python_warns_of_failed_combinations(nodes: RayNodes, tmp_path: Path) -> None:
-    plan = read_sweep(sweep_file(tmp_path, intervals=1, parameters={"market.round_limit": [50, 1]}, seeds=[1]))
-    with pytest.warns(SweepWarning, match=r"1 of 2 combinations failed; .* first error is: no agreement within 1"):
-        table = sweep(plan, tmp_path / "results", address=nodes.address)
-    good, failed = table.to_pylist()
+    """The driver is a new process. One that has had a local Ray may hang when it joins a cluster."""
+    file = sweep_file(tmp_path, intervals=1, parameters={"market.round_limit": [50, 1]}, seeds=[1])
+    command = [sys.executable, "-c", SWEEP_IN_PYTHON, file, tmp_path, nodes.address]
+    ran = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=WITHIN_S, check=True)
+    assert re.search(r"SweepWarning: .*1 of 2 combinations failed; .* error is: no agreement within 1", ran.stderr)
+    good, failed = pq.read_table(tmp_path / "returned.parquet").to_pylist()
     units = [key for key in good if key.startswith("profit_unit-")]
     assert sum(good[key] for key in units) == pytest.approx(good["profit"])
     assert {failed[key] for key in units} == {None}
