@@ -60,6 +60,16 @@ def market_of(areas, units, series, lines=None, starts=None):
     return Market(tables)
 
 
+def _distinct(costs):
+    """Return the costs in cents. If two hours had the same, a store could choose either."""
+    cents = []
+    for cost in np.round(costs * 100):
+        while cost in cents:
+            cost += 7
+        cents.append(cost)
+    return np.array(cents) / 100
+
+
 def drawn_market(seed, mode):
     """Return a loop of three buses in two regions, with wind, elastic demand, a store and a costly start."""
     random = np.random.default_rng(seed)
@@ -75,7 +85,7 @@ def drawn_market(seed, mode):
         "diesel": ("c", "oil", 0, 200, 0.8, drawn(110, 130)),
         "boiler": ("b", "heat", -drawn(10, 25), 0, 0, drawn(35, 70)),
     }
-    series = {f"marginal_cost:{name}": (unit[-1] * drawn(0.9, 1.1, HOURS)).round(2) for name, unit in units.items()}
+    series = {f"marginal_cost:{name}": _distinct(unit[-1] * drawn(0.9, 1.1, HOURS)) for name, unit in units.items()}
     series |= {
         "available:wind": drawn(5, 150, HOURS),
         "demand:b": drawn(20, 90, HOURS),

@@ -17,11 +17,7 @@ from tests.gridaccord.laws.figures import assert_same, differences, simulated
 from tests.gridaccord.laws.markets import HOURS, MODES, drawn_market, hourly
 
 pytestmark = pytest.mark.slow
-SEEDS = [seed for seed in range(17) if seed != 9]
-"""Seed 9 has two optima, because gas costs the same in two hours.
-
-Before you add seeds, run them with `--all-seeds`.
-"""
+SEEDS = range(100)
 _SMALL_MARKET = 0.1
 """Offers have margins of some watts, which do not shrink with the market."""
 
