@@ -534,6 +534,10 @@ NAMES = {
         "operation": "gridaccord.simulation.operation",
     },
     "gridaccord.simulation.simulation": {"Outcome": "gridaccord.simulation.outcome"},
+    "gridaccord.studies.clearing.display": dict.fromkeys(
+        ("case_facts", "clear_json", "interval_json", "run_json", "scenario_json"),
+        "gridaccord.studies.clearing.documents",
+    ),
     "gridaccord.report.command": {"examine": "gridaccord.report.command:create_report"},
     "gridaccord.report.figures": {"VALIDATOR": "coordinator.ledger.formats.records"},
     "gridaccord.runs.results.hub_history": {

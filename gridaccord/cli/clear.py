@@ -20,6 +20,15 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, L
 from gridaccord.studies.clearing import display
 from gridaccord.studies.clearing.coupled import IntervalResult
 from gridaccord.studies.clearing.day_ahead import SOLD_COLUMNS, PaymentRow, PlanRow
+from gridaccord.studies.clearing.documents import (
+    ClearReport,
+    Json,
+    case_facts,
+    clear_json,
+    interval_json,
+    run_json,
+    scenario_json,
+)
 from gridaccord.studies.clearing.output import (
     AC_COLUMNS,
     CONTROL_COLUMNS,
@@ -196,7 +205,7 @@ def validate(
     case: CaseOrScenario, as_json: AsJson = False, quiet: Quiet = False, allow_unread: AllowUnread = False
 ) -> None:
     """Check a case, and list its contents, what becomes of each kind of record, and possible mistakes."""
-    documents: list[display.Json] = []
+    documents: list[Json] = []
     for path in scenario_folders(case):
         if documents and not as_json:
             echo()
@@ -205,7 +214,7 @@ def validate(
         intervals = market_intervals(content, str(path))
         extremes = extreme_intervals(content.table.completed(str(path))) if content.series else [0]
         check_case(content, [intervals[number] for number in extremes])
-        facts = display.case_facts(content, len(intervals) if content.series else 0)
+        facts = case_facts(content, len(intervals) if content.series else 0)
         warnings = [*content.warnings, *convention_warnings(content.grid)]
         if not as_json:
             display.show_account(content.account)
@@ -292,7 +301,7 @@ def clear(
     _progress(f"coupling {len(study.region_names)} regions", quiet)
     result = study.couple(interval, restarts_totals=True)
     totals = {"totals": study.totals}
-    report = display.ClearReport(
+    report = ClearReport(
         settings=study.settings,
         relaxed_minimum=relaxes_minimum(content, settings),
         result=result,
@@ -307,7 +316,7 @@ def clear(
         else list(study.day_ahead.plan_rows(interval if interval.time else study.intervals[0])),
     )
     if as_json:
-        _print_json(display.clear_json(report, content.grid.name) | totals | study.controls | _ac_json(study))
+        _print_json(clear_json(report, content.grid.name) | totals | study.controls | _ac_json(study))
     else:
         display.show_clear(report, content.grid.name)
         display.show_controls(study.controls)
@@ -381,7 +390,7 @@ def couple(
         target = output / scenario.name if output is not None and len(scenarios) > 1 else output
         documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan, time, allow_unread, ac))
     if as_json:
-        _print_json(display.run_json(settings, documents))
+        _print_json(run_json(settings, documents))
 
 
 def _run_scenario(
@@ -395,7 +404,7 @@ def _run_scenario(
     time: str | None,
     allow_unread: bool,
     ac: bool,
-) -> display.Json:
+) -> Json:
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
     plan = _plans(plan, settings)
     case = read_case(folder, plan=plan, allow_unread=allow_unread)
@@ -416,7 +425,7 @@ def _run_scenario(
         f", convention {study.settings.convention}"
     )
     show_line(display.interval_heading(study.area_labels, settings.asset))
-    documents: list[display.Json] = []
+    documents: list[Json] = []
     more_columns = (SOLD_COLUMNS if settings.day_ahead else {}) | (STORE_COLUMNS if study.has_stores else {})
     more_columns |= AC_COLUMNS if ac else {}
     more_columns |= CONTROL_COLUMNS if study.has_controls else {}
@@ -427,7 +436,7 @@ def _run_scenario(
                 show_line(display.interval_line(result))
                 if as_json:
                     documents.append(
-                        display.interval_json(result) | {"stores": store_records(study.store_rows)} | study.controls
+                        interval_json(result) | {"stores": store_records(study.store_rows)} | study.controls
                     )
                 if written is not None:
                     stores = {"stores": study.store_rows} if study.has_stores else {}
@@ -452,11 +461,11 @@ def _run_scenario(
     if not as_json:
         display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
         _show_ac(study)
-    document = display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
+    document = scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
     return document | {"convention": study.settings.convention} | _ac_json(study)
 
 
-def _ac_json(study: Study) -> display.Json:
+def _ac_json(study: Study) -> Json:
     return {"ac": study.ac_check.summary} if study.ac_check else {}
 
 
@@ -513,5 +522,5 @@ def _progress(line: str, quiet: bool) -> None:
         echo(line, err=True)
 
 
-def _print_json(document: display.Json) -> None:
+def _print_json(document: Json) -> None:
     echo(json.dumps(document, indent=2, allow_nan=False))

@@ -8,5 +8,6 @@ output      the outcome as CSV files
 true_costs  adds the decimals of costs that offers cannot hold
 saved       the overloads at a saved operating point, and its redispatch
 study       turns the options into a scenario, and the outcomes of the loop into results
-display     the outcome on the screen, or as JSON
+documents   the outcome as JSON
+display     the outcome on the screen
 """

@@ -1,219 +1,41 @@
-"""Prints the results of `clear`, `couple` and `validate`: tables for people, or one JSON object for programs.
-
-docs/reference/output.md explains names, units and signs.
-"""
+"""Prints the results of `clear`, `couple` and `validate` as tables for people."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Mapping, Sequence
 
 from rich.console import Console
 from rich.table import Table
 
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.studies.clearing.coupled import (
-    BranchFlow,
-    CentralReference,
     IntervalResult,
     LimitFlow,
     NamedPower,
     OutageFlow,
     RegionResult,
 )
-from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAheadReport, PlanRow
+from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAheadReport
+from gridaccord.studies.clearing.documents import (
+    ClearReport,
+    Json,
+    Record,
+    by_shadow_price,
+    overload_records,
+    region_records,
+)
 from gridaccord.studies.clearing.output import records
 from gridaccord.studies.clearing.saved import SavedReport
-from gridaccord.studies.clearing.study import Settings
 from gridaccord.studies.clearing.summary import RunSummary, commitment_note
 from gridaccord.terminal import table_console
-from gridaccord_base.release import release
 from topology.account import Entry, Use
-from topology.grid import INSIDE, Case, Grid, Measure
+from topology.grid import Measure
 from topology.validation import counted
 
 _WIDTH_OF_FILES = 140
 _TIME_WIDTH = 25
 _MOST_ROWS = 20
-_Record = Mapping[str, str | int | float | None]
-
-Json = dict[str, object]
-
-
-@dataclass(frozen=True)
-class ClearReport:
-    """Everything that `gridaccord clear` prints."""
-
-    settings: Settings
-    relaxed_minimum: bool
-    result: IntervalResult
-    bytes_setup: int
-    warnings: Sequence[str]
-    central: CentralReference | None = None
-    with_prices: bool = False
-    tables: Sequence[str] = ()
-    """Names of the tables to print in full: dispatch, flows."""
-    plan: Sequence[PlanRow] | None = None
-    saved: SavedReport | None = None
-
-    @property
-    def relative_difference(self) -> float | None:
-        """The objective's relative difference from the central optimum, or None if that optimum is missing or zero."""
-        if self.central is None or not self.central.objective:
-            return None
-        return (self.result.objective - self.central.objective) / abs(self.central.objective)
-
-
-def clear_json(report: ClearReport, case: str) -> Json:
-    """Return the object that `gridaccord clear --json` prints."""
-    result = report.result
-    document = _heading(report.settings) | {
-        "case": case,
-        "time": result.interval.time or None,
-        "convention": report.settings.convention,
-        "relaxed_minimum": report.relaxed_minimum,
-        "objective": result.objective,
-        "production_cost": result.production_cost,
-        "co2_t_per_h": result.co2_t_per_h,
-        "rounds": result.rounds,
-        "regions": len({region.name for region in result.regions}),
-        "bytes": report.bytes_setup + result.bytes_sent,
-        "bytes_setup": report.bytes_setup,
-        "bytes_by_sender": dict(result.bytes_by_sender),
-        "gap": result.gap,
-        "gap_relative": result.gap_relative,
-        "seconds": result.seconds,
-        "gate_closure_seconds": result.gate_closure_seconds,
-        "disclosed_share": result.disclosed_share,
-        "lmp_min": result.lmp_min,
-        "lmp_weighted": result.lmp_weighted,
-        "lmp_mean": result.lmp_mean,
-        "lmp_max": result.lmp_max,
-        "by_region": [asdict(region) for region in result.regions],
-        "links": [{"name": link.name, "flow_mw": link.flow_mw} for link in result.links],
-        **_constraints_json(result),
-        **_tables_json(result),
-        "warnings": list(report.warnings),
-    }
-    if report.central is not None:
-        document["central"] = asdict(report.central) | {"relative_difference": report.relative_difference}
-    if report.plan is not None:
-        document["plan"] = [row._asdict() for row in report.plan]
-    if (saved := report.saved) is not None:
-        document["saved"] = {
-            "flows": dict(saved.flows_mw),
-            "overloads": _overload_records(saved),
-            "left_out": list(saved.left_out),
-            "by_region": _region_records(saved),
-            "redispatch": [one._asdict() for one in saved.redispatch],
-        }
-    if report.with_prices:
-        document["prices"] = [asdict(price) for price in result.prices]
-    return document
-
-
-def interval_json(result: IntervalResult) -> Json:
-    """Return one interval of the object that `gridaccord couple --json` prints."""
-    return {
-        "time": result.interval.time,
-        "duration_s": result.interval.duration_s,
-        "weight_h": result.interval.hours,
-        "objective": result.objective,
-        "production_cost": result.production_cost,
-        "co2_t_per_h": result.co2_t_per_h,
-        "rounds": result.rounds,
-        "bytes": result.bytes_sent,
-        "gap": result.gap,
-        "seconds": result.seconds,
-        "disclosed_share": result.disclosed_share,
-        "lmp_min": result.lmp_min,
-        "lmp_weighted": result.lmp_weighted,
-        "lmp_mean": result.lmp_mean,
-        "lmp_max": result.lmp_max,
-        "by_region": [asdict(region) for region in result.regions],
-        **_constraints_json(result),
-        **_tables_json(result),
-    }
-
-
-def scenario_json(folder: str, name: str, warnings: Sequence[str], summary: RunSummary, intervals: list[Json]) -> Json:
-    """Return one scenario of the object that `gridaccord couple --json` prints."""
-    return {
-        "folder": folder,
-        "case": name,
-        **{key: value for key, value in asdict(summary).items() if key != "real_range"},
-        "warnings": list(warnings),
-        "interval_results": intervals,
-    }
-
-
-def run_json(settings: Settings, scenarios: Sequence[Json]) -> Json:
-    """Return the object that `gridaccord couple --json` prints."""
-    conventions = {scenario.get("convention", settings.convention) for scenario in scenarios}
-    shared = conventions.pop() if len(conventions) == 1 else None
-    return _heading(settings) | {"convention": shared, "scenarios": list(scenarios)}
-
-
-def _heading(settings: Settings) -> Json:
-    return {"version": release(), "seed": settings.seed, "asset": settings.asset}
-
-
-def _constraints_json(result: IntervalResult) -> Json:
-    return {
-        "congested": [
-            {
-                "name": branch.name,
-                "tie": branch.tie,
-                "shadow_price": branch.shadow_price,
-                "flow_mw": branch.flow_mw,
-                "limit_mw": branch.limit_mw,
-            }
-            for branch in _by_shadow_price(result.congested)
-        ],
-        "outages": [asdict(limit) for limit in result.outages],
-        "limits": [asdict(limit) for limit in result.limits],
-        "loss_mw": result.loss_mw,
-        "loss_surplus": result.loss_surplus,
-        "shed": [asdict(power) for power in result.shed],
-        "curtailed": [asdict(power) for power in result.curtailed],
-        "violations": [asdict(power) for power in result.violations],
-    }
-
-
-def _tables_json(result: IntervalResult) -> Json:
-    return {name: records(result, name) for name in ("dispatch", "flows")}
-
-
-def _by_shadow_price(branches: Iterable[BranchFlow]) -> list[BranchFlow]:
-    return sorted(branches, key=lambda branch: -branch.shadow_price)
-
-
-def case_facts(case: Case, intervals: int) -> Json:
-    """Return the numbers that describe a case, in the order in which they are printed."""
-    grid = case.grid
-    return {
-        "case": grid.name,
-        "buses": len(grid.buses),
-        "branches": len(grid.branches),
-        "branches_in_service": sum(branch.in_service for branch in grid.branches),
-        "links": len(grid.links),
-        "units": len(grid.resources),
-        "units_in_service": sum(unit.in_service for unit in grid.resources),
-        "units_with_costs": len(case.costs),
-        "areas": len({bus.area for bus in grid.buses}),
-        "islands": [len(island) for island in grid.islands],
-        "demand_mw": _demand_mw(grid),
-        "capacity_mw": round(
-            sum(max(0.0, unit.max_mw) for unit in grid.resources if unit.in_service and unit.carrier != INSIDE), 6
-        ),
-        "intervals": intervals,
-        "convention": grid.convention,
-    }
-
-
-def _demand_mw(grid: Grid) -> float:
-    return round(sum(bus.demand_mw + bus.shunt_mw for bus in grid.buses), 6)
 
 
 def show_account(account: Sequence[Entry]) -> None:
@@ -291,35 +113,23 @@ def show_clear(report: ClearReport, case: str) -> None:
     _show_warnings(console, report.warnings)
 
 
-def _overload_records(saved: SavedReport) -> list[_Record]:
-    return [
-        {"branch": one.branch, "outage": one.outage or None}
-        | {"flow_mw": one.flow_mw, "limit_mw": one.limit_mw, "excess_mw": one.excess_mw}
-        for one in saved.overloads
-    ]
-
-
-def _region_records(saved: SavedReport) -> list[_Record]:
-    return [{"region": name, "up_mw": up, "down_mw": down} for name, (up, down) in saved.by_region.items()]
-
-
 def _show_saved(console: Console, saved: SavedReport, *, is_secure: bool) -> None:
     """Print the worst overloads at the saved point, and the redispatch that the market has found."""
 
-    def show(heading: str, rows: Sequence[_Record]) -> None:
+    def show(heading: str, rows: Sequence[Record]) -> None:
         more = f"; the first {_MOST_ROWS} follow, and --json has all" if len(rows) > _MOST_ROWS else ""
         _line(console, f"{heading}: {len(rows) or 'none'}{more}")
         _show_records(console, rows[:_MOST_ROWS])
         console.print()
 
-    records = _overload_records(saved)
+    records = overload_records(saved)
     show("overloads at the saved point", [one for one in records if not one["outage"]])
     show("overloads after an outage", after_outage := [one for one in records if one["outage"]])
     if saved.left_out:
         _line(console, counted("outages that would split the grid, and are left out", saved.left_out) + "\n")
     if after_outage and not is_secure:
         _line(console, "the redispatch ignores outages; add --security n-1 to remove their overloads too\n")
-    show("regions with redispatch", _region_records(saved))
+    show("regions with redispatch", region_records(saved))
     if saved.redispatch:
         show("units with redispatch", [one._asdict() for one in saved.redispatch])
 
@@ -349,7 +159,7 @@ def _show_congested(console: Console, result: IntervalResult, asset: str) -> Non
         _line(console, "\ncongested: none")
         return
     table = _table("congested", "flow MW", "limit MW", f"shadow price {asset}/MWh")
-    for branch in _by_shadow_price(result.congested):
+    for branch in by_shadow_price(result.congested):
         limit = "none" if branch.limit_mw is None else f"{branch.limit_mw:.1f}"
         table.add_row(branch.name, f"{branch.flow_mw:.1f}", limit, f"{branch.shadow_price:.4f}")
     others: tuple[OutageFlow | LimitFlow, ...] = (*result.outages, *result.limits)
@@ -371,7 +181,7 @@ def _show_prices(console: Console, result: IntervalResult, asset: str, *, with_v
     console.print(table)
 
 
-def _show_records(console: Console, rows: Sequence[_Record]) -> None:
+def _show_records(console: Console, rows: Sequence[Record]) -> None:
     if not rows:
         return
     table = _table(*(column.replace("_mw", " MW").replace("_", " ") for column in rows[0]))
@@ -392,7 +202,7 @@ def interval_line(result: IntervalResult) -> str:
     """Return one line about an interval."""
     prices = "  ".join("".join(f"{price:>8}" for price in _region_prices(result, region)) for region in result.regions)
     ties = ", ".join(
-        f"{tie.from_bus}-{tie.to_bus} {tie.shadow_price:.2f}" for tie in _by_shadow_price(result.congested_ties)
+        f"{tie.from_bus}-{tie.to_bus} {tie.shadow_price:.2f}" for tie in by_shadow_price(result.congested_ties)
     )
     unserved = sum(power.mw for power in result.shed)
     note = f"  SHED {unserved:.1f} MW" if unserved else ""
