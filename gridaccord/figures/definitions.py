@@ -296,5 +296,5 @@ def lmp_weighted(tables: Tables) -> FloatArray:
 
 @figure("CO2", "t")
 def co2_t(tables: Tables) -> FloatArray:
-    """Return the CO2 that units emitted."""
+    """Return the CO2 that units emitted. A unit without `co2_t_per_mwh` counts as 0."""
     return tables.by_region(tables.co2_t)

@@ -66,11 +66,13 @@ function showSurpluses() {
   if (!regions.length) return dropSection("surpluses");
   const amounts = [["production cost", "production_cost", 1], ["cost to consumers", "consumer_surplus", -1], ["profit of producers", "producer_surplus", 1], ["profit of stores", "store_surplus", 1], ["congestion rent", "congestion_rent", 1]];
   const scale = moneyScale(regions.flatMap((region) => amounts.map(([, name]) => DATA.region_totals[region][name] * MICRO)));
-  const headings = ["", `price (${PER_MWH})`, ...["demand", "shed", "curtailed"].map((name) => `${name} (${ENERGY_UNIT})`), "CO2 (t)", ...amounts.map(([label]) => `${label} (${scale.unit})`)];
+  // A case without emission factors has a total of 0, which does not mean that it emits nothing.
+  const ifEmitted = (cell) => (TOTALS.co2_t ? [cell] : []);
+  const headings = ["", `price (${PER_MWH})`, ...["demand", "shed", "curtailed"].map((name) => `${name} (${ENERGY_UNIT})`), ...ifEmitted("CO2 (t)"), ...amounts.map(([label]) => `${label} (${scale.unit})`)];
   put("area-table", grid(headings, regions.map((region) => {
     const sums = DATA.region_totals[region];
     const cell = ([, name, sign]) => (known(sums[name]) ? scale.cell(sign * sums[name] * MICRO, { "data-figure": `${name}/${region}`, "data-value": sums[name] }) : "–");
-    return [area(region), number(sums.lmp_weighted, 2), ...[sums.demand_mwh, sums.shed_mwh, sums.curtailed_mwh].map((mwh) => scaled(mwh)), number(sums.co2_t), ...amounts.map(cell)];
+    return [area(region), number(sums.lmp_weighted, 2), ...[sums.demand_mwh, sums.shed_mwh, sums.curtailed_mwh].map((mwh) => scaled(mwh)), ...ifEmitted(number(sums.co2_t)), ...amounts.map(cell)];
   }), `s${"n".repeat(headings.length - 1)}`));
 }
 

@@ -23,7 +23,7 @@ from gridaccord_base.errors import GridAccordError
 _MOST_DRAWN = 12
 _MOST_GRID_VALUES = 200_000
 """With more buses and lines times steps, the page shows only areas and tie-lines."""
-_PRINTED = ("production_cost", "total_cost", "lmp_weighted", "shed_mwh", "curtailed_mwh", "co2_t")
+_PRINTED = ("production_cost", "total_cost", "lmp_weighted", "shed_mwh", "curtailed_mwh")
 
 
 def study_summary(study: StoredStudy) -> dict[str, Any]:
@@ -49,7 +49,7 @@ def study_summary(study: StoredStudy) -> dict[str, Any]:
 def study_lines(study: StoredStudy, summary: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield a label and a text for each line in the terminal."""
     yield "length", f"{study.overview.hours.sum():,.2f} h"
-    yield from total_lines(study.overview, _PRINTED)
+    yield from total_lines(study.overview, _PRINTED, unless_zero=("co2_t",))
     if adequacy := summary["adequacy"]:
         yield "LOLE", f"{adequacy['lole_h']:,.2f} ± {adequacy['lole_h_error']:,.2f} h"
         yield "EENS", f"{adequacy['eens_mwh']:,.2f} ± {adequacy['eens_mwh_error']:,.2f} MWh"
