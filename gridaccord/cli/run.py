@@ -101,10 +101,10 @@ class _Progress(running.RunListener):
         regions, asset = [part.region for part in prepared.parts], prepared.scenario.market.asset
         meters = sum(len(part.meter_keys) for part in prepared.parts)
         validators = len(prepared.scenario.organizations)
+        checking = "one organization checks" if validators == 1 else f"{validators} organizations check"
         self.say(
             f"{len(regions)} {'area trades' if len(regions) == 1 else 'areas trade'} electricity, "
-            f"{validators} organizations check every step, {meters:,} meters"
-            " sign their readings"
+            f"{checking} every step, {meters:,} meters sign their readings"
         )
         for warning in prepared.warnings:
             self.say(f"warning: {warning}")

@@ -120,12 +120,13 @@ def create_report(
         if ac:
             counts |= write_ac_check(record, show_progress)
     finally:
-        write_report(run, verification.unchecked, verification.unseen, is_apart=verification.is_apart)
+        unchecked, unseen = verification.unchecked, verification.unseen
+        write_report(run, unchecked, unseen, is_apart=verification.is_apart, trust=verification.trust)
     return verification, counts
 
 
 def write_report(
-    run: Path, unchecked: Sequence[str] = (), unseen: Sequence[str] = (), *, is_apart: bool = False
+    run: Path, unchecked: Sequence[str] = (), unseen: Sequence[str] = (), *, is_apart: bool = False, trust: str = ""
 ) -> Path:
     """Write RUN/report.html from the tables in the run's folder, and return its path."""
     file = run / REPORT
@@ -144,6 +145,7 @@ def write_report(
     found["warnings"] = read_warnings(run)
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
+    facts |= {"trust:": trust} if trust else {}
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
     return file
 
@@ -172,6 +174,7 @@ def verdict(verification: Verification) -> dict[str, object]:
         "failures": failures,
         "unchecked": [*verification.unchecked],
         "unseen_regions": [*verification.unseen],
+        "tolerated_faults": verification.tolerated_faults,
     }
 
 
@@ -251,6 +254,8 @@ def show(verification: Verification, file: Path) -> None:
             continue
         failed = sum(len(check.failures) for check in verification.checks if check.name in names)
         echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
+    if verification.trust:
+        echo(f"{'trust':<16} {verification.trust}")
     for line in read_warnings(file.parent):
         echo(f"{'warning':<16} {line}")
     for line in verification.unchecked:

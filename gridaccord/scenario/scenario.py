@@ -345,8 +345,11 @@ class Scenario(Strict):
 
     Without this key, it is the length of the intervals in the case.
     """
-    organizations: Annotated[tuple[Name, ...], Field(min_length=4)] = ("alpha", "bravo", "charlie", "delta")
-    """Organizations that validate the chains. Each runs one process, with a validator for the hub and every region."""
+    organizations: Annotated[tuple[Name, ...], Field(min_length=1)] = ("alpha", "bravo", "charlie", "delta")
+    """Organizations that validate the chains. Each runs one process, with a validator for the hub and every region.
+
+    Four tolerate one faulty validator. One is much faster, but tolerates no fault.
+    """
     devices: Devices = Devices()
     batteries: tuple[Battery, ...] = ()
     vehicles: tuple[Vehicle, ...] = ()

@@ -32,6 +32,16 @@ def check_network_faults(scenario: Scenario) -> None:
             raise ConfigurationError(f"{place}: {problem}; add `seconds` to end the partition")
 
 
+def network_warnings(scenario: Scenario) -> list[str]:
+    """Return a warning for each setting that has no effect, because a single organization sends no messages."""
+    if len(scenario.organizations) > 1:
+        return []
+    places = ["cluster.delay_ms"] if scenario.cluster.delay_ms else []
+    between = (FaultKind.DELAY, FaultKind.BYZANTINE)
+    places += [f"faults[{number}]" for number, fault in enumerate(scenario.faults) if fault.kind in between]
+    return [f"{place} has no effect, because one organization sends no messages to others" for place in places]
+
+
 def link_delay_s(scenario: Scenario, faults: Collection[Fault], one: str, other: str) -> float:
     """Return the one-way delay between two organizations during these faults. It is infinite if the link is cut."""
     delay_ms = scenario.cluster.delay_ms

@@ -26,7 +26,7 @@ from gridaccord.runs.runner.day_ahead import (
 from gridaccord.runs.runner.driver import Run
 from gridaccord.runs.runner.grid_changes import feeder_changes, grid_changes
 from gridaccord.runs.runner.groups import can_begin, check_fits, groups_of, runs_as_tree
-from gridaccord.runs.runner.network import check_network_faults
+from gridaccord.runs.runner.network import check_network_faults, network_warnings
 from gridaccord.runs.runner.real_time import anchor_ratings_w, rehearse, store_real_time, stored_real_time
 from gridaccord.runs.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runs.runner.run_market import store_case, store_market, stored_market, with_stored_targets
@@ -124,7 +124,7 @@ def prepare(
         tuple(
             _part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()
         ),
-        (*market.warnings, *about_feeders, *plan_warnings(days)),
+        (*market.warnings, *about_feeders, *network_warnings(scenario), *plan_warnings(days)),
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),

@@ -57,7 +57,7 @@ def test_the_resolved_scenario_reads_as_the_same_one(tmp_path: Path) -> None:
         ("clock: lunar\n", "clock: 'lunar' is not allowed; use simulated, wall"),
         ("interval_s: 0\n", "interval_s"),
         ("market: {step_s: 100000}\n", "market.step_s"),
-        ("organizations: [a, b, c]\n", "organizations"),
+        ("organizations: []\n", "organizations"),
         (
             "batteries: [{name: b, bus: '1', power_mw: 0, energy_mwh: 1}]\n",
             r"batteries\[0\].power_mw: 0 is not allowed; give more than 0",

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.verification.audit_signed import FORMAT_2_SCOPE
-from gridaccord.ledgers.run_ledgers import CONSORTIUM, ChainFile, chain_files, organizations
+from gridaccord.ledgers.run_ledgers import CONSORTIUM, ChainFile, chain_files, open_view, organizations
 from gridaccord.runs.results.checks.audits import Audits
 from gridaccord.runs.results.checks.verdict import ChainProof, Check
 from gridaccord.runs.results.run_grid import RunLedgers
@@ -83,7 +84,13 @@ class LedgerChecks:
             readings=report.readings,
             agreeing=tuple(agreeing),
             common_height=common,
+            validators=_validators(chain) if report.valid and not chain.is_format_2 else None,
         )
+
+
+def _validators(chain: ChainFile) -> int:
+    with open_view(chain.path) as view:
+        return len(committee(view, CURRENT).members)
 
 
 def digest_at(chain: ChainFile, height: int) -> str:

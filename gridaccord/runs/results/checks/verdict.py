@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from coordinator.consensus.validators import max_faulty
 from coordinator.interval.statements.topics import Interval
 from gridaccord.runs.results.tables import Row
 
@@ -63,7 +64,7 @@ class ChainProof:
     """The result of auditing one organization's ledger of a chain.
 
     `common_height` is the last height that all copies have reached. `agreeing` lists the organizations whose copy
-    matches the audited one, as far as both go.
+    matches the audited one, as far as both go. `validators` counts those of the last epoch, if the audit proves it.
     """
 
     chain: str
@@ -79,6 +80,7 @@ class ChainProof:
     readings: int
     agreeing: tuple[str, ...]
     common_height: int
+    validators: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +108,20 @@ class Verification:
     def passed(self) -> bool:
         """True if no check has failed and at least one chain was audited."""
         return bool(self.chains) and not any(check.failures for check in self.checks)
+
+    @property
+    def tolerated_faults(self) -> int | None:
+        """The number of faulty validators that every chain tolerates, or None if no audit has counted them."""
+        return min((max_faulty(chain.validators) for chain in self.chains if chain.validators), default=None)
+
+    @property
+    def trust(self) -> str:
+        """A sentence if the chains tolerate no faulty validator, or else an empty string."""
+        if self.tolerated_faults != 0:
+            return ""
+        fewest = min(chain.validators for chain in self.chains if chain.validators)
+        validators = "one validator" if fewest == 1 else f"{fewest} validators"
+        return f"a chain with {validators} tolerates no fault; four validators tolerate one"
 
     def check(self, name: str) -> Check:
         """Return the check with this name."""

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 import gridaccord as ga
 from tests.gridaccord.runs.runner.support import METERS, events, of_kind, scenario_file
+from tests.gridaccord.support import gridaccord
 
 
 def test_a_run_on_chains_is_verified_and_has_the_known_prices(tmp_path):
@@ -17,3 +20,21 @@ def test_a_run_on_chains_is_verified_and_has_the_known_prices(tmp_path):
     assert result.totals["production_cost_eur"] == pytest.approx(2 * 50 * 10 + (10 + 30) * 40)
     assert sum(one["readings"] for one in of_kind(events(result.folder), "interval_ended")) == METERS * 3
     assert result.report.exists()
+    assert (result.verification.tolerated_faults, result.verification.trust) == (1, "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("names", "counted"), [(["alpha"], "one validator"), (["a", "b", "c"], "3 validators")])
+def test_a_run_with_few_validators_says_that_it_tolerates_no_fault(tmp_path, names, counted):
+    devices = {"meters": METERS, "flexible_share": 0}
+    changes = {"batteries": [], "devices": devices, "organizations": names, "cluster": {"delay_ms": 10}}
+    scenario = scenario_file(tmp_path, intervals=2, **changes)
+    ran = gridaccord("run", scenario, "-o", tmp_path / "run", "--in-process")
+    sentence = f"a chain with {counted} tolerates no fault"
+    assert ran.code == 0
+    assert sentence in ran.out
+    assert sentence in (tmp_path / "run" / "report.html").read_text()
+    assert ("cluster.delay_ms has no effect" in ran.err) == (len(names) == 1)
+    report = json.loads(gridaccord("report", tmp_path / "run", "--json").out)
+    assert (report["verified"], report["tolerated_faults"]) == (True, 0)
+    assert report["totals"]["production_cost_eur"] == pytest.approx(2 * 50 * 10 + (10 + 30) * 40)
