@@ -71,6 +71,7 @@ MODULES = {
     "coordinator.consensus.tally": "coordinator.consensus.core.round",
     "coordinator.consensus.view_entry": "coordinator.consensus.core.view_entry",
     "coordinator.consensus.voting": "coordinator.consensus.core.voting",
+    "coordinator.economy.sites": "coordinator.interval.chain.region.sites",
     "coordinator.escrow.admission": "coordinator.escrow.protocol.admission",
     "coordinator.escrow.books": "coordinator.escrow.protocol.books",
     "coordinator.escrow.chains": "coordinator.escrow.ledger.chains",

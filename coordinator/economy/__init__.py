@@ -10,7 +10,6 @@ volumes      the energy of a meter since the start of the month
 remittances  payments to and from parties that keep their money in another region
 pseudonyms   lets a participant switch to a new pseudonym
 matching     the share of an owner's consumption that certificates of origin cover
-sites        the carriers at the buses and converters of a region
 origin       the ledger module for certificates of origin
 contracts/   the ledger module that begins, pays and ends contracts
 supply/      the ledger module for the customers of suppliers: tariffs, communities and invoices

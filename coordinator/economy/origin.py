@@ -39,10 +39,10 @@ from dataclasses import dataclass, replace
 from typing import Annotated
 
 from coordinator.economy import matching
-from coordinator.economy.sites import Site, has_sites, site_of, write_sites
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region import BILLED_EVENT, DELIVERED_EVENT, Billed, RegionIntervals
+from coordinator.interval.chain.region.sites import Site, has_sites, site_of, site_of_resource, write_sites
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
@@ -245,8 +245,7 @@ def _kind(books: RegionIntervals, resource: str) -> str:
 
 
 def _site(context: Context, resource: str) -> Site:
-    found = RegionIntervals(context).resource(resource)
-    return Site() if found is None else site_of(context.records, found.bus)
+    return site_of_resource(RegionIntervals(context), resource)
 
 
 def _measured_wh(position: Position) -> int:

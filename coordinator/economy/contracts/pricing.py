@@ -18,12 +18,12 @@ from coordinator.economy.contracts.books import (
 from coordinator.economy.formula import FormulaError
 from coordinator.economy.origin import Certificates
 from coordinator.economy.prices import Mark, Prices, bus_prices, congestion_rent, mean_price
-from coordinator.economy.sites import Site, has_sites
 from coordinator.economy.terms import payment
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region import (
     RegionIntervals,
 )
+from coordinator.interval.chain.region.sites import Site, has_sites
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.ledger.machine.versions import Rule

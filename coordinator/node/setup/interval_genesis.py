@@ -54,11 +54,11 @@ import numpy as np
 from pydantic import AliasChoices, AwareDatetime, Field
 
 from coordinator.economy import contracts, origin
-from coordinator.economy.sites import sites_section
 from coordinator.economy.terms import CONTRACTS_MAX, Contracts
 from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.region import recovery, sealing
 from coordinator.interval.chain.region.books import CONNECTION_LIMITS
+from coordinator.interval.chain.region.sites import sites_section
 from coordinator.interval.connections.limits import check_limitable
 from coordinator.interval.connections.ratings import unit_ratings_w, whole_limit_w
 from coordinator.interval.statements.changes import (

@@ -13,8 +13,8 @@ from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.roles import registered_identities
 from coordinator.economy.contracts import Contract, RegionContracts
 from coordinator.economy.origin import Certificates
-from coordinator.economy.sites import Site
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.sites import Site
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.schedules import Scheduled
 from coordinator.interval.statements.topics import Interval

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from coordinator.economy.origin import Certificates
-from coordinator.economy.sites import sites_section
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.sites import sites_section
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from gridaccord.operation.openadr.prices import price_per_mwh

@@ -1,6 +1,7 @@
 """The ledger modules on a region's chain: offers, gate closure, schedules, and bills.
 
 books        the entries, for anyone to read
+sites        the carriers at the buses and converters
 gates        which intervals are open
 connections  resources with their owners, agents and limits
 offers       checks and stores offers

@@ -18,9 +18,9 @@ from typing import NamedTuple
 
 from coordinator.economy.contracts import RegionContracts, id_of
 from coordinator.economy.origin import Certificates
-from coordinator.economy.sites import Site
 from coordinator.economy.terms import Terms
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.sites import Site
 from coordinator.interval.statements.schedules import Metered, Scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule

@@ -11,11 +11,11 @@ from dataclasses import replace
 
 from coordinator.economy.contracts import RegionContracts
 from coordinator.economy.origin import Certificates, Claim, Reissue, Transfer
-from coordinator.economy.sites import Site
 from coordinator.economy.terms import RENT
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.escrow.protocol.types import Leg
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.sites import Site
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
 from gridaccord.runs.results.checks.contract_rules import Settled, due_micro, funded_micro

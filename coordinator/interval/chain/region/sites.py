@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 from coordinator.consensus.errors import DecodeError
+from coordinator.interval.chain.region.books import RegionIntervals
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.formats.codec import Int64, Record, Size
 from coordinator.ledger.machine.view import Records
@@ -22,6 +23,8 @@ from topology.units import RATIO_BITS
 if TYPE_CHECKING:
     from topology.dc import DcNetwork
 
+_ORIGIN = b"origin/"
+"""Genesis stores the sites among the entries of the module for certificates."""
 _SITE, _ONE = b"site/", 1 << RATIO_BITS
 
 
@@ -64,6 +67,12 @@ class Site(Record):
 def site_of(records: Records, name: str) -> Site:
     """Return the entry of a bus or converter."""
     return records.find(_SITE + name.encode(), Site) or Site()
+
+
+def site_of_resource(books: RegionIntervals, name: str) -> Site:
+    """Return the entry of a resource's bus or converter."""
+    resource = books.resource(name)
+    return Site() if resource is None else site_of(Records(books.context.view, _ORIGIN), resource.bus)
 
 
 def has_sites(records: Records) -> bool:
