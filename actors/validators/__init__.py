@@ -1,6 +1,7 @@
 """The actors of validators: the nodes of one organization, honest or Byzantine.
 
 equivocator     validators that break the rules on purpose
+measuring       records the work of a node
 node_thread     a node in a thread with its own event loop
 validator_host  the validators of an organization as a Ray actor
 """

@@ -7,7 +7,9 @@ import threading
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from actors.cluster.measurements import SUFFIX
 from actors.validators.equivocator import EquivocatingCore, FalseBilling
+from actors.validators.measuring import Recorder
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.node import Node
 from coordinator.node.setup.home import Home
@@ -19,8 +21,14 @@ _STOP_S = 60.0
 class NodeThread:
     """A running node. If it ends because of an error, the thread calls `failed` with the error."""
 
-    def __init__(self, home: Path, log: Path, failed: Callable[[BaseException], None]) -> None:
-        """Start the node. Raises ConfigurationError if its folder is not usable."""
+    def __init__(
+        self, home: Path, log: Path, failed: Callable[[BaseException], None], *, has_process: bool = False
+    ) -> None:
+        """Start the node. With `has_process`, nothing else runs in this process, so its CPU time is the node's.
+
+        Raises ConfigurationError if the node's folder is not usable.
+        """
+        self._has_process = has_process
         self._home = Home(home)
         self._log = log
         self._failed = failed
@@ -86,4 +94,5 @@ class NodeThread:
         with self._log.open("a", encoding="utf-8") as stream:
             self._node = Node(self._home, Log(stream))
             self._started.set()
-            await self._node.run(stopping=self._stopping)
+            with Recorder(self._node, self._log.with_suffix(SUFFIX), has_process=self._has_process).recording():
+                await self._node.run(stopping=self._stopping)

@@ -25,7 +25,7 @@ class ValidatorHost:
 
     def __init__(self, home: str, log: str) -> None:
         threading.Thread(target=_end_with_parent, args=(os.getppid(),), daemon=True).start()
-        self._node = NodeThread(Path(home), Path(log), lambda _: os._exit(_FAILED))
+        self._node = NodeThread(Path(home), Path(log), lambda _: os._exit(_FAILED), has_process=True)
 
     def place(self) -> str:
         """Return the id of the Ray node on which this process runs."""

@@ -171,6 +171,11 @@ def encode(message: Message) -> bytes:
     return bytes((tag,)) + _ENCODERS[tag](message)
 
 
+def kind_of(data: bytes) -> str:
+    """Return `proposal`, `notarize`, `nullify`, `finalize`, `payload` or `repair` for an encoded message."""
+    return _KINDS.get(data[:2]) or _KINDS.get(data[:1], "repair")
+
+
 def decode(data: bytes) -> Message:
     """Return the message that these bytes encode. Raise DecodeError unless they are exactly one message."""
     if not data:
@@ -340,6 +345,11 @@ _TAGS: dict[type, int] = {
     Hello: 10,
     ViewRequest: 11,
     ViewReply: 12,
+}
+_KINDS = {
+    bytes((_TAGS[Proposal],)): "proposal",
+    bytes((_TAGS[Payload],)): "payload",
+    **{bytes((_TAGS[Vote], kind)): kind.name.lower() for kind in VoteKind},
 }
 _ENCODERS: dict[int, Callable[..., bytes]] = {
     1: _encode_vote,

@@ -58,6 +58,7 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import REPLY_BYTES, STREAM_MESSAGE_BYTES
 from coordinator.node.network.keepalive import KEEPALIVE
+from coordinator.node.network.traffic import Traffic
 from coordinator.node.network.transport import Transport
 from coordinator.node.parties.service import PartyService
 from coordinator.node.setup.errors import PeerRefused, ServiceError
@@ -200,6 +201,11 @@ class Node:
     def seats(self) -> Mapping[str, RegionSeat]:
         """The regions whose intervals this node validates, by name."""
         return self._interregional.seats
+
+    @property
+    def traffic(self) -> Traffic:
+        """The messages that this node has sent to its peers."""
+        return self._transport.traffic
 
     def impair(self, delays_s: Mapping[str, float]) -> None:
         """Simulate a poor network, as `Transport.impair` describes."""

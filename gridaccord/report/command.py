@@ -33,6 +33,7 @@ from gridaccord.runs.results.checks.verification import verify_record, write_ver
 from gridaccord.runs.results.collect import MANIFEST, read_run, write_record
 from gridaccord.runs.results.interval_outcome import RULES
 from gridaccord.runs.results.overview import run_overview
+from gridaccord.runs.results.performance import write_performance
 from gridaccord.runs.results.production import trusted_market
 from gridaccord.runs.results.tables import FOLDER, read_tables
 from gridaccord.studies.study_folder.folder import StudyFolder
@@ -116,6 +117,7 @@ def create_report(
     verification = verify_record(record, auditors)
     counts |= write_verification(run, verification)
     counts |= write_warnings(record, verification)
+    counts |= write_performance(run)
     try:
         if ac:
             counts |= write_ac_check(record, show_progress)
@@ -138,6 +140,7 @@ def write_report(
     found["two_stages"] = two_stage_figures(tables)
     found["feeders"] = feeder_figures(tables)
     found["stores"] = store_figures(tables)
+    found["performance"] = tables["performance"].to_pylist() if "performance" in tables else None
     if (found["stores"] or found["feeders"] or found["day_ahead"]) and (market := trusted_market(run)):
         found["names"] = shown_names(market.identities)
     found["unseen"] = list(unseen)

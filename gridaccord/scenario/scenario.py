@@ -27,10 +27,20 @@ from tempfile import TemporaryDirectory
 from typing import Annotated, Literal, TypeVar
 
 import yaml
-from pydantic import AliasChoices, AwareDatetime, BaseModel, Field, JsonValue, PrivateAttr, model_validator
+from pydantic import (
+    AliasChoices,
+    AwareDatetime,
+    BaseModel,
+    Field,
+    JsonValue,
+    PrivateAttr,
+    field_validator,
+    model_validator,
+)
 
 from actors.cluster.settings import Cluster
 from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX
+from coordinator.consensus.validators import MAX_VALIDATORS
 from coordinator.market.tree.layout import Tree
 from coordinator.settings.chains import Blocks, Micro, OptionalLimits, OutageList, Pace, Seconds, SuspectSettings
 from coordinator.settings.contract_file import ContractTerms
@@ -301,6 +311,10 @@ MARKET_KEYS = (
 SETTLEMENT_KEYS = ("faults", "contracts", "communities")
 """The keys that change results only on chains. All keys that neither list has set up chains and meters."""
 _WITH_CODE = ("strategies", "own_stores")
+_ALPHABET = (
+    "alpha bravo charlie delta echo foxtrot golf hotel india juliett kilo lima mike november oscar papa quebec romeo"
+    " sierra tango uniform victor whiskey xray yankee zulu"
+)
 
 
 @dataclass(eq=False)
@@ -348,7 +362,8 @@ class Scenario(Strict):
     organizations: Annotated[tuple[Name, ...], Field(min_length=1)] = ("alpha", "bravo", "charlie", "delta")
     """Organizations that validate the chains. Each runs one process, with a validator for the hub and every region.
 
-    Four tolerate one faulty validator. One is much faster, but tolerates no fault.
+    Give their names, or their number: 7 stands for `alpha` to `golf`. Four tolerate one faulty validator. One is much
+    faster, but tolerates no fault.
     """
     devices: Devices = Devices()
     batteries: tuple[Battery, ...] = ()
@@ -436,6 +451,16 @@ class Scenario(Strict):
     part_days: Annotated[int, Field(ge=1)] | None = None
     """Divides a study, or each combination of a sweep, into parts of this many days, which run side by side."""
     _held: _HeldCase | None = PrivateAttr(None)
+
+    @field_validator("organizations", mode="before")
+    @classmethod
+    def _number_as_names(cls, given: object) -> object:
+        if type(given) is not int:
+            return given
+        if not 1 <= given <= MAX_VALIDATORS:
+            raise ValueError(f"a chain cannot have {given} validators; give 1 to {MAX_VALIDATORS}")
+        names = _ALPHABET.split()
+        return [*names[:given], *(f"organization-{number}" for number in range(len(names) + 1, given + 1))]
 
     @model_validator(mode="after")
     def _day_ahead_commits_units(self) -> Scenario:

@@ -14,6 +14,7 @@ from ray.exceptions import RayError, RayTaskError
 from actors.cluster.connection import alive_nodes
 from actors.cluster.machines import disk
 from actors.cluster.machines.homes import Place, elsewhere, mark_lent, mark_returned
+from actors.cluster.measurements import SUFFIX
 from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ServiceError
 
@@ -80,7 +81,7 @@ class Machine:
         return place.folder
 
     async def collect(self, home: Path, log: Path) -> None:
-        """Bring back the ledgers and the log of a stopped node, if they are lent. Only then delete them there."""
+        """Bring back a stopped node's ledgers, log and measurements, if they are lent. Then delete them there."""
         place, arriving = elsewhere(home), home / _ARRIVING
         if place is None:
             return
@@ -88,9 +89,10 @@ class Machine:
         disk.remove_folder(arriving)
         await _copy(self._run, place.folder, asyncio.to_thread, arriving)
         disk.move_over(arriving / _CHAINS, home / _CHAINS)
-        if (arriving / LOG).exists():
-            with log.open("ab") as stream:
-                stream.write((arriving / LOG).read_bytes())
+        for suffix in (log.suffix, SUFFIX):
+            if (file := (arriving / LOG).with_suffix(suffix)).exists():
+                with log.with_suffix(suffix).open("ab") as stream:
+                    stream.write(file.read_bytes())
         mark_returned(home)
         disk.remove_folder(arriving)
         await self._run(disk.remove_folder, place.folder)

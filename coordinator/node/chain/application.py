@@ -63,7 +63,7 @@ class Application:
         self._thread.shutdown()
 
     def take_build_start(self, digest: bytes) -> float | None:
-        """Return when this node began to build a block, in seconds of `time.perf_counter`, and forget that time."""
+        """Return when this node began to build a block, in seconds of `time.monotonic`, and forget that time."""
         return self._proposed.pop(digest, None)
 
     def grace_ns(self, kind: TimerKind) -> int:
@@ -77,7 +77,7 @@ class Application:
 
     def build(self, effect: Build) -> None:
         """Build a block, and answer with `Built`."""
-        started = time.perf_counter()
+        started = time.monotonic()
         parent = self._execution.parent_of(effect)
         candidates = self._mempool.candidates(parent, self._block_transactions)
         if not _batches_of(candidates) and not _are_large(candidates):

@@ -495,7 +495,7 @@ class ChainHost:
         self.mempool.finalized(applied.state, applied.touched)
         started = self._application.take_build_start(header.digest)
         if started is not None:
-            self.metrics.finalized_own(time.perf_counter() - started)
+            self.metrics.finalized_own(time.monotonic() - started)
         if header.height % _FORGET_BLOCKS == 0 and not self._commits.is_expecting:
             self._forget()
         self._age_signatures(header.height)

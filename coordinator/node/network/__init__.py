@@ -3,6 +3,7 @@
 waiting         waits for the first of several events
 keepalive       connects without a web proxy, and notices silent connections
 frames          packs consensus messages into the frames of a stream
+traffic         counts the messages that a node sends
 access          decides who may call which method, how often and for how long
 transport       one stream between each pair of nodes, for all chains
 client          calls the API of a node

@@ -21,9 +21,11 @@ from typing import Any, Protocol
 import grpc
 
 from coordinator.consensus.errors import DecodeError
+from coordinator.consensus.messages import kind_of
 from coordinator.node.network.access import CONNECT, Bucket, Gate, Malformed, Trust, tolerant
 from coordinator.node.network.frames import STREAM_MESSAGE_BYTES, Assembly, Outbox, messages_of, transactions_in
 from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
+from coordinator.node.network.traffic import READINGS, TRANSACTION, Traffic
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import PeerSettings
@@ -134,6 +136,7 @@ class Transport:
         self.chains: Mapping[bytes, Chain] = {}
         self._dialing: dict[bytes, asyncio.Task[None]] = {}
         self._delays_s: Mapping[str, float] = {}
+        self.traffic = Traffic()
 
     def start(self, chains: Mapping[bytes, Chain]) -> None:
         """Start to dial the peers whose public keys sort after this node's key."""
@@ -182,20 +185,26 @@ class Transport:
         link = self.links.get(peer)
         if link is not None and link.session is not None:
             link.outbox.put(chain_id, data)
+            self.traffic.count(chain_id, kind_of(data), len(data))
             link.wake.set()
 
     def spread(self, chain_id: bytes, transaction: bytes) -> None:
         """Send a transaction to all connected validators of the chain."""
         for link in self.links.values():
             if link.session is not None and self.chains[chain_id].serves(link.key):
-                link.outbox.put_transaction(chain_id, transaction)
+                self._put_transaction(link, chain_id, transaction)
                 link.wake.set()
+
+    def _put_transaction(self, link: Link, chain_id: bytes, transaction: bytes) -> None:
+        link.outbox.put_transaction(chain_id, transaction)
+        self.traffic.count(chain_id, TRANSACTION, len(transaction))
 
     def post_batch_frame(self, peer: bytes, frame: pb.Frame) -> bool:
         """Send a request for readings or a part of a reply. Return False if the peer is not connected or too slow."""
         link = self.links.get(peer)
         if link is None or link.session is None or not link.outbox.put_batch_frame(frame):
             return False
+        self.traffic.count(frame.batch_request.chain_id or frame.batch_part.chain_id, READINGS, frame.ByteSize())
         link.wake.set()
         return True
 
@@ -326,7 +335,7 @@ class Transport:
         for chain_id, chain in self.chains.items():
             chain.connected(link.key)
             for transaction in chain.waiting_transactions() if chain.serves(link.key) else ():
-                link.outbox.put_transaction(chain_id, transaction)
+                self._put_transaction(link, chain_id, transaction)
         loop = asyncio.get_running_loop()
         reading, writing = loop.create_task(self._read(link, read)), loop.create_task(self._write(link, write))
         try:

@@ -89,18 +89,23 @@ class Samples:
 
     def __init__(self) -> None:
         self._ring = array("d", [0.0]) * _SAMPLES
-        self._count = 0
+        self.count = 0
+        """The number of all durations, including those that were replaced."""
 
     def append(self, seconds: float) -> None:
         """Add a duration. If the ring is full, it replaces the oldest one."""
-        self._ring[self._count % _SAMPLES] = seconds
-        self._count += 1
+        self._ring[self.count % _SAMPLES] = seconds
+        self.count += 1
+
+    def since(self, count: int) -> list[float]:
+        """Return the durations that were added after the first `count`, as far as the ring still has them."""
+        return [self._ring[number % _SAMPLES] for number in range(max(count, self.count - _SAMPLES), self.count)]
 
     def __len__(self) -> int:
-        return min(self._count, _SAMPLES)
+        return min(self.count, _SAMPLES)
 
     def __iter__(self) -> Iterator[float]:
-        end = self._count % _SAMPLES
+        end = self.count % _SAMPLES
         return iter(self._ring[end : len(self)] + self._ring[:end])
 
 

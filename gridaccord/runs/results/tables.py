@@ -727,6 +727,54 @@ FIGURE_VALUES = Table(
         Column("unit", _TEXT, "", "its unit, with the market's asset as the currency"),
     ),
 )
+MEASURED = (
+    Column("finality_median_s", _REAL, "s", "median time from building a block to its finality, at its leader"),
+    Column("finality_p99_s", _REAL, "s", "99th percentile of that time"),
+    Column(
+        "payment_median_s", _REAL, "s", "median time from gate closure to the block in which a region pays its bills"
+    ),
+    Column("payment_p99_s", _REAL, "s", "99th percentile of that time"),
+    Column("trading_s", _REAL, "s", "time from the opening of the first interval to the last bill, without pauses"),
+    Column("blocks", _WHOLE, "", "blocks that became final in that time"),
+    Column("transactions", _WHOLE, "", "transactions in these blocks"),
+    Column("readings", _WHOLE, "", "meter readings in these blocks"),
+    Column("transactions_per_s", _REAL, "1/s", "transactions / trading_s"),
+    Column("readings_per_s", _REAL, "1/s", "readings / trading_s"),
+    Column("messages", _WHOLE, "", "messages that nodes sent to each other, once for each recipient"),
+    Column("messages_per_block", _REAL, "", "messages / blocks"),
+    Column("votes_per_block", _REAL, "", "the same for only the kinds proposal, notarize and finalize"),
+    Column("sent_mb", _REAL, "MB", "size of the messages, without frames and TLS"),
+    Column("cpu_s", _REAL, "s", "CPU time of the validators' processes; null for a chain, and with --in-process"),
+    Column("memory_mb", _REAL, "MB", "sum of the largest resident memory of each of these processes"),
+    Column("disk_mb", _REAL, "MB", "size of the validators' files of chains"),
+)
+"""What a run measures about itself. A sweep with chains has the same columns."""
+PERFORMANCE = Table(
+    "performance",
+    "run, chain and organization; measured, not verified",
+    (
+        Column("scope", _TEXT, "", "run, chain or organization"),
+        Column("name", _TEXT, "", "name of the chain or organization; null for the run"),
+        *MEASURED,
+    ),
+)
+MESSAGES = Table(
+    "messages",
+    "organization, chain and kind of message; measured, not verified",
+    (
+        Column("organization", _TEXT, "", "organization that sent the messages"),
+        Column("chain", _TEXT, "", "name of the chain; null for the kind signature"),
+        Column(
+            "kind",
+            _TEXT,
+            "",
+            "proposal, payload, the votes notarize, finalize and nullify, repair (greetings, requests and"
+            " certificates), transaction, readings, or signature (of statements between chains)",
+        ),
+        Column("messages", _WHOLE, "", "number of messages, once for each recipient that was connected"),
+        Column("size_bytes", _WHOLE, "bytes", "their size, without frames and TLS"),
+    ),
+)
 OPTIONAL_TABLES = (
     FIGURE_VALUES,
     Table(
@@ -832,6 +880,8 @@ OPTIONAL_TABLES = (
         ),
     ),
     WARNINGS,
+    PERFORMANCE,
+    MESSAGES,
 )
 """A run has each of these tables only if it has rows for it."""
 

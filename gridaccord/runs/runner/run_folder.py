@@ -11,7 +11,7 @@ consortium/      each organization's folder with its ledgers. All results are co
 events.jsonl     the events of the run
 progress.json    where to resume: the next interval, and a block height for each region
 fleets/          snapshots of each region's devices after the last interval
-logs/            the log of each organization's node
+logs/            the log of each organization's node, and what it has measured
 tables/          the tables of results
 report.html      the report
 """

@@ -1,0 +1,184 @@
+"""The tables `performance` and `messages`: how fast a run was, and what it used. No check verifies them.
+
+They cover the time from the opening of the first interval to the last bill, without the pauses of a resumed run.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pyarrow.parquet as pq
+
+from actors.cluster.machines.disk import file_sizes
+from actors.cluster.measurements import SUFFIX, Period, read_periods
+from coordinator.node.setup.metrics import percentile
+from gridaccord.runs.results.collect import complete_manifest
+from gridaccord.runs.results.events import Event, milliseconds, read_events
+from gridaccord.runs.results.overview import read_table
+from gridaccord.runs.results.tables import FOLDER, MEASURED, MESSAGES, PERFORMANCE, Cell, Row, write_tables
+from gridaccord.runs.runner.run_folder import RunFolder
+
+_VOTES = ("proposal", "notarize", "finalize")
+"""The messages that make a block final. A proposal has its leader's vote to notarize."""
+_BYTES_PER_MB = 1e6
+Span = tuple[float, float]
+"""A start and an end, in seconds since 1970."""
+
+
+@dataclass(slots=True)
+class _Tally:
+    """The work of one organization on one chain."""
+
+    blocks: int = 0
+    transactions: int = 0
+    readings: int = 0
+    finality_s: list[float] = field(default_factory=list)
+    messages: Counter[str] = field(default_factory=Counter)
+    size_bytes: Counter[str] = field(default_factory=Counter)
+    disk_bytes: int = 0
+
+
+class _Measurements:
+    """The measurements of all nodes of a run."""
+
+    def __init__(self, seconds: float, payments_s: Mapping[str, Sequence[float]]) -> None:
+        self._seconds = seconds
+        self._payments_s = payments_s
+        self.tallies = defaultdict[tuple[str, str | None], _Tally](_Tally)
+        """By organization and chain."""
+        self._cpu_s = defaultdict[str, float](float)
+        self._peak_bytes = Counter[tuple[str, str]]()
+
+    def add(self, organization: str, period: Period) -> None:
+        for work in period.chains:
+            tally = self.tallies[organization, work.chain]
+            tally.blocks += work.blocks
+            tally.transactions += work.transactions
+            tally.readings += work.readings
+            tally.finality_s += work.finality_s
+        for sent in period.sent:
+            tally = self.tallies[organization, sent.chain]
+            tally.messages[sent.kind] += sent.messages
+            tally.size_bytes[sent.kind] += sent.size_bytes
+        if usage := period.usage:
+            self._cpu_s[organization] += usage.cpu_s
+            self._peak_bytes |= Counter({(organization, usage.process): usage.peak_bytes})
+
+    def performance_rows(self) -> Iterator[Row]:
+        organizations = sorted({organization for organization, _ in self.tallies})
+        chains = sorted({chain for _, chain in self.tallies if chain})
+        all_payments_s = [seconds for of_region in self._payments_s.values() for seconds in of_region]
+        yield self._row("run", None, self.tallies, all_payments_s, organizations)
+        for chain in chains:
+            yield self._row("chain", chain, [key for key in self.tallies if key[1] == chain], self._payments_s[chain])
+        for name in organizations:
+            yield self._row("organization", name, [key for key in self.tallies if key[0] == name], (), [name])
+
+    def _row(
+        self,
+        scope: str,
+        name: str | None,
+        keys: Iterable[tuple[str, str | None]],
+        payments_s: Sequence[float],
+        organizations: Sequence[str] = (),
+    ) -> Row:
+        by_chain = defaultdict[str | None, list[_Tally]](list)
+        for key in keys:
+            by_chain[key[1]].append(self.tallies[key])
+        tallies = [tally for copies in by_chain.values() for tally in copies]
+        # All validators of a chain see the same blocks, so the one that has seen most speaks for the chain.
+        longest = [max(copies, key=lambda tally: tally.blocks) for copies in by_chain.values()]
+        blocks = sum(tally.blocks for tally in longest)
+        transactions = sum(tally.transactions for tally in longest)
+        readings = sum(tally.readings for tally in longest)
+        messages = sum(tally.messages.total() for tally in tallies)
+        votes = sum(tally.messages[kind] for tally in tallies for kind in _VOTES)
+        cpu_s = [self._cpu_s[organization] for organization in organizations if organization in self._cpu_s]
+        peak_bytes = [size for (organization, _), size in self._peak_bytes.items() if organization in organizations]
+        cells: dict[str, Cell] = {
+            "scope": scope,
+            "name": name,
+            **_percentiles("finality", [seconds for tally in tallies for seconds in tally.finality_s]),
+            **_percentiles("payment", payments_s),
+            "trading_s": self._seconds,
+            "blocks": blocks,
+            "transactions": transactions,
+            "readings": readings,
+            "transactions_per_s": transactions / self._seconds,
+            "readings_per_s": readings / self._seconds,
+            "messages": messages,
+            "messages_per_block": messages / blocks if blocks else None,
+            "votes_per_block": votes / blocks if blocks else None,
+            "sent_mb": sum(tally.size_bytes.total() for tally in tallies) / _BYTES_PER_MB,
+            "cpu_s": sum(cpu_s) if cpu_s else None,
+            "memory_mb": sum(peak_bytes) / _BYTES_PER_MB if peak_bytes else None,
+            "disk_mb": sum(tally.disk_bytes for tally in tallies) / _BYTES_PER_MB,
+        }
+        return [cells[column.name] for column in PERFORMANCE.columns]
+
+    def message_rows(self) -> Iterator[Row]:
+        for organization, chain in sorted(self.tallies, key=lambda key: (key[0], key[1] or "")):
+            tally = self.tallies[organization, chain]
+            for kind, count in sorted(tally.messages.items()):
+                yield (organization, chain, kind, count, tally.size_bytes[kind])
+
+
+def write_performance(run: Path) -> dict[str, int]:
+    """Write both tables, after the other tables of a run. Return their numbers of rows.
+
+    Only nodes of a run measure themselves, and only since release 0.6.0. Other folders get no tables.
+    """
+    folder = RunFolder(run)
+    files = sorted(folder.logs.glob(f"*{SUFFIX}"))
+    spans = _trading_spans(read_events(run))
+    if not files or not spans:
+        return {}
+    measured = _Measurements(sum(end_s - start_s for start_s, end_s in spans), _payment_times_s(run))
+    for file in files:
+        for period in read_periods(file):
+            if any(period.end_s > start_s and period.start_s < end_s for start_s, end_s in spans):
+                measured.add(file.stem, period)
+        for path, size_bytes in file_sizes(folder.home(file.stem) / "chains").items():
+            if len(path.parts) > 1:
+                measured.tallies[file.stem, path.parts[0]].disk_bytes += size_bytes
+    rows = {PERFORMANCE.name: list(measured.performance_rows()), MESSAGES.name: list(measured.message_rows())}
+    counts = write_tables(run / FOLDER, (PERFORMANCE, MESSAGES), rows)
+    complete_manifest(run, counts)
+    return counts
+
+
+def run_performance(run: Path) -> dict[str, float | None]:
+    """Return the measurements of a whole run from its table. Raises OSError."""
+    whole = pq.read_table(run / FOLDER / f"{PERFORMANCE.name}.parquet").to_pylist()[0]
+    return {column.name: whole[column.name] for column in MEASURED}
+
+
+def _trading_spans(events: Sequence[Event]) -> list[Span]:
+    """Return the time in which each part of a run has traded. A run has a further part each time that it is resumed."""
+    parts: list[list[float]] = [[]]
+    for event in events:
+        kind = event["kind"]
+        if kind == "run_started":
+            parts.append([])
+        elif kind == "interval_opened" or (parts[-1] and kind in ("interval_ended", "bills_made")):
+            parts[-1].append(milliseconds(event["at"]) / 1000)
+    return [(times_s[0], times_s[-1]) for times_s in parts if times_s and times_s[-1] > times_s[0]]
+
+
+def _payment_times_s(run: Path) -> dict[str, list[float]]:
+    """Return for each region the time from each gate closure to the block with the interval's first bill."""
+    gates = read_table(run, "intervals", "interval", "gate_closed_at")
+    bills = read_table(run, "bills", "region", "interval", "billed_at")
+    paid = bills.groupby(["region", "interval"], as_index=False).min().merge(gates).dropna()
+    times_s = defaultdict[str, list[float]](list)
+    for region, taken in zip(paid["region"], paid["billed_at"] - paid["gate_closed_at"], strict=True):
+        times_s[region].append(taken.total_seconds())
+    return times_s
+
+
+def _percentiles(name: str, times_s: Sequence[float]) -> dict[str, Cell]:
+    shares = {f"{name}_median_s": 0.5, f"{name}_p99_s": 0.99}
+    return {column: percentile(times_s, share) if times_s else None for column, share in shares.items()}

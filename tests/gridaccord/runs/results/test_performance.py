@@ -1,0 +1,102 @@
+"""A run measures itself. On the simulated clock, work takes no time, so counts and times follow from the protocol."""
+
+import json
+import shutil
+
+import pandas as pd
+import pytest
+
+from actors.cluster.measurements import Period, Usage, append_period
+from gridaccord.runs.results.performance import write_performance
+from tests.gridaccord.runs.runner.support import interrupt, of_kind, run, scenario_file
+from tests.gridaccord.test_report import Shown, in_a_browser, opened
+
+pytestmark = pytest.mark.slow
+DELAY_S = 0.05
+
+
+def table(folder, name):
+    return pd.read_parquet(folder / "tables" / f"{name}.parquet")
+
+
+def rows(folder):
+    return table(folder, "performance").fillna({"name": "run"}).set_index("name")
+
+
+@pytest.fixture(scope="module")
+def delayed(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("performance")
+    run(scenario_file(folder, intervals=2, organizations=4, cluster={"delay_ms": 50}), folder / "run", "--in-process")
+    return folder / "run"
+
+
+def test_a_block_is_final_after_three_delays(delayed):
+    """The proposal, the votes to notarize and the votes to finalize each cross the network once."""
+    measured = rows(delayed)
+    assert [*measured.index] == ["run", "hub", "north", "south", "alpha", "bravo", "charlie", "delta"]
+    assert measured["finality_median_s"].to_numpy() == pytest.approx(3 * DELAY_S, abs=0.02)
+
+
+def test_each_block_of_four_validators_takes_three_proposals_and_twenty_one_votes(delayed):
+    whole = rows(delayed).loc["run"]
+    messages = table(delayed, "messages")
+    by_kind = messages.groupby("kind")["messages"].sum()
+    by_hand = {"proposal": 3, "notarize": 3 * 3, "finalize": 4 * 3}
+    # Each chain may be in the middle of a block when the run ends.
+    for kind, count in by_hand.items():
+        assert by_kind[kind] == pytest.approx(count * whole["blocks"], abs=3 * count)
+    assert whole["votes_per_block"] == pytest.approx(24, rel=0.05)
+    assert "nullify" not in by_kind
+    # A vote has a tag, a kind, three numbers of 8 bytes, a digest and a signature.
+    votes = messages[messages["kind"] == "finalize"]
+    assert (votes["size_bytes"] == (2 + 24 + 32 + 64) * votes["messages"]).all()
+    assert whole["messages"] == by_kind.sum()
+
+
+def test_counts_and_times_agree_with_the_ledgers(delayed):
+    measured = rows(delayed)
+    audited = table(delayed, "chains").set_index("chain")
+    assert measured.loc[audited.index, "readings"].to_dict() == audited["readings"].to_dict()
+    assert measured.loc["run", "readings"] == audited["readings"].sum() > 0
+    assert measured.loc["run", "transactions"] == pytest.approx(audited["transactions"].sum(), rel=0.15)
+    intervals = table(delayed, "intervals")
+    longest = (intervals["billed_at"] - intervals["gate_closed_at"]).max()
+    assert measured.loc["run", "payment_p99_s"] == longest.total_seconds()
+    files = (delayed / "consortium").glob("*/chains/*/ledger.sqlite")
+    assert measured.loc["run", "disk_mb"] > sum(file.stat().st_size for file in files) / 1e6
+    assert measured["cpu_s"].isna().all(), "the nodes have shared one process"
+
+
+def test_cpu_adds_up_but_memory_counts_each_process_once_and_a_cut_line_is_skipped(delayed, tmp_path):
+    copy = shutil.copytree(delayed, tmp_path / "run")
+    opened_s = table(copy, "intervals")["gate_closed_at"].max().timestamp()
+    file = copy / "logs/bravo.measured"
+    with file.open("a") as stream:
+        stream.write('\n{"start_s": 17')
+    for usage in (Usage("hub", 1.0, 90_000_000), Usage("hub", 2.0, 70_000_000), Usage("north", 4.0, 50_000_000)):
+        append_period(file, Period(opened_s, opened_s + 1, [], [], usage))
+    append_period(file, Period(0, 1, [], [], Usage("hub", 8.0, 0)))
+    write_performance(copy)
+    assert rows(copy).loc[["bravo", "run"], ["cpu_s", "memory_mb"]].to_numpy().tolist() == [[7, 140]] * 2
+
+
+def test_a_resumed_run_counts_both_parts_but_not_the_pause(tmp_path):
+    scenario = scenario_file(tmp_path, intervals=3, organizations=1, clock="wall", interval_s=20)
+    interrupt(scenario, tmp_path / "run", in_interval=1)
+    events = run(scenario, tmp_path / "run", "--in-process", "--resume")
+    whole = rows(tmp_path / "run").loc["run"]
+    opened_s = [event["elapsed_s"] for event in of_kind(events, "interval_opened")]
+    (billed,) = of_kind(events, "bills_made")
+    assert whole["trading_s"] == pytest.approx(opened_s[1] - opened_s[0] + billed["elapsed_s"] - opened_s[2], abs=0.01)
+    assert whole["readings"] == table(tmp_path / "run", "chains")["readings"].sum()
+    assert whole["messages"] == 0
+    assert json.loads((tmp_path / "run/manifest.json").read_text())["tables"]["performance"] == 5
+
+
+@in_a_browser
+def test_the_report_shows_the_measurements(delayed, tmp_path):
+    text, complaints = opened(delayed / "report.html", tmp_path)
+    assert complaints == []
+    for column in ("finality_median_s", "payment_median_s", "readings_per_s", "messages_per_block"):
+        assert float(Shown(text).figures[f"performance/{column}"]) == rows(delayed).loc["run", column]
+    assert "nothing verifies it" in text
