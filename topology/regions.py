@@ -175,10 +175,11 @@ class RegionCut:
         return np.concatenate([own.buses, self.network.bus_count + own.converters])
 
 
-def cut_network(network: DcNetwork, region_of_bus: Sequence[str]) -> RegionCut:
+def cut_network(network: DcNetwork, region_of_bus: Sequence[str], border_buses: Collection[str] = ()) -> RegionCut:
     """Cut a network into regions, given the region name of each bus.
 
-    Regions are numbered in the order in which their names first appear.
+    Regions are numbered in the order in which their names first appear. The `border_buses` belong to the boundary even
+    if their tie-lines are out of service.
     """
     if len(region_of_bus) != network.bus_count:
         raise GridError(
@@ -194,7 +195,7 @@ def cut_network(network: DcNetwork, region_of_bus: Sequence[str]) -> RegionCut:
     check_feeders(network, region_of_bus)
     is_tie = owner[network.from_bus] != owner[network.to_bus]
     tie_branches = np.flatnonzero(is_tie)
-    at_tie = np.zeros(network.bus_count, dtype=np.bool_)
+    at_tie = np.array([bus in border_buses for bus in network.bus_ids], dtype=np.bool_)
     at_tie[network.from_bus[tie_branches]] = True
     at_tie[network.to_bus[tie_branches]] = True
     network = replace(network, joint_outages=_with_one_owner(network, np.where(is_tie, -1, owner[network.from_bus])))

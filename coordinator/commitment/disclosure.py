@@ -172,7 +172,8 @@ class RegionDay:
     have been refined, `listed_as` has the earlier assets, so that the disclosure keeps its order.
 
     Unless the region `may_shed`, its fixed demand and injection always get their whole positions.
-    The offers that stay `apart` are not summed with others at their site.
+    The offers that stay `apart` are not summed with others at their site. A chain before protocol version 5
+    cannot store the borders of a result.
     """
 
     region: str
@@ -188,6 +189,7 @@ class RegionDay:
     may_shed: bool = True
     effort: Effort = USUAL_EFFORT
     apart: frozenset[str] = frozenset()
+    may_store_borders: bool = True
 
     @property
     def listed(self) -> Assets:

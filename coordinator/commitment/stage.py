@@ -17,6 +17,7 @@ from coordinator.commitment.day_program import LIMIT_DOUBT, is_in_doubt
 from coordinator.commitment.disclosure import Decision, Disclosure, RegionDay, Turn, disclose, own_plan
 from coordinator.commitment.horizon import joined, lasting_unit, whole
 from coordinator.commitment.model import CommitmentError, Plan, is_large
+from coordinator.commitment.pricing.borders import with_borders
 from coordinator.commitment.pricing.last_resort import missed_intervals, with_last_resort
 from coordinator.commitment.pricing.refinement import Focus, Refinement, refine, with_focus
 from coordinator.commitment.pricing.result import LossFlow, Priced, with_positions
@@ -81,6 +82,7 @@ def region_stage(
     is_plain: bool = False,
     refines: bool = False,
     prices_losses: bool = True,
+    finds_borders: bool = True,
     checks: Checks = OWN_CHECKS,
 ) -> Generator[Rehearsal | Refinement | bytes, Any, Planned]:
     """Take one region through the stage. `order` names the regions that take part, in the order of their turns.
@@ -92,6 +94,7 @@ def region_stage(
     A stage that `is_plain` has no proposals and no bound, so that regions with an earlier release can take part.
     One that `refines` yields a `Refinement` before it finds prices, and then receives a `Focus`.
     Unless it `prices_losses`, losses stay a fixed demand and no round for shedding follows, as in earlier releases.
+    These also lack the two last rounds, in which a stage `finds_borders`.
 
     Raises MessageError, CommitmentError, InfeasibleError, SolverError.
     """
@@ -172,6 +175,8 @@ def region_stage(
     if has_loss_rows:
         flows = (LossFlow(*key, tuple(flow_w)) for key, flow_w in known.loss_flows_w().items())
         priced = replace(priced, loss_flows=tuple(flows))
+    if finds_borders and len(order) > 1:
+        priced = yield from with_borders(priced, known, leader, checks, may_store=day.may_store_borders)
     turn = replace(turn, missing_w=max(turn.missing_w, priced.terms.missing_reserve_w))
     return planned._replace(plan=with_positions(planned.plan, priced.positions), turn=turn, priced=priced)
 

@@ -1,8 +1,8 @@
 """The day-ahead stage on chains. Solvers run at the regions' operators; the chains carry, check and pay.
 
 books     a region's entries, transactions and events
-newer_records  refuses records that are too new for a chain's version
 results   the hub accepts the shared result of the day-ahead market
+newer_records  refuses records that are too new for a chain's version
 board     the hub's module: rounds in which regions exchange their messages
 planning  accepts the models of units, and the region's plan
 fitting   fits the offers of each interval to the plan

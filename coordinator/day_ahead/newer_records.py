@@ -1,4 +1,4 @@
-"""Keeps the records of protocol version 4 from chains whose nodes may be unable to decode them."""
+"""Keeps the records of protocol versions 4 and 5 from chains whose nodes may be unable to decode them."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import get_args, get_type_hints
 from coordinator.commitment.model import INTERVALS_MAX, Store
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.books import DayPlan
+from coordinator.day_ahead.results import Result
 from coordinator.ledger.formats.codec import Record, Size
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
@@ -33,6 +34,11 @@ def refuse_newer_record(view: View, record: Record, stores: Iterable[Store] = ()
         raise DecodeError(f"{problem}; raise the chain's version")
     if isinstance(record, DayPlan) and record.expects_trade and not Rule.PLANS_EXPECT_TRADE.applies(view):
         problem = f"a plan that expects trade needs protocol version {Rule.PLANS_EXPECT_TRADE.since}"
+        raise DecodeError(f"{problem}; raise the chain's version")
+    priced = record.priced if isinstance(record, DayPlan) else None
+    terms = record.terms if isinstance(record, Result) else priced and priced.terms
+    if terms and terms.borders and not Rule.RENT_BY_LINE.applies(view):
+        problem = f"a result with flows between regions needs protocol version {Rule.RENT_BY_LINE.since}"
         raise DecodeError(f"{problem}; raise the chain's version")
     if not Rule.LONG_DAYS.applies(view) and _is_too_long(record, None):
         problem = f"a day of over {EARLIER_INTERVALS_MAX} intervals needs protocol version {Rule.LONG_DAYS.since}"

@@ -14,9 +14,8 @@ from dataclasses import dataclass
 from coordinator.commitment.model import CommitmentError
 from coordinator.commitment.pricing.certificate import check_terms
 from coordinator.commitment.pricing.result import Terms
-from coordinator.commitment.pricing.settlement import worth_of_part
 from coordinator.interval.chain.hub_books import HubIntervals
-from coordinator.interval.statements.positions import Sale, Sales
+from coordinator.interval.statements.positions import Sales
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record
@@ -53,10 +52,8 @@ def accept_result(context: Context, result: Result) -> None:
     records.put(prefix + own, digest)
     if all(records.get(prefix + region.encode()) == digest for region in terms.regions):
         for number in range(len(terms.intervals)):
-            parts = zip(terms.regions, terms.parts, strict=True)
-            sales = (Sale(name, part[number].export_w, worth_of_part(terms, part, number)) for name, part in parts)
             span = Interval(day.start_s + number * terms.duration_s, terms.duration_s)
-            _put_sales(hub, span, Sales(digest, tuple(sales)))
+            _put_sales(hub, span, Sales.of(terms, number, digest))
 
 
 def _put_sales(hub: HubIntervals, span: Interval, sales: Sales) -> None:

@@ -65,6 +65,7 @@ def talk(
     *,
     grids: DayGrids | None = None,
     expect: Callable[[], Sequence[Trade]] | None = None,
+    finds_borders: bool = False,
     say: Say = quiet,
 ) -> Generator[bytes, Heard, Outcome]:
     """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
@@ -78,7 +79,7 @@ def talk(
     left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
     while True:
         present = [name for name in names if name not in left_out]
-        attempt = _attempt(known, day, ties_out, present, looking, prices_losses, grids, expect, say)
+        attempt = _attempt(known, day, ties_out, present, looking, prices_losses, grids, expect, finds_borders, say)
         try:
             said = next(attempt)
             while True:
@@ -105,6 +106,7 @@ def _attempt(
     prices_losses: bool,
     grids: DayGrids | None,
     expect: Callable[[], Sequence[Trade]] | None,
+    finds_borders: bool,
     say: Say,
 ) -> Generator[bytes, Heard, Outcome]:
     if looking is not None:
@@ -120,7 +122,13 @@ def _attempt(
     unshared = [version.known for version in grids.versions] if grids else knowledge
     feeders = [private.grid.network.feeders for private in unshared]
     stage = partial(
-        _stage, feeders=feeders, present=present, is_plain=looking is None, prices_losses=prices_losses, say=say
+        _stage,
+        feeders=feeders,
+        present=present,
+        is_plain=looking is None,
+        prices_losses=prices_losses,
+        finds_borders=finds_borders,
+        say=say,
     )
     candidates: list[RegionDay] = []
     if expect is not None and any(lines):
@@ -156,10 +164,19 @@ def _stage(
     *,
     is_plain: bool,
     prices_losses: bool,
+    finds_borders: bool,
     say: Say,
 ) -> Generator[bytes, Heard, Planned]:
     hours = [_Coupling(known, number, feeders[number], present) for number, known in enumerate(networks)]
-    stage = region_stage(day, present, networks[0].rules, say, is_plain=is_plain, prices_losses=prices_losses)
+    stage = region_stage(
+        day,
+        present,
+        networks[0].rules,
+        say,
+        is_plain=is_plain,
+        prices_losses=prices_losses,
+        finds_borders=finds_borders,
+    )
     reply: Any = None
     while True:
         try:

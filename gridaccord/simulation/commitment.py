@@ -13,6 +13,7 @@ from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Unit, UnitPl
 from coordinator.commitment.pricing.settlement import Payment, payments
 from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
 from coordinator.day_ahead.uplift import day_lines
+from coordinator.interval.statements.positions import Sales
 from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains
@@ -47,6 +48,7 @@ class Sold(NamedTuple):
     real_time_payment: FloatArray
     side_payment: FloatArray
     switching_cost: FloatArray
+    sales: Sales | None = None
 
     @property
     def payment(self) -> FloatArray:
@@ -202,6 +204,7 @@ class DayAccounts:
             paid_per_h * timed.hours + bought_back,
             due.side_payment,
             due.switching_cost,
+            Sales.of(priced.terms, period, bytes(32)),
         )
 
     def _end_day(

@@ -116,10 +116,9 @@ class Tally:
         if outcomes[0].zonal:
             at_prices = stack("price_paid") * stack("redispatch_mw") * hours
             optional["redispatch_payment"] = stack("extra_payment") + at_prices
-        if outcomes[0].sold:
-            optional["transfers"] = self._transfers.of_two_stages(dispatches, stack, hours)
-        else:
-            optional["transfers"] = self._transfers.of_one_stage(dispatches, stack, hours)
+        optional["transfers"] = self._transfers.of_one_stage(dispatches, stack, hours)
+        if sold := [(outcome.cleared, outcome.sold.sales) for outcome in outcomes if outcome.sold]:
+            optional["transfers"] += np.array([self._transfers.for_positions(*stages) for stages in sold]) * hours
         return Tables(
             self.resources,
             setting.market.parameters.rules.value_of_lost_load_micro_per_mwh / MICRO,

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import numpy as np
 
+from coordinator.commitment.pricing.result import Border
+from coordinator.interval.statements.positions import Sales, for_flows
+from coordinator.market.coupling.crossings import Crossing
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
@@ -15,10 +18,12 @@ from gridaccord.simulation.pricing import nodal
 from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
+from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
 Stack = Callable[[str], FloatArray]
 """Returns an attribute of some outcomes, with a row for each."""
+_PER_MWH = MICRO << PRICE_BITS
 
 
 def _loss_surpluses_per_h(cleared: Dispatch) -> list[float]:
@@ -42,6 +47,7 @@ class Transfers:
     def __init__(self, setting: Setting, resources: Resources) -> None:
         market = setting.market
         self._resources = resources
+        self._grid = market.case.grid
         self._is_nodal = setting.rule is nodal
         places = (resources.regions.index(market.region_of_site[bus.id]) for bus in market.case.grid.buses)
         self._region_of_bus = np.fromiter(places, np.int64)
@@ -65,7 +71,7 @@ class Transfers:
             beyond_limits = prices[:, network.from_bus] - prices[:, network.to_bus]
             for row, cleared in enumerate(dispatches):
                 if cleared.line_price is not None:
-                    beyond_limits[row] -= cleared.line_price / (MICRO << PRICE_BITS)
+                    beyond_limits[row] -= cleared.line_price / _PER_MWH
             moved = beyond_limits * (flow_w - network.shift_flow_w) / W_PER_MW
             per_h += self._in_halves(moved, (network.from_bus, network.to_bus))
             if network.resistance is not None:
@@ -76,37 +82,51 @@ class Transfers:
         """Return what changes because each region keeps the rent of its own losses, and not half of a tie-line's."""
         changes = np.zeros(len(self._resources.regions))
         flow_mw = (cleared.flow_w - network.shift_flow_w) / W_PER_MW
-        for losses in (rows for rows in cleared.rows if isinstance(rows, Losses)):
-            for region in range(len(changes)):
-                is_own = np.isin(np.arange(len(losses)), losses.zone[self._region_of_bus == region])
-                line_price = losses.solved(losses.shadow_price * is_own, losses.violation_w).line_price(len(flow_mw))
-                rents = -line_price / (MICRO << PRICE_BITS) * flow_mw
-                changes[region] += rents.sum()
-                changes -= self._in_halves(rents[None], (network.from_bus, network.to_bus))[0]
+        for region, line_price in self._loss_prices(cleared):
+            rents = -line_price / _PER_MWH * flow_mw
+            changes[region] += rents.sum()
+            changes -= self._in_halves(rents[None], (network.from_bus, network.to_bus))[0]
         return changes
 
-    def of_two_stages(self, dispatches: Sequence[Dispatch], stack: Stack, hours: FloatArray) -> FloatArray:
-        """Pay each region for its sales, its deviation and its links, as in `statements.positions`.
+    def _loss_prices(self, cleared: Dispatch) -> Iterator[tuple[int, IntArray]]:
+        """Yield each region with the shadow price that its rows for losses put on each line."""
+        for losses in (rows for rows in cleared.rows if isinstance(rows, Losses)):
+            for region in range(len(self._resources.regions)):
+                is_own = np.isin(np.arange(len(losses)), losses.zone[self._region_of_bus == region])
+                own = losses.solved(losses.shadow_price * is_own, losses.violation_w)
+                yield region, own.line_price(len(cleared.flow_w))
 
-        A region keeps the surplus of its loss prices. That of real time stands in for the day-ahead one.
-        """
-        network = dispatches[0].network
+    def for_positions(self, cleared: Dispatch, sales: Sales | None) -> list[float]:
+        """Return what each region receives per hour for the day-ahead market, as on the hub."""
+        if sales is None or sales.flows is None:
+            return [0.0] * len(self._resources.regions)
+        amounts = for_flows(sales, self._at_real_time_prices(sales.flows, cleared), SECONDS_PER_HOUR)
+        return [amounts[region].amount / MICRO for region in self._resources.regions]
+
+    def _at_real_time_prices(self, sold: Border, cleared: Dispatch) -> Iterator[Crossing]:
+        network = cleared.network
         assert network is not None, "a simulation's dispatch has its network"
-        lmp = stack("lmp")
-        link_ends = network.link_from, network.link_to
-        is_tie = self._region_of_bus[network.from_bus] != self._region_of_bus[network.to_bus]
-        borders = np.concatenate([network.from_bus[is_tie], network.to_bus[is_tie], *link_ends])
-        counts = np.bincount(self._region_of_bus[borders], minlength=len(self._resources.regions))
-        border_price = self._at_buses(lmp[:, borders], borders) / np.maximum(counts, 1)
-        deviation_mw = self._by_region(stack("power_mw") - stack("sold.position_mw"))
-        link_rent = stack("cleared.link_w") / W_PER_MW * (lmp[:, link_ends[1]] - lmp[:, link_ends[0]])
-        sold = self._by_region(stack("sold.day_ahead_payment") + stack("sold.reserve_payment"))
-        if network.resistance is not None:
-            sold += np.array([*map(_loss_surpluses_per_h, dispatches)]) * hours
-        return _balanced(sold + (deviation_mw * border_price + self._in_halves(link_rent, link_ends)) * hours)
 
-    def _by_region(self, of_resources: FloatArray) -> FloatArray:
-        return summed_by_group(of_resources, self._resources.region, len(self._resources.regions))
+        def crossing(ends: Sequence[str], flow_w: int) -> Crossing:
+            near, far = (self._grid.bus_position[bus] for bus in ends)
+            names = self._resources.regions
+            prices = round(cleared.lmp[near] * _PER_MWH), round(cleared.lmp[far] * _PER_MWH)
+            return Crossing((names[self._region_of_bus[near]], names[self._region_of_bus[far]]), prices, flow_w)
+
+        angle_at = dict(sold.angles)
+        flows_w = dict(sold.tie_flows_w)
+        own_rows = [(self._resources.regions[region], price) for region, price in self._loss_prices(cleared)]
+        for line in np.flatnonzero(self._region_of_bus[network.from_bus] != self._region_of_bus[network.to_bus]):
+            ends = network.bus_ids[network.from_bus[line]], network.bus_ids[network.to_bus[line]]
+            yield crossing(ends, flows_w.pop(network.branch_ids[line], 0))._replace(
+                angles=(angle_at[ends[0]], angle_at[ends[1]]),
+                susceptance_w_per_rad=network.susceptance_w_per_rad.item(line),
+                shadow_price=0 if cleared.line_price is None else cleared.line_price.item(line),
+                own_prices=[(owner, prices.item(line)) for owner, prices in own_rows],
+            )
+        for lines, sold_w in ((self._grid.branches, flows_w), (self._grid.links, dict(sold.link_flows_w))):
+            for element in (element for element in lines if element.id in sold_w) if sold_w else ():
+                yield crossing((element.from_bus, element.to_bus), sold_w[element.id])
 
     def _at_buses(self, amounts: FloatArray, buses: IntArray) -> FloatArray:
         return summed_by_group(amounts, self._region_of_bus[buses], len(self._resources.regions))
@@ -116,5 +136,5 @@ class Transfers:
 
 
 def _balanced(transfers: FloatArray) -> FloatArray:
-    """The regions share equally what is left. With one stage, that is only an error of rounding."""
+    """The regions share equally what rounding leaves."""
     return np.asarray(transfers - transfers.mean(axis=1, keepdims=True))

@@ -1,6 +1,6 @@
 """Day-ahead prices and positions: the optimum of a linear program in which it is decided when units run.
 
-Only the last three modules need a solver.
+Only the last four modules need a solver.
 
 result       what a region offers, and what it gets
 blocks       the variables and constraints of one resource, in integers
@@ -10,4 +10,5 @@ settlement   the payments that follow
 solving      finds the optimum for all regions
 step         a region's part in the last round of the stage
 refinement   places the steps of quadratic costs at the positions
+borders      the flows between regions that the positions cause, and their worth
 """

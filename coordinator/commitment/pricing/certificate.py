@@ -190,6 +190,8 @@ def _fits(terms: Terms) -> bool:
         and len({one.name for one in terms.products}) == count
         and list(terms.regions) == sorted({*terms.regions})
         and len(terms.regions) == len(terms.parts) > 0
+        and len(terms.borders) in (0, len(terms.intervals))
+        and all(tuple(region for region, _ in border.worth) == terms.regions for border in terms.borders)
     ):
         return False
     networks = [terms.networks[one.network] for one in terms.intervals]

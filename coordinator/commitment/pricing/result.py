@@ -10,7 +10,7 @@ from typing import Annotated
 from coordinator.commitment.disclosure import FACTOR_ONE, Bounds
 from coordinator.commitment.model import INTERVALS_MAX, Output, Plan, Powers
 from coordinator.commitment.reserves import Reserves
-from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
+from coordinator.ledger.formats.codec import Int64, Int128, Record, Size, Uint32
 from coordinator.market.fixed_point import divide_half_even
 
 Numbers = tuple[Int64, ...]
@@ -104,15 +104,34 @@ Part = tuple[Flows, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Terms(Record):
-    """The result that all `regions` share. `parts` has an entry for each of them."""
+class Border(Record):
+    """What the positions of an interval cause between regions. Each entry has the id of its bus, line or region.
 
+    `angles` are those of the boundary buses, in 2**-40 rad. `worth` is what each region receives for these flows at
+    day-ahead prices, in W times micro-units per MWh. It leaves each region the rent of its own lines.
+    """
+
+    angles: tuple[tuple[str, Int64], ...]
+    tie_flows_w: tuple[tuple[str, Int64], ...]
+    link_flows_w: tuple[tuple[str, Int64], ...]
+    worth: tuple[tuple[str, Int128], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Terms(Record):
+    """The result that all `regions` share. `parts` has an entry for each of them.
+
+    From protocol version 5 on, a result of several regions has `borders`, one for each interval.
+    """
+
+    ADDED = 1
     regions: tuple[str, ...]
     duration_s: Uint32
     networks: tuple[Network, ...]
     products: tuple[Product, ...]
     intervals: Annotated[tuple[Cleared, ...], Size(1, INTERVALS_MAX)]
     parts: tuple[Part, ...] = ()
+    borders: tuple[Border, ...] = ()
 
     @property
     def digest(self) -> bytes:

@@ -6,7 +6,7 @@ price, and buys it back at the real-time price. In sum, only its deviation is se
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from coordinator.commitment.costs import shares_micro
@@ -50,15 +50,17 @@ def _reserve_bill(terms: Terms, part: Part, number: int) -> int:
 def worth_of_part(terms: Terms, part: Part, number: int) -> int:
     """Return what a region sells to the others in an interval, as power times price: energy, and reserve."""
     cleared, own = terms.intervals[number], part[number]
-    at_rows, at_links, of_reserve = (
-        sum(price * power_w for price, power_w in zip(*pair, strict=True))
-        for pair in (
-            (cleared.row_prices, own.row_w),
-            (own.link_prices, cleared.link_w),
-            (cleared.reserve_prices, own.held_w),
-        )
-    )
-    return at_rows - at_links + of_reserve - _reserve_bill(terms, part, number)
+    energy = _worth(cleared.row_prices, own.row_w) - _worth(own.link_prices, cleared.link_w)
+    return energy + worth_of_reserve(terms, part, number)
+
+
+def worth_of_reserve(terms: Terms, part: Part, number: int) -> int:
+    """Return what a region's awards earn beyond its bill for reserves, as power times price."""
+    return _worth(terms.intervals[number].reserve_prices, part[number].held_w) - _reserve_bill(terms, part, number)
+
+
+def _worth(prices: Sequence[int], powers_w: Sequence[int]) -> int:
+    return sum(price * power_w for price, power_w in zip(prices, powers_w, strict=True))
 
 
 def payments(

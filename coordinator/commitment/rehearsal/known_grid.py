@@ -11,12 +11,14 @@ from coordinator.commitment.disclosure import Bounds, GridState, PrivateRows
 from coordinator.commitment.model import NO_LIMIT_W
 from coordinator.commitment.rehearsal.coupling import Rehearsed, site_position
 from coordinator.commitment.rehearsal.feeder_limits import FEEDER_ROW, FeederLimits
+from coordinator.market.coupling.public import ActiveFlowgate
 from coordinator.market.sites import values_at_sites
 from topology.arrays import FloatArray
 from topology.regions import RegionGrid
 
 _RowParts = dict[Bounds, tuple[FloatArray, float]]
 """A region's factors and its constant in each row."""
+_Gates = Sequence[tuple[ActiveFlowgate, float]]
 
 
 class KnownGrid:
@@ -31,6 +33,7 @@ class KnownGrid:
         self._states: list[GridState] = []
         self.feeders = FeederLimits(planned_sites)
         self._latest: Sequence[Rehearsed] = ()
+        self._gates: dict[object, dict[str, _Gates]] = {}
 
     def learn(self, intervals: Sequence[Rehearsed]) -> None:
         """Take in a rehearsal of the first intervals. Later ones keep the losses that they had."""
@@ -43,10 +46,24 @@ class KnownGrid:
             parts = zip(limits.factors, limits.fixed_w.tolist(), strict=True)
             lasting = (row for row in zip(bounds, parts, strict=True) if not row[0].name.startswith(FEEDER_ROW))
             self._limits.setdefault(key, {}).update(lasting)
+            named = zip(limits.names, limits.gates, strict=False)
+            self._gates.setdefault(key, {}).update(row for row in named if not row[0].startswith(FEEDER_ROW))
             if one.voltages is not None:
                 self.feeders.learn(number, one.voltages, one.loss_w)
             states.append(GridState(list(self._first).index(key), one.loss_w))
         self._states = [*states, *self._states[len(states) :]]
+
+    @property
+    def latest(self) -> Sequence[Rehearsed]:
+        """The intervals of the last rehearsal."""
+        return self._latest
+
+    def gates_of(self, number: int, row: str) -> _Gates:
+        """Return the public flowgates of a row in an interval. Balances and the rows of feeders have none."""
+        rehearsed = self._latest[number]
+        if (losses := rehearsed.loss_rows) is not None and row in losses.names:
+            return losses.gates[losses.names.index(row)]
+        return self._gates[id(rehearsed.grid)].get(row, ())
 
     @property
     def networks(self) -> list[PrivateRows]:

@@ -12,6 +12,7 @@ suspension_terms  the suspension prices, and the room on the tie-lines
 suspended_market  dispatch and prices on these terms
 absence         the intervals that a region has missed, and those that it sits out
 region_party    a region's messages and schedule
+sold_flows      the flows of the day-ahead market at the prices of real time
 hub_party       a hub validator's proposals, and its checks of other proposals
 hub_duty        finds the statements that a hub validator must sign next
 rounding        compares messages, allowing for rounding differences between machines

@@ -22,6 +22,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_state import FOLLOWING
 from coordinator.interval.party.fallback import stand_in
 from coordinator.interval.party.region_party import UNUSABLE
+from coordinator.interval.party.sold_flows import at_real_time_prices, fits_grid
 from coordinator.interval.statements.decisions import (
     ROUNDED_FLOWS,
     ROUNDING_MAX,
@@ -36,7 +37,7 @@ from coordinator.interval.statements.decisions import (
     Transfer,
     decode_hub_message,
 )
-from coordinator.interval.statements.positions import Border, Sales, for_positions
+from coordinator.interval.statements.positions import Border, Sales, for_flows, for_positions
 from coordinator.interval.statements.suspension import NOBODY_SILENT, SilentPower
 from coordinator.interval.statements.topics import Interval, Step, Topic, message_interval
 from coordinator.market.coupling.agreement import PublicOutcome
@@ -286,9 +287,13 @@ class HubParty:
     ) -> tuple[Transfer, ...]:
         """Return the transfers with the money of day-ahead sales. These lapse if one of their regions is excluded."""
         more, excluded = {}, {real_time[number].region for number in self._excluded_numbers}
-        if self._sales is not None and excluded.isdisjoint(one.region for one in self._sales.regions):
-            pairs = zip(real_time, _exports_and_prices(self._public, outcome), strict=True)
-            more = for_positions(self._sales, {one.region: Border(*own, one.total) for one, own in pairs}, duration_s)
+        if (sales := self._sales) is not None and excluded.isdisjoint(one.region for one in sales.regions):
+            if sales.flows is None:
+                pairs = zip(real_time, _exports_and_prices(self._public, outcome), strict=True)
+                more = for_positions(sales, {one.region: Border(*own, one.total) for one, own in pairs}, duration_s)
+            elif fits_grid(sales.flows, self._known.public.interconnection, self._public.interconnection):
+                crossings = at_real_time_prices(sales.flows, self._known.public.interconnection, self._public, outcome)
+                more = for_flows(sales, crossings, duration_s)
         return tuple(
             Transfer(one.region, one.total + (own.amount if own else 0), own)
             for one in real_time

@@ -1,17 +1,19 @@
 """What regions have sold each other a day ahead, and how this changes the transfers of a coupled interval.
 
-A region gets its day-ahead sales at day-ahead prices, and the deviation of its net export at the price of its border.
-What is left is the congestion rent of both stages. The regions share it equally.
+A region gets the day-ahead flows at day-ahead prices, and buys them back at the prices of real time. Both follow the
+rule of one stage. So each region keeps the rent of its own lines, and shares that of its tie-lines.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar, NamedTuple
 
-from coordinator.commitment.pricing.settlement import amount_micro
+from coordinator.commitment.pricing import result
+from coordinator.commitment.pricing.settlement import amount_micro, worth_of_part, worth_of_reserve
 from coordinator.ledger.formats.codec import Hash, Int64, Int128, Record
+from coordinator.market.coupling.crossings import Crossing, worth_of_flows
 from coordinator.market.fixed_point import PRICE_BITS
 
 
@@ -28,8 +30,23 @@ class Sale(Record):
 class Sales(Record):
     """The sales of an interval. `digest` identifies the day-ahead result that all these regions have signed."""
 
+    ADDED: ClassVar[int] = 1
     digest: Hash
     regions: tuple[Sale, ...]
+    flows: result.Border | None = None
+
+    @staticmethod
+    def of(terms: result.Terms, number: int, digest: bytes) -> Sales:
+        """Return the sales in an interval of a result."""
+        flows = terms.borders[number] if terms.borders else None
+        sales = []
+        for place, (region, part) in enumerate(zip(terms.regions, terms.parts, strict=True)):
+            if flows is None:
+                worth = worth_of_part(terms, part, number)
+            else:
+                worth = flows.worth[place][1] + worth_of_reserve(terms, part, number)
+            sales.append(Sale(region, part[number].export_w, worth))
+        return Sales(digest, tuple(sales), flows)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,15 +66,29 @@ class Border(NamedTuple):
     transfer: int
 
 
+def for_flows(sales: Sales, real_time: Iterable[Crossing], duration_s: int) -> dict[str, ForPositions]:
+    """Return what each region with a sale receives in addition. The amounts sum to zero.
+
+    `real_time` has the flows and angles of the day-ahead market, with the prices and the lines of real time.
+    """
+    bought_back = worth_of_flows(real_time)
+    amounts = {sale.region: amount_micro(sale.worth - bought_back[sale.region], duration_s) for sale in sales.regions}
+    return _balanced(sales.digest, amounts)
+
+
 def for_positions(sales: Sales, borders: Mapping[str, Border], duration_s: int) -> dict[str, ForPositions]:
-    """Return what each region with a sale receives in addition. The amounts sum to zero."""
+    """Like `for_flows`, for a result from before protocol version 5. Its regions share all rent equally."""
     own = {}
     for sale in sales.regions:
         border = borders[sale.region]
         deviation = amount_micro((border.export_w - sale.export_w) * border.price, duration_s, PRICE_BITS)
         own[sale.region] = amount_micro(sale.worth, duration_s) + deviation - border.transfer
+    return _balanced(sales.digest, own)
+
+
+def _balanced(digest: bytes, own: Mapping[str, int]) -> dict[str, ForPositions]:
+    """Let the regions share equally what keeps their amounts from summing to zero."""
     share, more = divmod(-sum(own.values()), len(own))
     return {
-        name: ForPositions(sales.digest, amount + share + (place < more))
-        for place, (name, amount) in enumerate(own.items())
+        name: ForPositions(digest, amount + share + (place < more)) for place, (name, amount) in enumerate(own.items())
     }

@@ -85,6 +85,7 @@ class Rule(Enum):
     LARGE_REGIONS = LARGE_SINCE, "A transaction may have 64 MiB, and a plan 10,000 units and stores."
 
     READINGS_AT_ANY_TIME = 5, "The interval of a reading may begin at any second, such as a full hour in India."
+    RENT_BY_LINE = 5, "With day-ahead prices too, a region keeps the rent of its lines, and shares that of tie-lines."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

@@ -29,6 +29,7 @@ boundary_state   angles and prices at boundary buses
 adoption         checks the result that another hub node announces
 agreement        the outcome that all regions accepted, and its certificate
 congestion_rent  payments between regions after a coupling
+crossings        the same payments for other flows, such as those of a day-ahead market
 excluded_region  stands in for a region that is silent or still objects after the last round
 hub              the hub's side: solves each round
 session          all rounds of an interval in one process

@@ -46,6 +46,7 @@ from coordinator.market.coupling.rows.table import tie_loss_price
 from coordinator.market.coupling.wire import FINE_BITS
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, divide_half_even, dot, multiply
 from coordinator.market.offers import MICRO
+from topology.arrays import IntArray
 
 SECONDS_PER_HOUR = 3600
 ROUNDING_ACCOUNT = "rounding"
@@ -168,12 +169,17 @@ def _loop_flow_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]
     return values
 
 
+def tie_shadow_prices(public: PublicNetwork, outcome: PublicOutcome) -> IntArray:
+    """Return the shadow price on each tie-line whose rent its ends share: that of limits, outages and public sums."""
+    sums = public.sums.solved(outcome.sum_price, outcome.sum_violation_w)
+    return outcome.tie_shadow_price + outcome.tie_outage_price() + sums.line_price(len(outcome.tie_shadow_price))
+
+
 def _tie_value_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]:
     """Return the rent of each tie-line, including the value of its phase shifter."""
     interconnection = public.interconnection
     flow, shift = public.tie_flow_w(outcome.boundary_angle), interconnection.tie_shift_flow_w
-    sums = public.sums.solved(outcome.sum_price, outcome.sum_violation_w)
-    mu = outcome.tie_shadow_price + outcome.tie_outage_price() + sums.line_price(len(flow))
+    mu = tie_shadow_prices(public, outcome)
     drop = outcome.boundary_price[interconnection.tie_from] - outcome.boundary_price[interconnection.tie_to]
     value = -multiply(mu, flow) - multiply(shift, drop - mu)
     return [value.at(tie) for tie in range(len(flow))]

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
 
 from coordinator.ledger.formats.merkle import MerkleTree, SaltTree
 from coordinator.market.component_balance import ComponentBalance
+from coordinator.market.coupling.public import ActiveFlowgate
 from coordinator.market.offers import StepKind, StepTable
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -108,6 +110,7 @@ class RegionLimits:
 
     The flow that must lie from `min_w` to `max_w` is the sum of all regions' `factors @ site_w + fixed_w`. Here
     `site_w` is the net injection at each site of a region, including links. `factors` has the shape (limits, sites).
+    The flow is also a weighted sum of flowgates. `gates` has these with their weights, for each limit.
     """
 
     names: tuple[str, ...]
@@ -115,6 +118,7 @@ class RegionLimits:
     max_w: IntArray
     factors: FloatArray
     fixed_w: FloatArray
+    gates: Sequence[Sequence[tuple[ActiveFlowgate, float]]] = ()
 
 
 @dataclass(frozen=True)

@@ -13,6 +13,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -420,7 +421,11 @@ class RegionAgent(OfferingRegion):
         factors, fixed_w = np.vstack([factors, after @ factors]), np.append(fixed_w, after @ fixed_w)
         zones = len(self._public.loss_zones)
         lines = slice(zones) if of_losses else slice(zones, None)
-        return RegionLimits(tuple(rows.names[lines]), low_w[lines], high_w[lines], factors[lines], fixed_w[lines])
+        gates: list[list[tuple[ActiveFlowgate, float]]] = [[(gate, 1.0)] for gate in rows.gates]
+        for first, end in pairwise(after.indptr):
+            gates.append([(rows.gates[after.indices[at]], after.data.item(at)) for at in range(first, end)])
+        names = tuple(rows.names[lines])
+        return RegionLimits(names, low_w[lines], high_w[lines], factors[lines], fixed_w[lines], gates[lines])
 
     def submit(self) -> bytes:
         """Return the region's submission for the next round.

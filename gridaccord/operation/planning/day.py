@@ -213,6 +213,7 @@ class DayInPlanning:
                 Rule.DAY_AHEAD_LOSSES.applies(hub),
                 grids=self._grids if Rule.PLANS_ON_CHANGED_GRIDS.applies(hub) else None,
                 expect=expect if has_stand_ins else None,
+                finds_borders=Rule.RENT_BY_LINE.applies(hub),
                 say=self._say,
             )
 
@@ -242,7 +243,8 @@ class DayInPlanning:
         self._assets = _only(assets, self._selling)
         day = self._forecast.with_assets(self._assets, {name: self._selling[name] for name in names_of(self._assets)})
         day = with_registered(day, self._registered, self._selling, partial(counted_for, request.forecast.case, ""))
-        return replace(day, may_shed=self._applies(Rule.DAY_AHEAD_SHEDDING))
+        may_shed = self._applies(Rule.DAY_AHEAD_SHEDDING)
+        return replace(day, may_shed=may_shed, may_store_borders=self._applies(Rule.RENT_BY_LINE))
 
     def _first_assets(self, on_chain: DayAhead) -> Assets:
         """Return the units and stores in their registered states, or else as the plan before leaves them.

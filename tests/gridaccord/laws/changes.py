@@ -37,9 +37,8 @@ def four_times_all_prices(market, figures):
     return _times(market, 4, "^c1$|^marginal_cost:|^cost$"), scaled(figures, {MONEY: 4, PRICE: 4})
 
 
-def a_line_as_two_circuits(market, figures, line=None):
-    """With `day_ahead`, the line lies within a region: `test_not_yet.py` has the tie-line."""
-    line = line or ("ab" if market.keys.get("day_ahead") else "ca")
+def a_line_as_two_circuits(market, figures):
+    line = "ca"
     lines = market.tables["branches"].copy()
     lines.loc[line, "reactance_pu"] *= 2
     lines.loc[line, "rating_a_mw"] /= 2

@@ -4,9 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.gridaccord.laws.changes import a_line_as_two_circuits
 from tests.gridaccord.laws.figures import assert_same, simulated
-from tests.gridaccord.laws.markets import MODES, drawn_market, market_of
+from tests.gridaccord.laws.markets import MODES, market_of
 
 pytestmark = pytest.mark.slow
 DAY_MW = [110, 110, 110, 190, 190, 190, 110, 60]
@@ -30,31 +29,6 @@ class MarkUp:
 
     def offer(self, unit):
         return [(power_mw, price + self.per_mwh) for power_mw, price in unit.cost]
-
-
-def test_a_region_that_trades_almost_nothing_leaves_the_rent_alone():
-    assert_bystander_gets_no_rent("plain")
-
-
-@broken("with `day_ahead`, all regions share the rent of a line equally, even if it lies inside one of them")
-def test_a_region_that_trades_almost_nothing_leaves_the_day_ahead_rent_alone():
-    assert_bystander_gets_no_rent("day_ahead")
-
-
-def assert_bystander_gets_no_rent(mode):
-    units = {"cheap": unit("a", 0, 500, 20), "dear": unit("b", 0, 500, 80)}
-    lines = {"ab": ("a", "b", 0.2, 200)}
-    alone = market_of({"a": "big", "b": "big"}, units, {"demand:b": [300]}, lines)
-    series = {"demand:b": [300], "demand:c": [0.001]}
-    joined = market_of({"a": "big", "b": "big", "c": "small"}, units, series, lines | {"ac": ("a", "c", 0.2, 500)})
-    assert_same(*(only(simulated(one.with_keys(**MODES[mode])), "congestion_rent") for one in (joined, alone)))
-
-
-@broken("with `day_ahead`, deviations are paid at a mean price in which each circuit of a tie-line counts")
-def test_a_tie_line_as_two_circuits_leaves_the_day_ahead_rent_alone():
-    market = drawn_market(2, "day_ahead")
-    doubled, expected = a_line_as_two_circuits(market, simulated(market), "ca")
-    assert_same(simulated(doubled), expected)
 
 
 @broken("the consumers of all carriers share the side payments of power plants")

@@ -41,7 +41,7 @@ def test_regions_add_up_to_the_totals(example: str, keys: dict[str, Any]) -> Non
     [
         ("xyx", {}, {"x": 3600, "y": 0}),
         ("xyz", {}, {"x": 1800, "y": 0, "z": 1800}),
-        pytest.param("xyz", {"day_ahead": True}, {"x": 1200, "y": 1200, "z": 1200}, marks=pytest.mark.slow),
+        pytest.param("xyz", {"day_ahead": True}, {"x": 1800, "y": 0, "z": 1800}, marks=pytest.mark.slow),
     ],
 )
 @pytest.mark.parametrize("coupled", [False, True])

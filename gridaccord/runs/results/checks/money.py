@@ -30,7 +30,7 @@ from coordinator.treasury.surplus import PaidOut
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.checks.bill_rules import credit_micro
 from gridaccord.runs.results.checks.contract_rules import settled_intervals
-from gridaccord.runs.results.checks.day_ahead.market_rules import transfers_in_two_stages
+from gridaccord.runs.results.checks.day_ahead.market_rules import transfers_for_positions, transfers_in_two_stages
 from gridaccord.runs.results.checks.economy import (
     check_certificates,
     check_contracts,
@@ -44,6 +44,7 @@ from gridaccord.runs.results.checks.transfer_rules import (
     rounding_micro,
     tie_schedules,
     transfers_micro,
+    worth_in_real_time,
 )
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
@@ -117,8 +118,13 @@ class MoneyChecks:
         for digest in {item.for_positions.digest for item in agreement.agreed.regions if item.for_positions}:
             if result := self._result(digest, interval):
                 number = (interval.start_s - result.day.start_s) // result.terms.duration_s
-                at_borders = borders(public, agreement.outcome, ended.ties_out)
-                due |= transfers_in_two_stages(result.terms, number, interval.duration_s, at_borders, regions)
+                if sold := result.terms.borders:
+                    bought_back = worth_in_real_time(public, agreement.outcome, ended.ties_out, sold[number])
+                    more = transfers_for_positions(result.terms, number, interval.duration_s, bought_back)
+                    due |= {name: regions[name] + amount for name, amount in more.items()}
+                else:
+                    at_borders = borders(public, agreement.outcome, ended.ties_out)
+                    due |= transfers_in_two_stages(result.terms, number, interval.duration_s, at_borders, regions)
         for item in agreement.agreed.regions:
             self.transfers.add_deviation(abs(due[item.name] - item.amount), interval, item.name, "transfer")
         of_links = [item for item in agreement.agreed.owners if item.name != ROUNDED_FLOWS]

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from math import floor
 
+from coordinator.commitment.pricing.result import Border
 from coordinator.escrow.protocol.netting import MeterRules
 from coordinator.interval.chain.exchange import TieRules
 from coordinator.interval.statements.schedules import Metered
@@ -81,6 +82,46 @@ def transfers_micro(
         regions[grid.region_names[end.region]] -= amount
         owners[grid.link_owners[end.link] or f"link {grid.link_ids[end.link]}"] += amount
     return regions, owners
+
+
+def worth_in_real_time(
+    public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str], sold: Border
+) -> Counter[str]:
+    """Return what each region would receive for the day-ahead flows at real-time prices, in W times micro-units/MWh."""
+    grid = public.interconnection
+    lmp = [Fraction(price, PRICES_PER_MICRO) for price in outcome.boundary_price.tolist()]
+    region_of = [grid.region_names[number] for number in grid.boundary_region]
+    angle_rad = {bus: Fraction(angle, _ANGLES_PER_RAD) for bus, angle in sold.angles}
+    sold_w = dict(sold.tie_flows_w)
+    in_service = {tie.name: (place, tie) for place, tie in enumerate(ties_in_service(public, outcome, ties_out))}
+    further = _further_prices(public, outcome)
+    own_rows = [row for row in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True) if row[0].is_own_sum]
+    worth: Counter[str] = Counter()
+    columns = (grid.tie_from.tolist(), grid.tie_to.tolist(), grid.tie_susceptance_w_per_rad.tolist())
+    for branch, near, far, w_per_rad in zip(grid.tie_ids, *columns, strict=True):
+        paid = sold_w.get(branch, 0) * (lmp[near] + lmp[far]) / 2
+        if tie_name(branch) in in_service:
+            place, tie = in_service[tie_name(branch)]
+            near_rad = angle_rad[grid.boundary_ids[near]]
+            far_rad = angle_rad[grid.boundary_ids[far]]
+            shadow_price = Fraction(tie.shadow_price + further[TIE, tie.name], PRICES_PER_MICRO)
+            for gate, row_price in own_rows:
+                own_price = Fraction(_times(gate.tie_slope.item(place), row_price), PRICES_PER_MICRO)
+                shadow_price += own_price
+                half_of_rent = round(own_price * w_per_rad * (far_rad - near_rad) / 2)
+                worth[grid.region_names[gate.owner]] += 2 * half_of_rent
+                worth[region_of[near]] -= half_of_rent
+                worth[region_of[far]] -= half_of_rent
+            paid -= w_per_rad * (lmp[near] - lmp[far] - shadow_price) * (near_rad + far_rad) / 2
+        worth[region_of[near]] += round(paid)
+        worth[region_of[far]] -= round(paid)
+    for name, power_w in sold.link_flows_w:
+        priced_ends = zip(public.link_ends, outcome.link_end_price.tolist(), strict=True)
+        ends = [(end, price) for end, price in priced_ends if grid.link_ids[end.link] == name]
+        at_mean_price = round(Fraction(power_w * sum(price for _, price in ends), 2 * PRICES_PER_MICRO))
+        for end, _ in ends:
+            worth[grid.region_names[end.region]] -= end.sign * at_mean_price
+    return worth
 
 
 def borders(public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str]) -> dict[str, tuple[int, int]]:

@@ -46,12 +46,13 @@ _Found = Iterator[tuple[str, str, str] | str]
 
 
 class _Row(NamedTuple):
-    """A limit on `factors @ site_w + fixed_w`."""
+    """A limit on `factors @ site_w + fixed_w`, which is also the sum of the lines' flows times their `weights`."""
 
     factors: FloatArray
     fixed_w: float
     min_w: int
     max_w: int
+    weights: dict[str, float]
 
 
 class _TrueGrid:
@@ -78,10 +79,10 @@ class _TrueGrid:
         """Return the limit that has this name in the coupling, if there is one."""
         network, text = self._network, name.removeprefix("branch/")
         for one in (one for one in network.sums if one.label == name):
-            weights = (weight / (1 << WEIGHT_BITS) for weight in one.weights)
-            return _Row(*self._sum(dict(zip(one.branches, weights, strict=True))), one.min_w, one.max_w)
+            weights = dict(zip(one.branches, (weight / (1 << WEIGHT_BITS) for weight in one.weights), strict=True))
+            return _Row(*self._sum(weights), one.min_w, one.max_w, weights)
         if (at := self._line.get(text)) is not None:
-            return _Row(*self._sum({text: 1.0}), network.flow_min_w.item(at), network.flow_max_w.item(at))
+            return _Row(*self._sum({text: 1.0}), network.flow_min_w.item(at), network.flow_max_w.item(at), {text: 1.0})
         line, _, outage = text.partition(_OUTAGE)
         if network.security is None or (at := self._line.get(line)) is None:
             return None
@@ -92,7 +93,9 @@ class _TrueGrid:
                 after = network.without_branches(failing)
                 if np.array_equal(after.components, network.components):
                     limits_w = rated.flow_min_w.item(at), rated.flow_max_w.item(at)
-                    return _Row(*_TrueGrid(after)._sum({line: 1.0}), *limits_w)
+                    factors, fixed_w = _TrueGrid(after)._sum({line: 1.0})
+                    moved = {ids[out]: factors[network.from_bus[out]] - factors[network.to_bus[out]] for out in failing}
+                    return _Row(factors, fixed_w, *limits_w, moved | {line: 1.0})
         return None
 
     def _sum(self, weight_of: dict[str, float]) -> tuple[FloatArray, float]:
@@ -212,9 +215,47 @@ class _TrueGrid:
                 if not abs(true_w - flow_w) <= allowed_w * (1 + 2 * np.abs(row.factors).max()):
                     yield "", bounds.name, f"the positions load it with {true_w:.0f} W, not with {flow_w} W"
         line_w = self._line_w(bus_w)
+        if terms.borders:
+            yield from self._rents(results, number, price, line_w, allowed_w)
         is_over = (np.maximum(line_w - network.flow_max_w, network.flow_min_w - line_w) > 4 * allowed_w).any()
         if is_over or (network.security is not None and self._outages.overloaded(line_w, 4 * allowed_w)[0].size):
             yield "whether day-ahead positions had to overload a line; the market knows only the rehearsed limits"
+
+    def _rents(
+        self, results: Sequence[Priced], number: int, price: FloatArray, line_w: FloatArray, allowed_w: float
+    ) -> _Found:
+        """Check the stated flows between regions, and that their worth leaves each region the rent of its lines."""
+        network = self._network
+        terms = results[0].terms
+        cleared = terms.intervals[number]
+        stated = terms.networks[cleared.network]
+        border = terms.borders[number]
+        shadow_price = np.zeros(len(line_w))
+        for bounds, shadow in [*zip(stated.rows, cleared.row_prices, strict=True)][stated.balances :]:
+            if shadow and (row := self._row(bounds.name)):
+                shadow_price += shadow * np.array([row.weights.get(line, 0.0) for line in network.branch_ids])
+            elif shadow:
+                yield "the day-ahead rent of regions, in intervals in which a voltage or a current has a price"
+                return
+        for tie, flow_w in border.tie_flows_w:
+            true_w = line_w[self._line[tie]] if tie in self._line else 0
+            if not abs(true_w - flow_w) <= 4 * allowed_w:
+                yield "", tie, f"the positions load it with {true_w:.0f} W, not with {flow_w} W"
+        drop = price[network.from_bus] - price[network.to_bus]
+        line_rents = -shadow_price * line_w - network.shift_flow_w * (drop - shadow_price)
+        link_w = {link.name: power_w for link, power_w in zip(stated.links, cleared.link_w, strict=True)}
+        link_rents = (price[network.link_to] - price[network.link_from]) * [link_w.get(n, 0) for n in network.link_ids]
+        ends = np.concatenate([network.from_bus, network.to_bus, network.link_from, network.link_to])
+        halves = np.concatenate([line_rents, line_rents, link_rents, link_rents]) / 2
+        rent_at = np.bincount(ends, halves, len(price))
+        allowed = 4 * allowed_w * (TOLERANCE_PRICE + sum(map(abs, cleared.row_prices)))
+        for priced in results:
+            due = sum(rent_at[self._site[site]] for site, _ in priced.prices)
+            due += sum(position.power_w[number] * price[self._site[position.site]] for position in priced.positions)
+            worth = dict(border.worth)[priced.book.region]
+            if not abs(worth - due) <= allowed:
+                amounts = f"{worth / MICRO**2:.2f} per hour, but its positions and its rent are {due / MICRO**2:.2f}"
+                yield priced.book.region, "rent", f"the day-ahead result gives it {amounts}"
 
 
 class GridChecks:

@@ -57,10 +57,28 @@ def lines_micro(
     return found
 
 
+def transfers_for_positions(
+    terms: Terms, number: int, duration_s: int, bought_back: Mapping[str, int]
+) -> dict[str, int]:
+    """Return what each region with a sale receives besides its transfer of real time.
+
+    `bought_back` is the worth of the day-ahead flows at the prices of real time, in W times price.
+    """
+    due = {}
+    for (region, for_flows), part in zip(terms.borders[number].worth, terms.parts, strict=True):
+        held = zip(terms.intervals[number].reserve_prices, part[number].held_w, strict=True)
+        for_reserve = sum(price * held_w for price, held_w in held) - _owed_for_reserve(terms, region, number)
+        due[region] = _micro(for_flows + for_reserve - bought_back[region], duration_s)
+    left = -sum(due.values())
+    return {
+        region: amount + (left + len(due) - 1 - place) // len(due) for place, (region, amount) in enumerate(due.items())
+    }
+
+
 def transfers_in_two_stages(
     terms: Terms, number: int, duration_s: int, borders: Mapping[str, tuple[int, int]], real_time: Mapping[str, int]
 ) -> dict[str, int]:
-    """Return the whole transfer of each region that has sold a day ahead.
+    """Return the whole transfer of each region that has sold a day ahead, before protocol version 5.
 
     `borders` has each region's export and border price in real time, and `real_time` its transfer without positions.
     """

@@ -1,0 +1,221 @@
+"""The rounds after the day-ahead prices: regions find the flows between them, and what they owe each other for these.
+
+Each region publishes the injections at its boundary that are equivalent to its positions, as it does in real time. The
+first region derives a `Border` for each interval from these, and every other region checks it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from coordinator.commitment.pricing.blocks import TOLERANCE_W
+from coordinator.commitment.pricing.result import Border, Cleared, Numbers, Priced, Terms
+from coordinator.commitment.rehearsal import KnownGrid, Rehearsed
+from coordinator.commitment.rehearsal.coupling import site_position
+from coordinator.commitment.turn import Checks, MessageError
+from coordinator.consensus.errors import DecodeError
+from coordinator.ledger.formats.codec import Int128, Record
+from coordinator.market.coupling.crossings import Crossing, worth_of_flows
+from coordinator.market.coupling.public import TIE
+from coordinator.market.coupling.wire import FINE_BITS
+from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, PRICE_BITS, from_fixed
+from coordinator.market.sites import injection_at_buses
+from topology.arrays import FloatArray
+from topology.kron import KronReduction
+
+_INJECTION_TOLERANCE_W = 2000
+"""The parts of regions in the shared rows rest on rounded factors."""
+_ANGLE_TOLERANCE = 1 << (ANGLE_BITS - 30)
+
+
+@dataclass(frozen=True, slots=True)
+class _Injections(Record):
+    """A region's injection at each of its boundary buses, for each interval."""
+
+    MAGIC = b"injections"
+    injections_w: tuple[Numbers, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class _Borders(Record):
+    """The angles, the flows on tie-lines and the worth of each interval. All regions know their names."""
+
+    MAGIC = b"borders"
+    values: tuple[tuple[Int128, ...], ...]
+
+
+def with_borders(
+    priced: Priced, known: KnownGrid, leader: str, checks: Checks, *, may_store: bool
+) -> Generator[bytes, Mapping[str, bytes], Priced]:
+    """Take a region through both rounds. Raises MessageError.
+
+    The result stays without borders unless the chain of each region `may_store` them.
+    """
+    terms = priced.terms
+    heard = yield _Injections(tuple(_own_injections_w(priced, known.latest))).encode() if may_store else b""
+    if not all(heard.values()):
+        return priced
+    borders = checks.run(_borders, terms, known, heard, checks.are_shared)
+    heard = yield _Borders(tuple(map(_values, borders))).encode() if priced.book.region == leader else b""
+    try:
+        stated = _Borders.decode(heard[leader]).values
+    except DecodeError as error:
+        raise MessageError(leader, str(error)) from None
+    if len(stated) != len(borders) or not all(map(_is_close, stated, borders, terms.intervals)):
+        raise MessageError(leader, "its flows between regions, or their worth, do not follow from the positions")
+    return replace(priced, terms=replace(terms, borders=tuple(map(_with_values, borders, stated))))
+
+
+def _values(border: Border) -> tuple[int, ...]:
+    return tuple(value for _, value in (*border.angles, *border.tie_flows_w, *border.worth))
+
+
+def _with_values(border: Border, values: Sequence[int]) -> Border:
+    rest = iter(values)
+    return replace(
+        border,
+        angles=tuple((bus, next(rest)) for bus, _ in border.angles),
+        tie_flows_w=tuple((tie, next(rest)) for tie, _ in border.tie_flows_w),
+        worth=tuple((region, next(rest)) for region, _ in border.worth),
+    )
+
+
+def _is_close(stated: Sequence[int], own: Border, cleared: Cleared) -> bool:
+    """Return whether the values differ from the region's own only as much as two machines may."""
+    tolerances = [_ANGLE_TOLERANCE] * len(own.angles) + [TOLERANCE_W] * len(own.tie_flows_w)
+    tolerances += [TOLERANCE_W * (1 + sum(map(abs, cleared.row_prices)))] * len(own.worth)
+    if len(stated) != len(tolerances):
+        return False
+    return all(abs(value - due) <= most for value, due, most in zip(stated, _values(own), tolerances, strict=True))
+
+
+def _own_injections_w(priced: Priced, intervals: Sequence[Rehearsed]) -> Iterator[Numbers]:
+    grids = {id(rehearsed.grid): rehearsed.grid for rehearsed in intervals}
+    reductions = {key: KronReduction(grid) for key, grid in grids.items()}
+    for number, cleared in enumerate(priced.terms.intervals):
+        rehearsed = intervals[number]
+        grid = rehearsed.grid
+        place_of = site_position(grid)
+        site_w = np.zeros(len(place_of), np.int64)
+        for position in (position for position in priced.positions if position.power_w[number]):
+            site_w[place_of[position.site]] += position.power_w[number]
+        bus_w = injection_at_buses(grid.network, site_w) + grid.network.shift_injection_w - rehearsed.loss_w
+        for end in grid.link_ends:
+            bus_w[end.bus] += end.sign * cleared.link_w[end.link]
+        if rehearsed.losses is not None and rehearsed.loss_rows is not None:
+            links = zip(priced.terms.networks[cleared.network].links, cleared.link_w, strict=True)
+            more_loss_w = {link.name: power_w for link, power_w in links}
+            zones = zip(rehearsed.loss_rows.names, rehearsed.public.loss_zones, strict=True)
+            own_w = [more_loss_w.get(name, 0) for name, zone in zones if zone.region == grid.index]
+            bus_w -= rehearsed.losses.shares() @ np.array(own_w, np.float64)
+        yield tuple(np.rint(reductions[id(grid)].boundary_injection(bus_w)).astype(np.int64).tolist())
+
+
+def _borders(terms: Terms, known: KnownGrid, messages: Mapping[str, bytes], are_own: bool) -> tuple[Border, ...]:
+    """Return the border of each interval. Messages that `are_own`, from the same process, need no check."""
+    stated = {}
+    for region in terms.regions:
+        try:
+            stated[region] = _Injections.decode(messages[region]).injections_w
+        except DecodeError as error:
+            raise MessageError(region, str(error)) from None
+        if len(stated[region]) != len(terms.intervals):
+            raise MessageError(region, "it must state its injections at the boundary for each interval")
+    borders = []
+    for number in range(len(terms.intervals)):
+        interval = _Interval(terms, number, known)
+        injections_w = {region: interval.at_boundary(region, own[number]) for region, own in stated.items()}
+        for region in () if are_own else terms.regions:
+            interval.check(region, injections_w[region])
+        borders.append(interval.border(np.sum([*injections_w.values()], axis=0)))
+    return tuple(borders)
+
+
+class _Interval:
+    """An interval of the day-ahead market, as all regions know it."""
+
+    def __init__(self, terms: Terms, number: int, known: KnownGrid) -> None:
+        self._cleared = terms.intervals[number]
+        self._network = terms.networks[self._cleared.network]
+        self._parts = {region: part[number] for region, part in zip(terms.regions, terms.parts, strict=True)}
+        self._public = known.latest[number].public
+        self._shared = self._public.interconnection
+        self._gates = [known.gates_of(number, row.name) for row in self._network.rows]
+
+    def border(self, injection_w: FloatArray) -> Border:
+        public = self._public
+        shared = self._shared
+        boundary_w = injection_w + public.shift_injection_w
+        angle = np.rint(public.impedance.solve(slice(None), boundary_w) * (1 << ANGLE_BITS)).astype(np.int64)
+        flows_w = public.tie_flow_w(angle).tolist()
+        links = dict(self._links())
+        worth = worth_of_flows([*self._ties(angle.tolist(), flows_w), *links.values()])
+        return Border(
+            tuple(zip(shared.boundary_ids, angle.tolist(), strict=True)),
+            tuple(zip(shared.tie_ids, flows_w, strict=True)),
+            tuple((name, link.flow_w) for name, link in links.items() if link.flow_w),
+            tuple((region, worth[region]) for region in self._parts),
+        )
+
+    def at_boundary(self, region: str, own_w: Numbers) -> FloatArray:
+        """Return a region's injection at the boundary buses of all regions."""
+        block = self._shared.boundary_of(self._shared.region_names.index(region))
+        if len(own_w) != block.stop - block.start:
+            raise MessageError(region, "it must state an injection for each of its boundary buses")
+        boundary_w = np.zeros(len(self._shared.boundary_ids))
+        boundary_w[block] = own_w
+        return boundary_w
+
+    def check(self, region: str, boundary_w: FloatArray) -> None:
+        """Raise MessageError unless a region's injections fit its part in the balances and in the rows of tie-lines."""
+        shifts = 1 / (1 << FINE_BITS) if region == self._shared.region_names[0] else 0
+        due_w = dict(enumerate(np.bincount(self._public.impedance.component, boundary_w)))
+        for row, gates in enumerate(self._gates):
+            if gates and all(gate.owner == TIE for gate, _ in gates):
+                due_w[row] = sum(weight * (gate.row @ boundary_w + shifts * gate.base_fine) for gate, weight in gates)
+        row_w = self._parts[region].row_w
+        if any(abs(row_w[row] - power_w) > _INJECTION_TOLERANCE_W for row, power_w in due_w.items()):
+            raise MessageError(region, "its injections at the boundary do not fit its positions")
+
+    def _ties(self, angle: Sequence[int], flows_w: Sequence[int]) -> Iterator[Crossing]:
+        shared = self._shared
+        row_prices = np.array(self._cleared.row_prices, np.float64) * (1 << PRICE_BITS)
+        bus_price = row_prices[self._public.impedance.component]
+        tie_price = np.zeros(len(flows_w))
+        own_prices = defaultdict[str, FloatArray](lambda: np.zeros(len(flows_w)))
+        for row in np.flatnonzero(row_prices):
+            for gate, weight in self._gates[row]:
+                price = row_prices[row] * weight
+                bus_price += price * gate.row
+                if gate.owner == TIE:
+                    tie_price[gate.line] += price
+                elif len(gate.tie_slope):
+                    on_ties = price * from_fixed(gate.tie_slope, FACTOR_BITS)
+                    tie_price += on_ties
+                    if gate.is_own_sum:
+                        own_prices[shared.region_names[gate.owner]] += on_ties
+        region_at = [shared.region_names[index] for index in shared.boundary_region]
+        for tie, (near, far) in enumerate(zip(shared.tie_from.tolist(), shared.tie_to.tolist(), strict=True)):
+            yield Crossing(
+                (region_at[near], region_at[far]),
+                (round(bus_price[near]), round(bus_price[far])),
+                flows_w[tie],
+                (angle[near], angle[far]),
+                shared.tie_susceptance_w_per_rad.item(tie),
+                round(tie_price[tie]),
+                [(owner, round(prices[tie])) for owner, prices in own_prices.items()],
+            )
+
+    def _links(self) -> Iterator[tuple[str, Crossing]]:
+        shared = self._shared
+        for link, name in enumerate(shared.link_ids):
+            sender = shared.region_names[shared.link_from_region[link]]
+            receiver = shared.region_names[shared.link_to_region[link]]
+            if sender != receiver and {sender, receiver} <= self._parts.keys():
+                from_price = -self._parts[sender].link_prices[link] << PRICE_BITS
+                to_price = self._parts[receiver].link_prices[link] << PRICE_BITS
+                yield name, Crossing((sender, receiver), (from_price, to_price), self._cleared.link_w[link])

@@ -1,0 +1,55 @@
+"""Gives the flows that were sold a day ahead the prices of a coupled interval, so that the hub can buy them back."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from coordinator.commitment.pricing.result import Border
+from coordinator.market.coupling.agreement import PublicOutcome
+from coordinator.market.coupling.congestion_rent import tie_shadow_prices
+from coordinator.market.coupling.crossings import Crossing
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.rows.table import tie_loss_price
+from topology.regions import Interconnection
+
+
+def fits_grid(sold: Border, whole: Interconnection, in_service: Interconnection) -> bool:
+    """Return whether the hub can value these flows. It cannot if new terms have changed the tie-lines since."""
+    ends = {whole.boundary_ids[bus] for bus in (*in_service.tie_from, *in_service.tie_to)}
+    return (
+        ends <= dict(sold.angles).keys()
+        and dict(sold.tie_flows_w).keys() <= {*whole.tie_ids}
+        and dict(sold.link_flows_w).keys() <= {*whole.link_ids}
+    )
+
+
+def at_real_time_prices(
+    sold: Border, whole: Interconnection, public: PublicNetwork, outcome: PublicOutcome
+) -> Iterator[Crossing]:
+    """Yield all tie-lines and the links that carry sold power. `public` lacks the tie-lines out of service."""
+    names = whole.region_names
+    angle_at = dict(sold.angles)
+    flow_w = dict(sold.tie_flows_w)
+    place_of = {tie: place for place, tie in enumerate(public.interconnection.tie_ids)}
+    shadow_price = tie_shadow_prices(public, outcome)
+    gates = zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True)
+    own_rows = [(names[gate.owner], tie_loss_price(gate, price)) for gate, price in gates if gate.is_own_sum and price]
+    region_at = [names[region] for region in whole.boundary_region]
+    for tie, near, far in zip(whole.tie_ids, whole.tie_from.tolist(), whole.tie_to.tolist(), strict=True):
+        prices = outcome.boundary_price.item(near), outcome.boundary_price.item(far)
+        crossing = Crossing((region_at[near], region_at[far]), prices, flow_w.get(tie, 0))
+        if (place := place_of.get(tie)) is not None:
+            own_prices = [(owner, on_ties.item(place)) for owner, on_ties in own_rows]
+            crossing = crossing._replace(
+                angles=(angle_at[whole.boundary_ids[near]], angle_at[whole.boundary_ids[far]]),
+                susceptance_w_per_rad=public.interconnection.tie_susceptance_w_per_rad.item(place),
+                shadow_price=shadow_price.item(place) + sum(price for _, price in own_prices),
+                own_prices=own_prices,
+            )
+        yield crossing
+    ends = zip(public.link_ends, outcome.link_end_price.tolist(), strict=True)
+    price_at = {(end.link, end.sign): price for end, price in ends}
+    for name, power_w in sold.link_flows_w:
+        link = whole.link_ids.index(name)
+        regions = names[whole.link_from_region[link]], names[whole.link_to_region[link]]
+        yield Crossing(regions, (price_at[link, -1], price_at[link, 1]), power_w)
