@@ -26,6 +26,7 @@ from actors.cluster.machines.sharing import Tenant
 from actors.cluster.restarts import Forgot, persistently
 from actors.cluster.settings import Cluster
 from actors.devices.device_fleet import DeviceFleets
+from actors.fleet.day_offers import DayOffers
 from actors.regions.part import Part
 from actors.regions.region_actor import RegionActors
 from actors.regions.region_gateway import RegionGateway, RegionInterval
@@ -59,6 +60,11 @@ class RemoteRegion:
         self._actor = actor
         self._part = part
         self._fleets = tuple(fleets)
+
+    async def follow(self, day: DayOffers) -> None:
+        """Give the offers of a planned day to the fleets, also to those that restart later."""
+        self._part = self._part.with_offers(day)
+        await persistently(lambda: self._actor.call.remote("follow", day), self._begin)
 
     def __getattr__(self, method: str) -> Callable[..., Awaitable[Any]]:
         async def call(*arguments: Any) -> Any:

@@ -35,6 +35,10 @@ class DeviceFleet:
         self._fleet = Fleet.restore(plan, trusted, snapshot) if snapshot else Fleet.make(plan, trusted)
         self._mark = mark_of(snapshot)
 
+    def follow(self, mark: bytes, plan: FleetPlan) -> None:
+        """Continue with a plan that has the offers of another day. Raises Forgot."""
+        self._at(mark).follow(plan)
+
     def offers(self, mark: bytes, interval: Interval) -> Offers:
         """Return the offers of all resources. Raises Forgot."""
         return self._at(mark).offers(interval)

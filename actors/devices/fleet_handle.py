@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Protocol
 
+from actors.fleet.day_offers import DayOffers
 from actors.fleet.fleet import Fleet
 from actors.fleet.orders import DispatchOrder, Refusal
 from actors.fleet.plan import FleetPlan
@@ -24,6 +25,9 @@ class FleetHandle(Protocol):
     @property
     def snapshot(self) -> bytes:
         """The fleet's saved state after its latest interval. A resumed run continues from it."""
+
+    async def follow(self, day: DayOffers) -> None:
+        """Take the offers of a day. Call this between two intervals."""
 
     async def offers(self, interval: Interval) -> Offers:
         """Return the offers of all resources."""
@@ -51,6 +55,11 @@ class LocalFleet:
     def snapshot(self) -> bytes:
         """The fleet's saved state after its latest interval."""
         return self._fleet.snapshot()
+
+    async def follow(self, day: DayOffers) -> None:
+        """Take the offers of a day. Call this between two intervals."""
+        self._plan = day.applied_to(self._plan)
+        self._fleet.follow(self._plan)
 
     async def offers(self, interval: Interval) -> Offers:
         """Return the offers of all resources."""

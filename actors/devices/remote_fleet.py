@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from actors.cluster.restarts import persistently
+from actors.fleet.day_offers import DayOffers
 from actors.fleet.orders import DispatchOrder, Refusal
 from actors.fleet.plan import FleetPlan
 from coordinator.interval.statements.schedules import Offers
@@ -39,6 +40,11 @@ class RemoteFleet:
     def snapshot(self) -> bytes:
         """The fleet's saved state after its latest interval."""
         return self._snapshot
+
+    async def follow(self, day: DayOffers) -> None:
+        """Take the offers of a day. Call this between two intervals."""
+        self._plan = day.applied_to(self._plan)
+        await self._call(lambda mark: self._actor.follow.remote(mark, self._plan))
 
     async def offers(self, interval: Interval) -> Offers:
         """Return the offers of all resources."""

@@ -7,6 +7,7 @@ errors      the exception that fleets raise
 plan        the resources, meters and faults of a fleet; `shards` divides a plan among several fleets
 roles       the role of each resource, and the name that its user knows
 curves      the offers of one resource in many intervals, packed into arrays
+day_offers  the offers that a day-ahead plan sets
 production  the production cost, and the value of stored energy
 area_price  the price of an area: one definition for all commands
 storage     the energy in a store, such as a battery or a heat pump, and the offer of a price taker

@@ -96,7 +96,7 @@ class Store(Bidder):
         With neither, the store plans alone, from the forecast in `plan`.
         """
         super().__init__(())
-        if not (target_in or store.targets):
+        if not (target_in or store.targets) and store.name in plan.forecast_micro_per_mwh:
             store = store.as_price_taker()
         self._store = store
         self._duration_s = plan.duration_s

@@ -78,6 +78,13 @@ class Fleet:
         """The energy in each store."""
         return self._resources.stored_wh
 
+    def follow(self, plan: FleetPlan) -> None:
+        """Continue with a plan that differs only in the offers and targets of later intervals."""
+        state = self._resources.state()
+        self._plan = plan
+        self._resources = Resources(plan)
+        self._resources.resume(**state)
+
     def offers(self, interval: Interval) -> Offers:
         """Return the offers of all resources for the next interval. Raises FleetError for any other interval."""
         return self._resources.offers(interval)

@@ -355,6 +355,8 @@ class FleetPlan:
     late: tuple[Late, ...] = ()
     ties: tuple[PlannedTie, ...] = ()
     """The metered tie-lines. Most runs have none."""
+    identity: bytes = b""
+    """The digest of the plan before it got the offers of a day, or empty bytes."""
 
     def __post_init__(self) -> None:
         count = len(self.intervals)
@@ -395,7 +397,7 @@ class FleetPlan:
     @cached_property
     def digest(self) -> bytes:
         """The SHA-256 of the whole plan."""
-        return hashlib.sha256(counted_repr(self).encode()).digest()
+        return self.identity or hashlib.sha256(counted_repr(self).encode()).digest()
 
     def position(self, interval: Interval) -> int:
         """Return the index of an interval in the plan. Raises FleetError if the plan does not have it."""

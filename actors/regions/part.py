@@ -8,6 +8,7 @@ from pathlib import Path
 
 from actors.cluster.machines.load import load_of
 from actors.cluster.machines.processes import Division
+from actors.fleet.day_offers import DayOffers
 from actors.fleet.plan import FleetPlan
 from coordinator.node.setup.home import Home
 
@@ -35,6 +36,10 @@ class Part:
     def load(self) -> int:
         """The estimated work of the region's fleets."""
         return sum(map(load_of, self.fleets))
+
+    def with_offers(self, offers: DayOffers) -> Part:
+        """Return this part with the offers of another day."""
+        return replace(self, fleets=tuple(map(offers.applied_to, self.fleets)))
 
     def within(self, division: Division) -> Part:
         """Return this part with the folders of the processes that its gateway calls."""

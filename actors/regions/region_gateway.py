@@ -16,6 +16,7 @@ from typing import Any
 
 from actors.devices.fleet_handle import FleetHandle
 from actors.fleet.area_price import scheduled_lmp
+from actors.fleet.day_offers import DayOffers
 from actors.fleet.orders import Reason, Refusal, make_order
 from actors.fleet.roles import registered_identities
 from actors.regions.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
@@ -199,6 +200,10 @@ class RegionGateway:
         await self._calls.close()
         if self._tie_flows is not None:
             await self._tie_flows.close()
+
+    async def follow(self, day: DayOffers) -> None:
+        """Give the offers of a planned day to the fleets."""
+        await asyncio.gather(*(fleet.follow(day) for fleet in self._fleets))
 
     async def set_plan(self, planned: DayPlan, instructions: tuple[Instruction, ...] = ()) -> None:
         """Register the resources of a day, and set their plan and instructions. Raises DayAheadRefused, CallFailed."""

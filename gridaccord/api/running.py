@@ -10,10 +10,10 @@ import threading
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, redirect_stdout, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
 from gridaccord.ledgers.errors import RunError
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from gridaccord.runs.runner.driver import Run
     from gridaccord.runs.runner.events import Value
     from gridaccord.runs.runner.run_folder import RunFolder
+
+_PLANNING = "the areas first decide which units run"
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,7 @@ class RunListener:
             print(f"warning: {warning}", file=sys.stderr)
 
     def warning(self, text: str) -> None:
-        """Receive a warning about the results, after the last interval. By default, print it."""
+        """Receive a warning about the plan of a later day, or about the results. By default, print it."""
         print(f"warning: {text}", file=sys.stderr)
 
     def event(self, kind: str, fields: Mapping[str, Value]) -> None:
@@ -136,10 +138,14 @@ def run(
             _run_intervals(given, folder, resume, in_process, listener, auditors)
         verification, _ = create_report(folder.path, listener.say, ac, auditors)
         warnings = tuple(read_warnings(folder.path))
-        # A listener that was written for an earlier release need not be a subclass, and may lack this method.
         for text in warnings:
-            getattr(listener, "warning", RunListener().warning)(text)
+            _warn(listener, text)
         return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification, warnings)
+
+
+def _warn(listener: RunListener, text: str) -> None:
+    # A listener that was written for an earlier release need not be a subclass, and may lack this method.
+    getattr(listener, "warning", RunListener().warning)(text)
 
 
 def _run_intervals(
@@ -158,14 +164,13 @@ def _run_intervals(
             backend = on_ray = RayBackend(scenario.cluster, folder.logs)
 
         def begin_planning() -> Callable[[str], None]:
-            listener.say("the areas first decide which units run")
+            listener.say(_PLANNING)
             if not in_process:
                 # The chains depend on the plans, but the processes that will run them do not.
                 stack.enter_context(on_ray.warming_up())
             return lambda line: listener.say(f"  {line}")
 
         prepared = prepare(scenario, folder, resume=resume, begin_planning=begin_planning)
-        listener.heading(prepared)
         drive(prepared, backend, listener, auditors, _run_in_thread if _has_event_loop() else asyncio.run)
     folder.complete(prepared.scenario)
 
@@ -182,8 +187,24 @@ def drive(
     from gridaccord.runs.runner.driver import Driver
     from gridaccord.runs.runner.events import Events
 
+    first = prepared.folder.progress().next_interval
+    waits_for_plan = bool(prepared.daily and prepared.daily.planned_intervals == first < len(prepared.intervals))
+    if waits_for_plan:
+        listener.say(f"{_PLANNING}, while the nodes start")
+    else:
+        listener.heading(prepared)
+
     def on_event(kind: str, fields: Mapping[str, Value]) -> None:
-        if kind == "chains_ready":
+        if kind == "planning":
+            listener.say(f"  {fields['step']}")
+        elif kind == "day_planned":
+            warnings = cast("list[str]", fields["warnings"])
+            if fields["number"] == first:
+                listener.heading(replace(prepared, warnings=(*prepared.warnings, *warnings)))
+            else:
+                for text in warnings:
+                    _warn(listener, text)
+        elif kind == "chains_ready":
             # The report prefers this organization. Ledgers that are not on this machine are audited afterwards.
             with suppress(RunError):
                 auditors.follow([*chain_files(prepared.folder.path, min(prepared.scenario.organizations)).values()])

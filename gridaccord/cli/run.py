@@ -7,7 +7,7 @@ import json
 import shlex
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -17,6 +17,7 @@ from gridaccord.runs.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.studies.clearing.day_ahead import COMMITTED
 from gridaccord.studies.clearing.summary import commitment_note
+from gridaccord.studies.tasks.progress import Progress
 from gridaccord.terminal import echo
 
 if TYPE_CHECKING:
@@ -90,6 +91,9 @@ class _Progress(running.RunListener):
     def __init__(self, quiet: bool) -> None:
         self._quiet = quiet
         self._columns = ""
+        self._done = 0
+        self._count = 0
+        self._pace: Progress | None = None
 
     def say(self, line: str) -> None:
         """Print a line, unless progress output is turned off."""
@@ -112,7 +116,9 @@ class _Progress(running.RunListener):
         self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
         self._columns = f"{'':<26}{'demand MW':>10}{'traded MW':>11}{columns}  {asset}/MWh"
-        self.say(f"{len(prepared.intervals)} market intervals follow; starting the nodes")
+        self.say(f"{len(prepared.intervals)} market intervals follow")
+        self._done = prepared.folder.progress().next_interval
+        self._count = len(prepared.intervals)
 
     def warning(self, text: str) -> None:
         """Print nothing, because the result shows its warnings beside the verdict."""
@@ -134,6 +140,13 @@ class _Progress(running.RunListener):
         }.get(kind)
         if show is not None:
             self.say(show())
+        if kind == "day_planned" and fields["number"] != self._done:
+            for text in cast("list[str]", fields["warnings"]):
+                self.say(f"warning: {text}")
+        if kind == "chains_ready":
+            self._pace = Progress(self._count, "intervals", lambda line: self.say(f"  {line}"), self._done)
+        if kind == "interval_ended" and self._pace is not None:
+            self._pace.show(int(str(fields["number"])) + 1)
 
 
 def _area(region: str) -> str:

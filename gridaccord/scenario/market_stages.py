@@ -45,10 +45,10 @@ class DayPlanner:
         settings = self.market.planning
         return settings.is_committed and (self._choices > LARGE_FROM or settings.effort != USUAL_EFFORT)
 
-    def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
+    def planned_days(self, say: Say = quiet, done: tuple[PlannedDay, ...] = ()) -> Iterator[PlannedDay]:
         market = self.market
         rules = market.parameters.rules
-        return planning.planned_days(market.intervals, self._inputs, self._cut_with, rules, say, market.levels_wh)
+        return planning.planned_days(market.intervals, self._inputs, self._cut_with, rules, say, market.levels_wh, done)
 
     def planned_day(
         self,

@@ -16,4 +16,4 @@ def test_a_tiny_case_is_ready_to_run(name, tmp_path):
     file.write_text(yaml.safe_dump(scenario_of(name, tmp_path, hours=2, tiny=True)), encoding="utf-8")
     run = prepare(gridaccord.read_scenario(file), RunFolder(tmp_path / "run"), resume=False)
     assert len(run.intervals) == 2
-    assert bool(run.plans) == (name != "europe")
+    assert bool(run.plans or (run.daily and run.daily.plan_next().plans)) == (name != "europe")

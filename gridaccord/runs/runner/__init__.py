@@ -6,6 +6,7 @@ run_market     stores the case and the market of a run, and rebuilds them
 network        delays and cuts the links between organizations
 real_time      the rehearsal of a run with two stages, and what its devices take from it
 day_ahead      makes and keeps the day-ahead plans of a run
+daily_plans    plans each day while the day before trades
 audit_worker   a process that audits the ledgers of a run, also while they grow
 driver         runs the intervals one after another, and causes the faults
 groups         the tree of groups that a scenario's regions form

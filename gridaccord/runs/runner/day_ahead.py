@@ -1,4 +1,4 @@
-"""The day-ahead plans of a run. They are made once, before the chains start, and kept in the run's folder."""
+"""The day-ahead plans of a run. They are made once, and kept in the run's folder."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord_base.errors import ConfigurationError
 
 _FILE = "plans.bin"
+PLANNED_DAILY = "planned_daily"
+"""In the manifest: true if the run plans each day while the day before trades."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,11 +65,14 @@ def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:
     replace_file(folder.path / _FILE, _Days(tuple(stored)).encode())
 
 
-def stored_plans(folder: RunFolder, market: ScenarioMarket) -> list[PlannedDay]:
-    """Return the plans with which a run began. Raises ConfigurationError."""
+def stored_plans(folder: RunFolder, market: ScenarioMarket, *, may_lack_days: bool = False) -> list[PlannedDay]:
+    """Return the plans that a run has made. Raises ConfigurationError if a day that has begun has none."""
     path, found, market = folder.path / _FILE, [], market.ahead or market
+    needed = folder.progress().next_interval if may_lack_days else len(market.intervals)
     try:
-        stored = list(zip(market.days, _Days.decode(path.read_bytes()).days, strict=True))
+        days = _Days.decode(path.read_bytes()).days
+        begun = sum(numbers.start < needed for numbers in market.days)
+        stored = list(zip(market.days[: max(begun, len(days))], days, strict=True))
     except (OSError, DecodeError, ValueError):
         raise ConfigurationError(f"{path}: the file is missing or damaged; restore it") from None
     for numbers, day in stored:
@@ -81,7 +86,12 @@ def stored_plans(folder: RunFolder, market: ScenarioMarket) -> list[PlannedDay]:
 
 
 def as_planned(folder: RunFolder, market: ScenarioMarket) -> ScenarioMarket:
-    """Return the market of a stored run whose devices follow its plans. Raises ConfigurationError."""
+    """Return the market of a stored run whose devices follow its plans. Raises ConfigurationError.
+
+    The devices of a run that plans daily get their plans only on the way.
+    """
+    if folder.manifest().get(PLANNED_DAILY):
+        return market
     if market.ahead:
         return stored_real_time(folder).applied_to(market)
     return market.with_plans(stored_plans(folder, market))

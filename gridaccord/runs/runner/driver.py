@@ -7,6 +7,7 @@ import time
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
+from typing import TypeVar
 
 from actors.backends.backend import Backend
 from actors.cluster.machines.homes import elsewhere, set_hosts
@@ -16,6 +17,7 @@ from coordinator.day_ahead.books import DayPlan, Instruction
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ServiceError
+from gridaccord.runs.runner.daily_plans import DailyPlans, NextDay, PlanningThread
 from gridaccord.runs.runner.events import Events
 from gridaccord.runs.runner.network import Network
 from gridaccord.runs.runner.run_folder import RunFolder
@@ -29,6 +31,7 @@ If a chain has refused readings, the bills may never come. The run then uses the
 _BILLS_S_PER_METER = 0.001
 _BILLS_S_PER_RESOURCE = 0.05
 _HUB_S = 180.0
+_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +50,10 @@ class Run:
     grid_changes: tuple[tuple[str, GridChange], ...] = ()
     """The other changes of the network, each with the region that announces it."""
     plans: tuple[Mapping[str, DayPlan], ...] = ()
-    """The day-ahead plans of each day, by region."""
+    """The day-ahead plans of each day, by region, apart from those that `daily` has yet to make."""
     instructions: tuple[Instruction, ...] = ()
     """What the operators of all regions tell their units in real time."""
+    daily: DailyPlans | None = None
 
 
 class Driver:
@@ -65,6 +69,8 @@ class Driver:
         self._ending: asyncio.Future[None] | None = None
         """The end of the previous interval, whose readings are delivered while the next one trades."""
         self._network = Network(run.scenario, backend, events)
+        self._plans = list(run.plans)
+        self._planning: PlanningThread | None = None
         self._homes = {name: run.folder.home(name) for name in run.scenario.organizations}
 
     async def run(self) -> None:
@@ -72,9 +78,10 @@ class Driver:
         run, progress = self._run, self._run.folder.progress()
         heights = dict(progress.heights) or {part.region: 1 for part in run.parts}
         try:
-            await self._start()
+            await self._start_and_plan(progress.next_interval)
             opens = time.monotonic()
             for number in range(progress.next_interval, len(run.intervals)):
+                await self._follow(await self._next_day(number))
                 await asyncio.sleep(max(0.0, opens - time.monotonic()))
                 opens += self._pace_s()
                 heights = await self._interval(number, heights)
@@ -87,7 +94,8 @@ class Driver:
                 self._ending.cancel()
                 await asyncio.gather(self._ending, return_exceptions=True)
             self._network.close()
-            await self._backend.stop()
+            stopping = [] if self._planning is None else [self._planning.stop()]
+            await asyncio.gather(*stopping, self._backend.stop())
         for name, home in self._homes.items():
             if place := elsewhere(home):
                 self._events.add("ledgers_left", organization=name, place=str(place))
@@ -97,7 +105,34 @@ class Driver:
         scenario = self._run.scenario
         return 0.0 if scenario.clock == "simulated" else scenario.interval_s or self._run.intervals[0].duration_s
 
-    async def _start(self) -> None:
+    async def _start_and_plan(self, first: int) -> None:
+        """Start the nodes, and meanwhile plan the day of the first interval, if that has no plan yet."""
+        run = self._run
+        self._planning = None if run.daily is None else PlanningThread(run.daily, self._events, first)
+        with _started([self._start()]) as (starting,), _started([self._next_day(first)]) as (planning,):
+            try:
+                (seconds, absent), day = await asyncio.gather(starting, planning)
+            except Exception:
+                # A backend can stop only what it has started, so an error in the plan waits for the nodes.
+                await asyncio.wait([starting])
+                raise
+        await self._follow(day)
+        self._events.add("chains_ready", seconds=seconds)
+        for name in absent:
+            self._events.add("validators_absent", organization=name, log=str(run.folder.logs / f"{name}.log"))
+
+    async def _next_day(self, number: int) -> NextDay | None:
+        return None if self._planning is None else await self._planning.day_from(number)
+
+    async def _follow(self, day: NextDay | None) -> None:
+        """Give a new day to the fleets, and begin to plan the one after it."""
+        if day is not None and self._planning is not None:
+            self._plans.append(day.plans)
+            await asyncio.gather(*(region.follow(day.offers) for region in self._regions.values()))
+            self._planning.go_on()
+
+    async def _start(self) -> tuple[float, list[str]]:
+        """Start the backend. Return the seconds that this took, and the organizations whose nodes do not answer."""
         run, started = self._run, time.monotonic()
         # An earlier part of the run may have used other machines.
         for home in self._homes.values():
@@ -107,9 +142,7 @@ class Driver:
         # A resumed run announces changes of the grid again, which must happen before their gate has closed.
         is_steady = not (run.outages or run.grid_changes)
         self._overlaps = is_steady and all(await asyncio.gather(*(one.can_overlap() for one in self._regions.values())))
-        self._events.add("chains_ready", seconds=round(time.monotonic() - started, 3))
-        for name in sorted({name for names in absent for name in names}):
-            self._events.add("validators_absent", organization=name, log=str(run.folder.logs / f"{name}.log"))
+        return round(time.monotonic() - started, 3), sorted({name for names in absent for name in names})
 
     async def _interval(self, number: int, heights: Mapping[str, int]) -> dict[str, int]:
         run, started = self._run, time.monotonic()
@@ -156,7 +189,7 @@ class Driver:
 
     async def _set_plans(self, interval: Interval) -> None:
         """Put the plans that begin with this interval on the regions' chains."""
-        plans = [pair for day in self._run.plans for pair in day.items() if pair[1].day.start_s == interval.start_s]
+        plans = [pair for day in self._plans for pair in day.items() if pair[1].day.start_s == interval.start_s]
         await asyncio.gather(
             *(self._regions[region].set_plan(planned, self._run.instructions) for region, planned in plans)
         )
@@ -273,8 +306,8 @@ class Driver:
 
 
 @contextmanager
-def _started(steps: Iterable[Awaitable[RegionInterval]]) -> Iterator[list[asyncio.Task[RegionInterval]]]:
-    """Start the regions' steps, and cancel those that still run when the block ends."""
+def _started(steps: Iterable[Awaitable[_Result]]) -> Iterator[list[asyncio.Task[_Result]]]:
+    """Start some steps, and cancel those that still run when the block ends."""
     work = [asyncio.ensure_future(step) for step in steps]
     try:
         yield work

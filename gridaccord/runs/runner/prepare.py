@@ -15,7 +15,9 @@ from coordinator.commitment.stage import Say, quiet
 from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.layout import Groups
 from gridaccord.runs.runner.consortium import with_patience, write_consortium
+from gridaccord.runs.runner.daily_plans import DailyPlans
 from gridaccord.runs.runner.day_ahead import (
+    PLANNED_DAILY,
     as_planned,
     check_sizes,
     make_plans,
@@ -49,7 +51,8 @@ def prepare(
 ) -> Run:
     """Create the folder of a run, or check it if `resume` is true. Return the run, which can then start.
 
-    A new run with commitment calls `begin_planning` after all quick checks. Its result gets the progress of the plans.
+    A new run that must plan all days before it starts calls `begin_planning` after all quick checks. Its result gets
+    the progress of the plans. Other runs with commitment leave their plans to `Run.daily`.
 
     Raises ConfigurationError, DayAheadRefused, GridError, OfferError, FleetError and FileExistsError.
     """
@@ -76,15 +79,16 @@ def prepare(
         _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
         folder.begin(scenario, again=resume)
     scenario = folder.with_kept_series(scenario)
-    if scenario.commitment and case is None:
+    is_daily = bool(folder.manifest().get(PLANNED_DAILY)) if has_begun else _can_plan_daily(scenario, market)
+    if scenario.commitment and case is None and not is_daily:
         days, market = stored_plans(folder, market), as_planned(folder, market)
     elif scenario.day_ahead and case is not None:
         days, real_time, targets = rehearse(scenario, case, begin_planning())
         store_real_time(folder, real_time)
         market = as_planned(folder, market).with_targets(targets)
-    elif scenario.commitment:
+    elif scenario.commitment and not is_daily:
         market = market.with_plans(days := make_plans(market, begin_planning()))
-    if has_begun:
+    if has_begun and not is_daily:
         market = with_stored_targets(folder, market)
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
@@ -93,10 +97,12 @@ def prepare(
         store_case(folder, scenario, case)
         convention, relaxed = market.case.grid.convention, market.parameters.relax_minimum
         folder.write_manifest(scenario, RUNNING, places=market.places, convention=convention, relaxed_minimum=relaxed)
+        if is_daily:
+            folder.write_manifest(scenario, RUNNING, **{PLANNED_DAILY: True})
         store_market(folder, market)
         meters = {name: list(key_of.items()) for name, key_of in keys.items()}
         folder.write_stores([site.store for site in market.parameters.stores])
-        if days:
+        if scenario.commitment:
             store_plans(folder, days)
         with_grid = {store.resource for store in market.case.unit_stores}  # Genesis registers these by itself.
         stores = [
@@ -116,20 +122,31 @@ def prepare(
             ratings_w=anchor_ratings_w(market),
             case=case,
         )
+    parts = [_part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()]
+    daily = DailyPlans(folder, market) if is_daily else None
+    if daily is not None:
+        days = daily.days
+        for offers in daily.offers():
+            parts = [part.with_offers(offers) for part in parts]
     return Run(
         scenario,
         folder,
         case_intervals(market.intervals),
         tuple(interval.time for interval in market.intervals),
-        tuple(
-            _part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()
-        ),
+        tuple(parts),
         (*market.warnings, *about_feeders, *network_warnings(scenario), *plan_warnings(days)),
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),
         instructions=stored_real_time(folder).instructions if scenario.day_ahead else (),
+        daily=daily,
     )
+
+
+def _can_plan_daily(scenario: Scenario, market: ScenarioMarket) -> bool:
+    """Return whether a run may start without its plans. Other runs need a rehearsal, or prices of all planned days."""
+    has_price_takers = any(site.store.is_price_taker for site in market.parameters.stores)
+    return scenario.commitment and not (scenario.day_ahead or scenario.strategies or has_price_takers)
 
 
 def _part(scenario: Scenario, folder: RunFolder, owner: str, plan: FleetPlan, keys: Mapping[str, bytes]) -> Part:

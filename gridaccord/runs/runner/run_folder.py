@@ -118,9 +118,8 @@ class RunFolder:
 
     def write_stores(self, stores: list[PlannedStore]) -> None:
         """Write the plans of the run's stores."""
-        (self.path / "stores.json").write_bytes(
-            TypeAdapter(list[PlannedStore]).dump_json(stores, exclude_defaults=True)
-        )
+        content = TypeAdapter(list[PlannedStore]).dump_json(stores, exclude_defaults=True)
+        replace_file(self.path / "stores.json", content)
 
     def stores(self) -> list[PlannedStore]:
         """Return the plans of the run's stores, or none if the file is missing. Raises ConfigurationError."""

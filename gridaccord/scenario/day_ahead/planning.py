@@ -273,8 +273,9 @@ def planned_days(
     rules: MarketRules,
     say: Say = quiet,
     seams_s: Container[int] = (),
+    done: Sequence[PlannedDay] = (),
 ) -> Iterator[PlannedDay]:
-    """Yield the plans of each day.
+    """Yield the plans of each day after those that are `done`.
 
     `inputs_of` takes the number of the day's first interval, and the count of its intervals. The days that it returns
     may have a look-ahead. `cut_with` returns the regions of the network with these values of its series.
@@ -282,8 +283,9 @@ def planned_days(
 
     Raises CommitmentError, OfferError, InfeasibleError, SolverError, RoundLimitError.
     """
-    last: PlannedDay | None = None
-    for count, numbers in enumerate(all_days := days(intervals), start=1):
+    last = done[-1] if done else None
+    all_days = days(intervals)
+    for count, numbers in enumerate(all_days[len(done) :], start=len(done) + 1):
         inputs, cut_off = dict(inputs_of(numbers.start, len(numbers))), list[str]()
         if last is not None and last.intervals[-1].end_s == intervals[numbers.start].start_s:
             for region, day in inputs.items():

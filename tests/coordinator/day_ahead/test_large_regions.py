@@ -23,7 +23,7 @@ from coordinator.ledger.machine.view import Records
 from coordinator.node.network.day_ahead_calls import DayAheadRefused
 from coordinator.node.setup import interval_genesis
 from coordinator.node.transactions.mempool import Mempool
-from gridaccord import read_scenario
+from gridaccord import read_scenario, run
 from gridaccord.runs.runner import day_ahead
 from gridaccord.runs.runner.consortium import with_patience
 from gridaccord.runs.runner.prepare import prepare
@@ -93,20 +93,30 @@ def test_version_3_neither_builds_nor_accepts_a_long_block(lengths, reason):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("module", "name", "limit", "reason"),
-    [
-        (day_ahead, "LARGE", replace(LARGE, planned_assets=0), "units and stores, and may have 0"),
-        (day_ahead, "LARGE", replace(LARGE, day_ahead_message_bytes=-9_900), "bytes, and a chain carries 100;"),
-        (interval_genesis, "ROWS_MAX", 2, "region east has 3 resources"),
-        (interval_genesis, "TIES_MAX", 2, "the regions have 3 tie-lines"),
-    ],
+    ("name", "limit", "reason"),
+    [("ROWS_MAX", 2, "region east has 3 resources"), ("TIES_MAX", 2, "the regions have 3 tie-lines")],
 )
-def test_a_case_beyond_a_limit_gets_no_nodes(module, name, limit, reason, monkeypatch, tmp_path):
-    monkeypatch.setattr(module, name, limit)
+def test_a_case_beyond_a_limit_gets_no_nodes(name, limit, reason, monkeypatch, tmp_path):
+    monkeypatch.setattr(interval_genesis, name, limit)
     folder = RunFolder(tmp_path / "run")
-    with pytest.raises((ConfigurationError, DayAheadRefused), match=reason):
+    with pytest.raises(ConfigurationError, match=reason):
         prepare(read_scenario(scenario_file(tmp_path)), folder, resume=False)
     assert not folder.consortium.exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("limit", "reason"),
+    [
+        (replace(LARGE, planned_assets=0), "units and stores, and may have 0"),
+        (replace(LARGE, day_ahead_message_bytes=-9_900), "bytes, and a chain carries 100;"),
+    ],
+)
+def test_a_plan_beyond_a_limit_ends_the_run_before_its_first_interval(limit, reason, monkeypatch, tmp_path):
+    monkeypatch.setattr(day_ahead, "LARGE", limit)
+    with pytest.raises(DayAheadRefused, match=reason):
+        run(scenario_file(tmp_path, organizations=["alpha"]), tmp_path / "run", in_process=True)
+    assert "interval_opened" not in RunFolder(tmp_path / "run").events.read_text()
 
 
 def test_only_the_default_timeouts_grow_with_a_case(tmp_path):

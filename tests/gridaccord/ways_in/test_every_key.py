@@ -176,7 +176,10 @@ def swept(given, key, _):
 
 def prepared(given, _, folder):
     run = prepare(given.scenario, RunFolder(folder), resume=False)
-    return run.times, [plan.digest for part in run.parts for plan in part.fleets]
+    days = []
+    while run.daily and not run.daily.is_complete:
+        days.append(run.daily.plan_next().offers)
+    return run.times, [plan.digest for part in run.parts for plan in part.fleets], days
 
 
 @pytest.mark.slow
