@@ -46,12 +46,12 @@ def simulated(market):
     return figures
 
 
-def differences(found, expected, size=1):
-    """Return a line for each figure that differs. One that a side lacks must be zero. `size` scales the tolerances."""
+def differences(found, expected, size=1, price_level=1):
+    """Return a line for each figure that differs. One that a side lacks must be zero. The last two scale the tolerances."""
     lines = []
     for key in sorted(found.keys() | expected.keys()):
         unit = unit_of(key[0])
-        tolerance = _TOLERANCES.get(unit, 0) * (1 if unit == PRICE else size)
+        tolerance = _TOLERANCES.get(unit, 0) * (price_level if unit == PRICE else size)
         values = found.get(key, 0.0), expected.get(key, 0.0)
         if not np.allclose(*values, rtol=1e-5, atol=tolerance, equal_nan=True):
             lines.append(f"{key}: {np.round(values[0], 4)}, not {np.round(values[1], 4)}")

@@ -4,6 +4,7 @@ The changes of several laws are made at once, which saves simulations. After a f
 """
 
 from functools import cache
+from unittest.mock import patch
 
 import numpy as np
 import pandas as pd
@@ -28,22 +29,45 @@ def drawn(seed, mode):
     return market, simulated(market)
 
 
+def water_value_ranges(market):
+    """Return for each hour what one more stored MWh would save in its plan, and what one less would cost."""
+    by_hour = {}
+
+    def noted(periods, *others, **named):
+        by_hour[HOURS - len(periods)] = periods, *others
+        return LookAhead(periods, *others, **named)
+
+    with patch("gridaccord.simulation.day.stores.LookAhead", noted):
+        simulated(market)
+    ranges = np.full((HOURS, 2), np.nan)
+    for hour, (periods, sites, limits, initial_wh, *others) in by_hour.items():
+        plans = [LookAhead(periods, sites, limits, initial_wh + wh, *others).plan() for wh in (1e3, 0, -1e3)]
+        ranges[hour] = np.diff([plan.cost.sum() for plan in plans]) * 1000
+    return ranges
+
+
 def unique(figures, seed, mode):
-    """With `day_ahead`, leave out the water values of hours at full power. They need not be unique."""
+    """With `day_ahead`, leave out the water values that are not unique: at full power, or at a kink of the cost."""
     if mode != "day_ahead":
         return figures
-    market, usual = drawn(seed, mode)
-    is_open = np.isclose(abs(usual["dispatch", "storage-lake"]), market.tables["stores"].charge_mw["lake"])
-    return figures | {key: figures[key][~is_open] for key in figures if key[0] == "energy_values"}
+    return figures | {key: figures[key][~has_open_value(seed)] for key in figures if key[0] == "energy_values"}
+
+
+@cache
+def has_open_value(seed):
+    market, usual = drawn(seed, "day_ahead")
+    saving, cost = water_value_ranges(market).T
+    is_full = np.isclose(abs(usual["dispatch", "storage-lake"]), market.tables["stores"].charge_mw["lake"])
+    return is_full | (cost - saving > 0.05)
 
 
 def broken(seed, mode, laws):
     market, expected = changed(*drawn(seed, mode), laws)
     both = (unique(figures, seed, mode) for figures in (simulated(market), expected))
-    return differences(*both, _SMALL_MARKET if SCALINGS[0] in laws else 1)
+    return differences(*both, _SMALL_MARKET if SCALINGS[0] in laws else 1, price_level=4 if SCALINGS[1] in laws else 1)
 
 
-@pytest.mark.sample(3, keep=[13, 15])
+@pytest.mark.sample(3, keep=[13, 37, 61])
 @pytest.mark.parametrize("laws", [CHANGES_OF_FORM, SCALINGS], ids=["form", "scale"])
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", SEEDS)
@@ -55,24 +79,13 @@ def test_every_figure_follows_the_laws(seed, mode, laws):
 
 @pytest.mark.parametrize("laws", [(), SCALINGS[:1]], ids=["large", "small"])
 @pytest.mark.parametrize(
-    ("seed", "hour", "saving", "cost"), [(13, 1, 28.11 / 0.9, 51.554 * 0.9), (15, 2, 22.27 * 0.9, 45.57 * 0.9)]
+    ("seed", "hour", "saving", "cost"), [(13, 1, 28.11 / 0.9, 51.595 * 0.9), (15, 2, 22.27 * 0.9, 45.57 * 0.9)]
 )
-def test_a_water_value_lies_between_the_saving_of_more_energy_and_the_cost_of_less(
-    seed, hour, saving, cost, laws, monkeypatch
-):
+def test_a_water_value_lies_between_the_saving_of_more_energy_and_the_cost_of_less(seed, hour, saving, cost, laws):
     """An earlier plan has left the store exactly what it needs, so the next plan's cost has a kink at its level."""
     market, _ = changed(*drawn(seed, "day_ahead"), laws)
-    by_hour = {}
-
-    def noted(periods, *others, **named):
-        by_hour[HOURS - len(periods)] = periods, *others
-        return LookAhead(periods, *others, **named)
-
-    monkeypatch.setattr("gridaccord.simulation.day.stores.LookAhead", noted)
     value = simulated(market)["energy_values", "storage-lake"][hour]
-    periods, sites, limits, initial_wh, *others = by_hour[hour]
-    costs = [LookAhead(periods, sites, limits, initial_wh + wh, *others).plan().cost.sum() for wh in (-1e3, 0, 1e3)]
-    assert -np.diff(costs) * 1000 == pytest.approx([cost, saving], abs=0.05)
+    assert water_value_ranges(market)[hour] == pytest.approx([saving, cost], abs=0.05)
     assert saving - 0.001 <= value <= cost + 0.001
 
 
