@@ -304,11 +304,17 @@ class Emissions:
         self._case, varying = case, case.table.of_element(CO2)
         units = (one for one in case.grid.resources if one.in_service and (one.co2_t_per_mwh or one.id in varying))
         self.usual_t_per_mwh = {unit.id: unit.co2_t_per_mwh or 0.0 for unit in units}
+        self._varying = varying
+        self._usual = np.array([*self.usual_t_per_mwh.values()])
         self._linear = {cost.resource: cost.polynomial[1] for cost in case.costs if len(cost.polynomial) > 1}
 
     def t_per_mwh(self, values: Values) -> dict[str, float]:
         """Return the rate of each unit that emits, given the values of an interval's series."""
         return {unit: values.get((CO2, unit), usual) for unit, usual in self.usual_t_per_mwh.items()}
+
+    def rates_t_per_mwh(self, values: Values) -> FloatArray:
+        """Return the values of `t_per_mwh` as an array."""
+        return np.array([*self.t_per_mwh(values).values()]) if self._varying else self._usual
 
     def priced_case(self, price_per_t: float) -> Case:
         """Return the case in which units pay for their emissions. Raises GridError."""

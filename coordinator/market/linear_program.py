@@ -278,7 +278,7 @@ class LinearProgram:
             columns=np.fromiter(solution.col_value, np.float64),
             rows=self._without_sums(np.array(solution.row_value)),
             duals=self._without_sums(np.array(solution.row_dual)),
-            objective=self._highs.getInfo().objective_function_value,
+            objective=self._highs.getObjectiveValue(),
         )
 
     def _set(self, option: str, value: bool | int | float | str) -> None:

@@ -13,6 +13,7 @@ from actors.fleet.roles import Identity, Role
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 
+_TOLERANCE_W = MarketRules().tolerance_w
 LEAST_SHADOW_PRICE_PER_MWH = 1e-6
 """A limit binds if its shadow price is at least one micro-unit per MWh."""
 _WEATHER_KINDS = re.compile(r"wind|solar|pv|photovoltaic|\bror\b|run.of.river", re.IGNORECASE)
@@ -146,6 +147,5 @@ def link_shadow_prices(
     flow_w: FloatArray | IntArray, limits_w: tuple[IntArray, IntArray], price_difference: FloatArray
 ) -> FloatArray:
     """Return the saving per MWh if each link were larger. A link that is idle or not full has none."""
-    tolerance_w = MarketRules().tolerance_w
-    is_full = (flow_w <= limits_w[0] + tolerance_w) | (flow_w >= limits_w[1] - tolerance_w)
-    return np.where(is_full & (np.abs(flow_w) > tolerance_w), np.abs(price_difference), 0.0)
+    is_full = (flow_w <= limits_w[0] + _TOLERANCE_W) | (flow_w >= limits_w[1] - _TOLERANCE_W)
+    return np.where(is_full & (np.abs(flow_w) > _TOLERANCE_W), np.abs(price_difference), 0.0)

@@ -142,7 +142,7 @@ class Setting:
     def co2_t_per_mwh(self, timed: MarketInterval) -> FloatArray:
         """Return what each resource emits in an interval."""
         rates = np.zeros(len(self.resources))
-        rates[self._emitting] = [*self._emissions.t_per_mwh(timed.changes).values()]
+        rates[self._emitting] = self._emissions.rates_t_per_mwh(timed.changes)
         return rates
 
     def __deepcopy__(self, memo: object) -> Setting:

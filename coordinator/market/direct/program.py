@@ -106,7 +106,9 @@ class StepProgram:
         model.set_row_bounds(low, high)
         solution = model.solve()
         steps, ends = len(cost), len(cost) + len(self._link_bounds[0])
-        taken, links, _, overloads = np.split(solution.columns, [steps, ends, self._first_slack])
+        taken = solution.columns[:steps]
+        links = solution.columns[steps:ends]
+        overloads = solution.columns[self._first_slack :]
         # At a vertex, one variable for each row is basic. If none of them is at a bound, the duals are unique.
         inside = _inside(taken, 0, upper) + _inside(links, *self._link_bounds) + _inside(overloads, 0, np.inf)
         accepted_w = np.zeros(len(site))

@@ -47,7 +47,7 @@ def simulated(market):
 
 
 def differences(found, expected, size=1, price_level=1):
-    """Return a line for each figure that differs. One that a side lacks must be zero. The last two scale the tolerances."""
+    """Return a line for each figure that differs. One that a side lacks must be zero. The rest scales tolerances."""
     lines = []
     for key in sorted(found.keys() | expected.keys()):
         unit = unit_of(key[0])
