@@ -13,6 +13,9 @@ from actors.regions.region_gateway import RegionGateway
 class Backend(Protocol):
     """Starts and stops the validators of all organizations and the gateways and fleets of all regions."""
 
+    async def connect(self) -> None:
+        """Start or join the cluster, which `start` otherwise does. This may fork, so no other thread may be at work."""
+
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start everything, and return the gateways by region. `homes` maps each organization to its folder."""
 

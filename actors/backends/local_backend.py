@@ -35,6 +35,9 @@ class LocalBackend:
         self._gateways: list[RegionGateway] = []
         self._failures: list[BaseException] = []
 
+    async def connect(self) -> None:
+        """Do nothing, because there is no cluster."""
+
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start the nodes, and create the gateways and fleets. Return the gateways by region."""
         here = [name for name, home in homes.items() if not elsewhere(home)]

@@ -95,7 +95,7 @@ class RayBackend:
         self._cpus = 0.0
         self._division = Division({}, ())
         self._machines: dict[ProcessId, Machine] = {}
-        self._is_warm = False
+        self._is_connected = False
 
     @contextmanager
     def warming_up(self) -> Iterator[None]:
@@ -105,17 +105,22 @@ class RayBackend:
             return
         connect(self._cluster.address)
         take_back_signals()
-        self._is_warm = True
+        self._is_connected = True
         try:
             yield
         finally:
             ray.shutdown()
 
-    async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
-        """Start all processes in parallel. Raises ServiceError if the cluster has no room for them."""
-        if not self._is_warm:
+    async def connect(self) -> None:
+        """Start or join the cluster, unless that is done. Ray forks, so no other thread may be at work."""
+        if not self._is_connected:
             await asyncio.to_thread(connect, self._cluster.address)
             take_back_signals()
+            self._is_connected = True
+
+    async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
+        """Start all processes in parallel. Raises ServiceError if the cluster has no room for them."""
+        await self.connect()
         own, cpus, loads = _own_address(), _cpus(), {part.region: part.load for part in parts}
         self._place({name: home.absolute() for name, home in homes.items()}, loads, cpus, own)
         of_fleets = {(part.region, number): load_of(plan) for part in parts for number, plan in enumerate(part.fleets)}
@@ -296,6 +301,7 @@ class RayBackend:
             for group in self._groups:
                 remove_placement_group(group)
         finally:
+            self._is_connected = False
             await asyncio.to_thread(ray.shutdown)
 
     async def _stop_node(self, process: ProcessId) -> None:

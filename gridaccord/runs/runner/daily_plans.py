@@ -39,7 +39,7 @@ class DailyPlans:
 
     def __init__(self, folder: RunFolder, market: ScenarioMarket) -> None:
         """Continue after the days that the folder has. Raises ConfigurationError."""
-        self._folder = RunFolder(folder.path.absolute())  # Ray changes the working directory while it starts.
+        self._folder = folder
         self._numbers = market.days
         self._market = replace(market, plans={})
         self.days = stored_plans(folder, market, may_lack_days=True)

@@ -108,7 +108,9 @@ class Driver:
     async def _start_and_plan(self, first: int) -> None:
         """Start the nodes, and meanwhile plan the day of the first interval, if that has no plan yet."""
         run = self._run
-        self._planning = None if run.daily is None else PlanningThread(run.daily, self._events, first)
+        if run.daily is not None:
+            await self._backend.connect()
+            self._planning = PlanningThread(run.daily, self._events, first)
         with _started([self._start()]) as (starting,), _started([self._next_day(first)]) as (planning,):
             try:
                 (seconds, absent), day = await asyncio.gather(starting, planning)
