@@ -110,9 +110,16 @@ class NodeCalls:
         return CallFailed(f"chain {self.genesis.name} makes no progress; {remedy}", is_transient=True)
 
     async def status(self) -> pb.StatusReply:
-        """Return the status of a node that answers. Raises CallFailed."""
-        reply: pb.StatusReply = await self.again(lambda client: client.call("GetStatus", pb.StatusRequest(), 5.0))
-        return reply
+        """Return the status of a node that answers and has the chain. Raises CallFailed."""
+
+        async def attempt(client: Client) -> pb.StatusReply:
+            reply: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest(), 5.0)
+            if all(chain.name != self.genesis.name for chain in reply.chains):
+                problem = f"{client.address}: this node lacks the chain {self.genesis.name}"
+                raise CallFailed(f"{problem}; start one of its validators", is_transient=True)
+            return reply
+
+        return await self.again(attempt)
 
     async def ready(self, *, all_chains: bool = False) -> tuple[str, ...]:
         """Wait until the chain, or every chain of the node, finalizes blocks and all nodes are connected.

@@ -8,13 +8,16 @@ from contextlib import aclosing, contextmanager
 import pytest
 
 from benchmarks.cluster import CHAIN, Cluster
+from benchmarks.processes import SERVE
 from coordinator.node.network.client import Client
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed
+from examples.unattended.files import copy_settings, write_forecasts
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.readings.test_readings import PACE, PAST_S, at_height, batch, column, register
-from tests.support.simulation import simulated
+from tests.gridaccord.support import gridaccord
+from tests.support.simulation import START_S, launch, simulated
 
 pytestmark = pytest.mark.slow
 
@@ -86,6 +89,28 @@ def test_a_stream_gives_up_if_the_chain_has_no_quorum(cluster):
     cluster.kill("gamma")
     cluster.kill("delta")
     with_gateway(cluster, work, standstill_s=1)
+
+
+def test_a_gateway_waits_for_the_only_validator_of_its_region(tmp_path):
+    """Meanwhile, the other nodes answer, but they lack the chain."""
+
+    async def last_height():
+        calls = NodeCalls(tmp_path / "nodes" / "town", "town")
+        asking = asyncio.ensure_future(calls.last_height())
+        await asyncio.sleep(10)
+        assert not asking.done()
+        launch([*SERVE, str(tmp_path / "nodes" / "town")], tmp_path / "town.log")
+        try:
+            return await asking
+        finally:
+            await calls.close()
+
+    with simulated():
+        copy_settings(tmp_path, START_S + 3600)
+        write_forecasts(tmp_path, range(START_S, START_S + 7200, 3600))
+        assert gridaccord("init", tmp_path / "consortium.yaml", "-o", tmp_path / "nodes").code == 0
+        launch([*SERVE, str(tmp_path / "nodes" / "coast")], tmp_path / "coast.log")
+        assert asyncio.run(last_height()) >= 0
 
 
 def test_readings_count_as_delivered_if_only_the_reply_was_lost(cluster, monkeypatch):
