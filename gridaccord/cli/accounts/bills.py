@@ -16,6 +16,7 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.metering.energy import suspected_resources
+from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.view import View
@@ -29,9 +30,10 @@ from gridaccord.ledgers.run_ledgers import read_ledger, region_ledgers, scores_o
 from gridaccord.terminal import echo, table_console
 
 _W_PER_MW = 1_000_000
+_SECONDS_PER_HOUR = 3600
 _ENERGY, _CONTRACT = "energy", "contract"
 _SMALL_MW = 0.1
-"""A table with a power or an energy below this uses kW and kWh."""
+"""A table uses kW and kWh if one of its resources has a power or an energy below this even at full load."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,17 +80,13 @@ def bills(
         if owner not in ("", own.party):
             raise RunError(f"--owner {owner}: without a seat, you can read only your own bills; leave out --owner")
         owner, rows = own.party, _rows(own.view, own.whole.chain.name, own.party, last, is_excerpt=True)
-        owed = {own.whole.chain.name: RegionIntervals.of(own.view).owed(owner)}
+        views = {own.whole.chain.name: own.view}
     else:
         opened = Home(home)
         owner, chain = owner or opened.settings.organization, chain and own_region(opened, chain)
         files = [file for file in region_ledgers(opened) if chain in ("", file.parent.name)]
-        rows = []
-        owed = {}
-        for file in files:
-            view = read_ledger(file)
-            rows += _rows(view, file.parent.name, owner, last)
-            owed[file.parent.name] = RegionIntervals.of(view).owed(owner)
+        views = {file.parent.name: read_ledger(file) for file in files}
+        rows = [row for region, view in views.items() for row in _rows(view, region, owner, last)]
         scores = scores_of(opened, owner)
     if not rows:
         problem = f"no region of this node has a schedule for {owner}"
@@ -96,9 +94,9 @@ def bills(
     if as_json:
         echo(json.dumps([asdict(row) for row in rows if with_contracts or row.kind != _CONTRACT], indent=2))
     else:
-        _show(rows)
-        for region, amount in owed.items():
-            if amount:
+        _show(rows, is_small=any(_has_small_resource(view, region, rows) for region, view in views.items()))
+        for region, view in views.items():
+            if amount := RegionIntervals.of(view).owed(owner):
                 debt = f"{owner} owes region {region}" if amount < 0 else f"region {region} owes {owner}"
                 echo(f"{debt} {abs(amount) / MICRO:,.2f} in all; this is paid as soon as it has money")
         for region, score in scores.items():
@@ -170,8 +168,22 @@ def _energy_rows(view: View, region: str, owner: str | None, intervals: Sequence
                 )
 
 
-def _show(rows: list[Row]) -> None:
-    is_small = any(0 < abs(value or 0) < _SMALL_MW for row in rows for value in (row.scheduled_mw, row.metered_mwh))
+def _has_small_resource(view: View, region: str, rows: Sequence[Row]) -> bool:
+    """Judge each resource by its connection, or else by its highest power, so that a quiet interval changes no unit."""
+    books = RegionIntervals.of(view)
+    hours = books.parameters.duration_s / _SECONDS_PER_HOUR
+    sizes_mw: dict[str, float] = {}
+    for row in (row for row in rows if row.region == region):
+        metered_mw = abs(row.metered_mwh or 0.0) / hours
+        sizes_mw[row.resource] = max(sizes_mw.get(row.resource, 0.0), abs(row.scheduled_mw), metered_mw)
+    for name, resource in books.resources().items():
+        rating_w = max(-resource.lowest_w, resource.highest_w)
+        if name in sizes_mw and 0 < rating_w < RESOURCE_MAX_W:
+            sizes_mw[name] = rating_w / _W_PER_MW
+    return any(0 < size_mw * min(1.0, hours) < _SMALL_MW for size_mw in sizes_mw.values())
+
+
+def _show(rows: list[Row], *, is_small: bool) -> None:
     unit, factor, places = ("kW", 1000, 4) if is_small else ("MW", 1, 2)
     table = Table(box=None, pad_edge=False)
     for name in ("interval (UTC)", "region", "resource"):
