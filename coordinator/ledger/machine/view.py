@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import TypeVar
 
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.codec import LONG_BYTES, Record
+from coordinator.ledger.formats.codec import LONG_BYTES, Record, remembering
 from coordinator.ledger.formats.receipt import EVENT_PAYLOAD_MAX, EVENTS_MAX, Event
 from coordinator.ledger.formats.records import PROTOCOL, Protocol
 from coordinator.ledger.formats.sizes import SMALL, Sizes, sizes_of
@@ -18,7 +17,7 @@ from coordinator.ledger.formats.state_tree import KEY_MAX, StateTree
 _R = TypeVar("_R", bound=Record)
 
 
-@lru_cache(1024)
+@remembering(1024)
 def _decoded(kind: type[_R], data: bytes) -> _R:
     """Return the record that an entry encodes. Results are cached, as some entries are read in every block."""
     return kind.decode(data)

@@ -29,6 +29,7 @@ class BatchFile:
                 "PRAGMA journal_mode = WAL",
                 "PRAGMA synchronous = FULL",
                 "PRAGMA fullfsync = ON",
+                "PRAGMA cache_size = 16",
                 "CREATE TABLE IF NOT EXISTS batches"
                 " (root BLOB PRIMARY KEY, height INTEGER NOT NULL, encoded BLOB NOT NULL) STRICT",
             ):

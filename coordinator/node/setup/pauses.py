@@ -11,6 +11,7 @@ import ctypes
 import gc
 import time
 
+from coordinator.consensus.validators import known_set
 from coordinator.ledger.formats.codec import forget_decoded
 
 _LONG_S = 0.1
@@ -50,6 +51,12 @@ def shorten_pauses() -> None:
         gc.set_threshold(_YOUNG_OBJECTS)
 
 
+def forget_recent() -> None:
+    """Empty the caches that would slowly fill up with the records of past blocks and the validators of past epochs."""
+    forget_decoded()
+    known_set.cache_clear()
+
+
 async def return_free_memory() -> None:
     """Drop decoded records and reference cycles, and return the heap's free pages to the system, until cancelled.
 
@@ -66,7 +73,7 @@ async def return_free_memory() -> None:
     collected_s = time.process_time()
     while True:
         await asyncio.sleep(_TRIM_S)
-        forget_decoded()
+        forget_recent()
         if time.process_time() - collected_s >= _COLLECT_CPU_S:
             gc.collect()
             collected_s = time.process_time()
