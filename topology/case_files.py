@@ -46,6 +46,7 @@ def read_case(
     as_before: bool = False,
     as_early_release: bool = False,
     is_before_0_5: bool = False,
+    can_import: bool = False,
 ) -> Case:
     """Read a case in any format. A format without time series may have a `series.csv` beside it.
 
@@ -54,6 +55,7 @@ def read_case(
     `as_before` gives a stored run the case that releases up to format 4 read. With `as_early_release`, MATPOWER's DC
     lines also have neither losses nor costs, and names in CSV files are not trimmed. `is_before_0_5` gives the case
     of release 0.4, which lacks outage rates, pandapower's stores, controllers and options, and PyPSA's taps.
+    `can_import` is for the grid of one region, whose units need not cover its demand.
     Raise GridError with the name of the file.
     """
     as_before |= as_early_release
@@ -63,14 +65,14 @@ def read_case(
         case = _read_case(path, plan, as_before, as_early_release, is_before_0_5 or as_before)
     except MemoryError:
         raise GridError(str(path), "", "does not fit into the memory", "free some, or reduce the case") from None
-    return accepted(case, str(path), allow_unread=allow_unread or as_before)
+    return accepted(case, str(path), allow_unread=allow_unread or as_before, can_import=can_import)
 
 
-def accepted(case: Case, source: str, *, allow_unread: bool = False) -> Case:
+def accepted(case: Case, source: str, *, allow_unread: bool = False, can_import: bool = False) -> Case:
     """Return a case from any reader, checked and with a branch for each circuit. Raises GridError."""
     if not allow_unread:
         check_account(case.account, source)
-    return check_plausibility(with_single_circuits(with_usable_reactive(case)), source)
+    return check_plausibility(with_single_circuits(with_usable_reactive(case)), source, can_import=can_import)
 
 
 def _check_sizes(path: Path) -> None:

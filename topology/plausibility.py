@@ -33,8 +33,8 @@ Point = tuple[float, float]
 """(MW, cost per hour)."""
 
 
-def check_plausibility(case: Case, source: str) -> Case:
-    """Return the case with repaired costs and with warnings.
+def check_plausibility(case: Case, source: str, *, can_import: bool = False) -> Case:
+    """Return the case with repaired costs and with warnings. If it `can_import`, its units need not cover its demand.
 
     Raise GridError if the demand is too large to be a value in MW, or if a series has an impossible value.
     """
@@ -47,7 +47,7 @@ def check_plausibility(case: Case, source: str) -> Case:
             repaired.append(f"unit {cost.resource} by {error_per_h:.6f} per hour")
     warnings = [counted("costs repaired, because a rounding error made them non-convex", repaired)] if repaired else []
     warnings += [
-        *_unserved_warnings(case, source),
+        *(() if can_import else _unserved_warnings(case, source)),
         *_demand_warnings(case),
         *_available_warnings(case),
         *_cost_warnings(case),

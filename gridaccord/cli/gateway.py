@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log, log_all
 from gridaccord.ledgers.meter_keys import state_folder
+from gridaccord.ledgers.run_ledgers import LEDGER
 from gridaccord.locking import locked_folder
 from gridaccord.operation.gateway.gateway import Gateway
 from gridaccord.operation.gateway.plan import ALERT, plan
 from gridaccord.operation.gateway.settings import GatewaySettings
 from gridaccord.terminal import echo
 from gridaccord_base.settings import read_settings
+
+_NODE_START_S = 60
 
 
 def gateway(
@@ -29,6 +34,8 @@ def gateway(
 ) -> None:
     """Connect meters and devices to a node: deliver readings, submit offers, and pass on verified instructions."""
     settings, folder = read_settings(config, GatewaySettings), config.parent
+    if not check:
+        _wait_for_ledger(Home(folder / settings.home), settings.chain)
     lines = plan(settings, folder, is_start=not check)
     if check:
         echo("\n".join(lines))
@@ -38,3 +45,14 @@ def gateway(
         log = Log()
         log_all(log)
         asyncio.run(Gateway(settings, folder, state, log, has_new_keys=new_keys).run())
+
+
+def _wait_for_ledger(home: Home, chain: str) -> None:
+    """Give a node that starts for the first time a minute to create its ledger."""
+    ledger = home.chain_folder(chain) / LEDGER
+    if ledger.exists() or all(one.name != chain for one in home.settings.chains):
+        return
+    echo(f"{home.path}: waiting for the first start of the node", err=True)
+    until_s = time.monotonic() + _NODE_START_S
+    while not ledger.exists() and time.monotonic() < until_s:
+        time.sleep(1)

@@ -7,6 +7,7 @@ intervals:
   asset: EUR
   opens: 2020-01-27T00:00:00+00:00   # start of the first interval
   duration_s: 3600
+  timing: auto                       # derive the omitted deadlines from `duration_s`
   gate_closure_s: 900                # gates close this many seconds before an interval (but see `stepper`)
   billing_delay_s: 3600              # the bill waits this long for missing meter readings
   opening_s: 30                      # owners must reveal their sealed offers within this time after gate closure
@@ -51,7 +52,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import numpy as np
-from pydantic import AliasChoices, AwareDatetime, Field
+from pydantic import AliasChoices, AwareDatetime, Field, model_validator
 
 from coordinator.economy import contracts, origin
 from coordinator.economy.terms import CONTRACTS_MAX, Contracts
@@ -75,6 +76,7 @@ from coordinator.market.offers import MarketRules
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET
 from coordinator.node.setup.interval_files import SECRET_BYTES
 from coordinator.node.setup.roles import Sections
+from coordinator.node.setup.timing import DEFAULT_DURATION_S, with_derived_times
 from coordinator.settings.chains import (
     Blocks,
     Micro,
@@ -149,7 +151,10 @@ class IntervalSettings(Strict):
     asset: str = "EUR"
     opens: AwareDatetime
     """The start of the first interval, with its offset from UTC. For `amend`, this is the first under the new terms."""
-    duration_s: Seconds = 3600
+    duration_s: Seconds = DEFAULT_DURATION_S
+    timing: Literal["fixed", "auto"] = "fixed"
+    """With `auto`, the deadlines that you omit follow from `duration_s`, for a market by the clock. With `fixed`, they
+    have their defaults."""
     gate_closure_s: Annotated[int, Field(ge=0, le=GATE_CLOSURE_MAX_S)] = 0
     billing_delay_s: Annotated[int, Field(ge=0, le=BILLING_DELAY_MAX_S)] = 3600
     """How long a bill waits for missing meter readings after its interval ends. Later readings correct the bill."""
@@ -157,7 +162,7 @@ class IntervalSettings(Strict):
     """Owners must reveal their sealed offers within this many seconds after gate closure."""
     unopened_penalty: Micro = sealing.DEFAULT_PENALTY
     """Penalty for an owner that does not reveal its sealed offers for an interval, in micro-units. If the key is left
-    out, the penalty is 100 units per MW of the owner's resources and hour, and the default is only its cap."""
+    out, the penalty is 10 units per MW of the owner's resources and hour, and the default is only its cap."""
     stepper: Name | dict[str, Name] | None = None
     owners: dict[str, Name] = Field(default_factory=dict)
     resources: tuple[ExtraResource, ...] = ()
@@ -204,6 +209,11 @@ class IntervalSettings(Strict):
     """Gives each connection in a feeder an export and an import limit with its schedule. It needs `voltage`."""
     split_loads: bool = False
     """Whether a fixed battery or roof beside a load is a resource of its own, with its own reactive power."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _derive_times(cls, given: object) -> object:
+        return with_derived_times(given) if isinstance(given, dict) and given.get("timing") == "auto" else given
 
 
 @dataclass(frozen=True, slots=True)
@@ -409,13 +419,13 @@ def own_market(
     return OwnMarket(grid, secret, resources[grid.name], [Contracts(one).encode().hex() for one in batches], debits)
 
 
-def market_case(settings: IntervalSettings, base: Path, case: Case | None = None) -> Case:
+def market_case(settings: IntervalSettings, base: Path, case: Case | None = None, *, can_import: bool = False) -> Case:
     """Return the case as the market operates it. `case` replaces the content of the grid's files. Raises GridError."""
     if case is None:
         if settings.grid is None:
             remedy = "name the file of all regions, or let each member run `gridaccord prepare`"
             raise ConfigurationError(f"intervals.grid: is missing; {remedy}")
-        case = read_case(base / settings.grid, allow_unread=settings.allow_unread)
+        case = read_case(base / settings.grid, allow_unread=settings.allow_unread, can_import=can_import)
     case = with_parts_apart(case) if settings.split_loads else case
     return case.operated_with(settings.security, settings.losses, settings.voltage)
 

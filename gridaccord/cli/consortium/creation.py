@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import datetime
 import json
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -15,6 +16,7 @@ from gridaccord_base.text import printable
 
 if TYPE_CHECKING:
     from coordinator.node.setup.interval_genesis import IntervalSettings
+    from topology.grid import Case
 
 ConsortiumFile = Annotated[Path, typer.Argument(metavar="CONSORTIUM", help="The YAML file of the consortium.")]
 KeysFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder that `gridaccord member keys` created.")]
@@ -24,6 +26,7 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     """Create a consortium: a folder with keys, certificates and genesis files for each organization."""
     from coordinator.node.setup.consortium import Consortium, create_consortium
     from coordinator.node.setup.home import Home
+    from coordinator.node.setup.interval_genesis import market_case
     from gridaccord_base.settings import read_settings
 
     settings = read_settings(consortium, Consortium)
@@ -33,7 +36,15 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     for chain in created.chains:
         genesis = Home(output / created.seats(chain)[0]).genesis(chain.name)
         echo(f"chain {chain.name}  {genesis.chain_id.hex()}")
-    unused = _unused_parts(settings.intervals, consortium.parent) if settings.intervals else ()
+    unused = []
+    if intervals := settings.intervals:
+        case = market_case(intervals, consortium.parent)
+        unused = _unused_parts(case, intervals, consortium.parent)
+        for name, chain in created.regions.items():
+            seats = created.seats(chain)
+            sections: Any = Home(output / seats[0]).genesis(name).content["modules"]
+            for member in seats:
+                _write_gateway_file(output / member, member, name, case, sections, intervals)
     for warning in (*created.warnings, *unused):
         echo(f"warning: {warning}", err=True)
 
@@ -51,7 +62,7 @@ def prepare(
     """Prepare your part of a new consortium or of new terms, and write one file for all other members.
 
     Only a region's validators can read its grid, resources and accounts in this file. A member without a region runs
-    the command too.
+    the command too. The owner of a region also gets a draft of its gateway's file.
     """
     from coordinator.ledger.storage.files import replace_file
     from coordinator.node.setup.founding.exchange import prepare_part
@@ -62,8 +73,10 @@ def prepare(
     warnings = [*prepared.warnings]
     for name, (own, path) in prepared.regions.items():
         echo(f"region {name}: only {', '.join(agreed.seats(agreed.regions[name]))} can read its private part")
-        if agreed.intervals is not None:
-            warnings += _unused_parts(own.market_settings(agreed.intervals), path.parent)
+        part = prepared.parts[name]
+        if agreed.intervals is not None and part.case is not None:
+            warnings += _unused_parts(part.case, own.market_settings(agreed.intervals), path.parent)
+            _write_gateway_file(home, prepared.member, name, part.case, part.trial_sections, agreed.intervals)
     output = output or Path(f"{prepared.member}.part")
     replace_file(output, prepared.content)
     echo(f"{output}: send this file to all other members")
@@ -101,18 +114,36 @@ def assemble(
         echo(f"warning: {warning}", err=True)
 
 
-def _unused_parts(intervals: IntervalSettings, base: Path) -> list[str]:
+def _write_gateway_file(
+    home: Path, member: str, region: str, case: Case, sections: Mapping[str, Any], intervals: IntervalSettings
+) -> None:
+    """Draft the file of a member's gateway, unless it has one. `sections` are those of the region's genesis."""
+    from coordinator.interval.chain.region import NAME
+    from coordinator.ledger.storage.files import create_private
+    from gridaccord.operation.gateway.draft import draft_gateway
+
+    draft = draft_gateway(case, region, sections[NAME], member, has_tie_meters=intervals.tie_meters is not None)
+    if not draft:
+        return
+    file = home / f"gateway-{region}.yaml"
+    if not file.exists():
+        create_private(file, draft.encode())
+    if file.read_bytes() == draft.encode():
+        echo(f"{file}: fill in your devices, for `gridaccord gateway`")
+    else:
+        echo(f"{file}: kept as it is; for a new draft from your grid, move it away and repeat the command")
+
+
+def _unused_parts(case: Case, intervals: IntervalSettings, base: Path) -> list[str]:
     """Return warnings about the grid's files, and about what they hold that the chains lack."""
     from gridaccord.scenario.day_ahead.inputs import store_name
     from gridaccord.scenario.market_checks import pricing_warnings
-    from topology.case_files import case_files, read_case
+    from topology.case_files import case_files
     from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
     from topology.plausibility import voltage_warnings
     from topology.validation import counted
 
     assert intervals.grid is not None, "the grid has been read"
-    case = read_case(base / intervals.grid, allow_unread=intervals.allow_unread)
-    case = case.operated_with(intervals.security, intervals.losses, intervals.voltage)
     for_zones = sorted({file.name.lower() for file in case_files(base / intervals.grid)} & {BORDERS, SHIFT_KEYS})
     listed = {one.name for one in intervals.resources} | {store.resource for store in case.unit_stores}
     stores = [f"{store_name(one)} at bus {one.bus}" for one in case.stores if store_name(one) not in listed]

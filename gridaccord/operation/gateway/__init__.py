@@ -4,6 +4,7 @@ alerts        passes problems and their remedies to the node
 adapters/     connections to meters and devices: CSV files, MQTT and SunSpec
 bidding/      makes offers with the bidders of studies, from forecasts, devices and the day's plan
 settings      the configuration file
+draft         drafts that file from a member's grid
 store         saves readings, offers and instructions, so that nothing is lost if the gateway is killed
 meter_alerts  the alerts about meters that are unread or refused
 metering      reads the meters at the end of each interval, and delivers the readings

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Literal, Self
 
 from pydantic import Field, field_validator, model_validator
@@ -14,6 +15,9 @@ from gridaccord.operation.gateway.adapters.sunspec import SunSpecSettings
 from gridaccord.operation.gateway.bidding.keys import BiddingSettings
 from gridaccord.operation.planning.timetable import PlanSettings
 from gridaccord_base.settings import File, Name, Strict
+
+FILL_IN = "FILL_IN"
+"""Marks the places in a drafted file that its user must complete."""
 
 
 class DeviceSettings(BiddingSettings):
@@ -99,8 +103,24 @@ class GatewaySettings(Strict):
     """Each key is one of the resources at the connection."""
     plan: PlanSettings | None = None
 
+    @model_validator(mode="before")
+    @classmethod
+    def _check_filled_in(cls, given: object) -> object:
+        if places := [*_marked_places(given, ())]:
+            more = f", and in {len(places) - 1:,} more" if places[1:] else ""
+            raise ValueError(f"{FILL_IN} is left in {places[0]}{more}; replace it, or remove the device")
+        return given
+
     @model_validator(mode="after")
     def _check_work(self) -> Self:
         if not (self.devices or self.connections or self.plan):
             raise ValueError("the gateway has nothing to do; list a resource under `devices` or `connections`")
         return self
+
+
+def _marked_places(value: object, keys: tuple[str, ...]) -> Iterator[str]:
+    if value == FILL_IN or (isinstance(value, dict) and FILL_IN in value):
+        yield ".".join(keys)
+    elif isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _marked_places(inner, (*keys, str(key)))

@@ -120,6 +120,7 @@ class Prepared:
     terms: Consortium
     regions: Mapping[str, tuple[RegionFile, Path]]
     warnings: tuple[str, ...]
+    parts: Mapping[str, RegionPart]
 
 
 def _plain(model: Strict) -> dict[str, Any]:
@@ -198,7 +199,7 @@ def prepare_part(
         signed = _FORMAT.stamped(content | {"signature": signature.hex()})
         replace_file(home / OWN_PART, json.dumps(signed, indent=1).encode() + b"\n")
     warnings = tuple(f"region {name}: {warning}" for name, one in parts.items() for warning in one.warnings)
-    return Prepared((home / OWN_PART).read_bytes(), member.name, terms.consortium, own, (*left_out, *warnings))
+    return Prepared((home / OWN_PART).read_bytes(), member.name, terms.consortium, own, (*left_out, *warnings), parts)
 
 
 def _check_new_terms(terms: Terms, path: Path, running: Running, views: Views) -> list[str]:

@@ -89,6 +89,8 @@ class RegionPart:
     warnings: tuple[str, ...] = ()
     trial_sections: Sections = field(default_factory=dict)
     """The market's sections of the region's genesis document, apart from the ids that depend on the other regions."""
+    case: Case | None = None
+    """The region's grid as the market operates it."""
 
 
 def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes) -> RegionPart:
@@ -100,7 +102,7 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
         return RegionPart(None, PrivatePart(RegionBooks.of(own), salt, None))
     _check_keys(own, terms.intervals)
     settings = own.market_settings(terms.intervals)
-    case = market_case(settings, base)
+    case = market_case(settings, base, can_import=len(terms.regions) > 1)
     region_of_bus = _regions_of_buses(case.grid, own, base, [*terms.regions])
     cut = cut_network(_network(case.grid, settings, own, region_of_bus), region_of_bus)
     grid = cut.regions[cut.interconnection.region_names.index(own.region)]
@@ -113,7 +115,7 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
     public = public_grid(cut.interconnection, grid.index, equivalent_of(grid, secret, settings))
     unused = [counted("units and loads in other regions, which are left out", foreign)] if foreign else []
     trial = PublicMarket(settings, cut.interconnection, (), "").region_sections(market)
-    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(unused), trial)
+    return RegionPart(public, PrivatePart(RegionBooks.of(own), salt, market), tuple(unused), trial, case)
 
 
 def _check_keys(own: RegionFile, agreed: IntervalSettings) -> None:

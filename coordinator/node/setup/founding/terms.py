@@ -109,13 +109,18 @@ class Consortium(Strict):
 
     @property
     def warnings(self) -> list[str]:
-        """A line for each chain that a single faulty validator can stop."""
-        return [
+        """A line for each chain that a single faulty validator can stop, and one if schedules would come late."""
+        warnings = [
             f"chain {chain.name} tolerates no fault: it stops if {' or '.join(self.seats(chain))} fails;"
             " give it at least 4 validators"
             for chain in self.chains
             if not max_faulty(len(self.seats(chain)))
         ]
+        market = self.intervals
+        if market and not market.stepper and "gate_closure_s" not in market.model_fields_set:
+            problem = "each gate closes as its interval begins, so devices get their schedules late"
+            warnings.append(f"intervals: {problem}; add `timing: auto`, or give `gate_closure_s`")
+        return warnings
 
 
 class RegionBooks(Strict):
