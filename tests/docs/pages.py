@@ -44,7 +44,6 @@ WALKS = [
     ["guides/several-machines"],
     ["guides/faults"],
     ["guides/consortium"],
-    ["guides/founding", "guides/successor"],
     ["guides/market-interval", "guides/openadr", "guides/meters", "guides/contracts"],
     ["guides/pay"],
     ["guides/operate"],

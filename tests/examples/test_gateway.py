@@ -1,4 +1,4 @@
-"""The wind park of the gateway's guide is scheduled, metered and paid."""
+"""The wind park of the example `gateway` is scheduled, metered and paid."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.examples.support import proves
 
 pytestmark = pytest.mark.slow
 
-WALK = ["guides/gateway"]
+WALK = ["examples/gateway/README"]
 ANNOUNCED = {
     "has had no schedule since 2025": "the nodes alert that they have had no schedule",
     '"kind": "(excluded|uncoupled)"': "each region clears without the other",

@@ -1,0 +1,65 @@
+"""The guide from nothing to a paid bill gives the right amounts, with six commands and three files of each member."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.docs.pages import blocks, walk
+from tests.examples.support import proves, text_of
+from tests.examples.surprises import surprises_in, unannounced
+from tests.gridaccord.support import gridaccord
+
+GUIDE = "guides/founding"
+WALK = [GUIDE, "guides/successor"]
+OF_GATEWAYS = {"meter not read|no reading came from|offers (not opened|refused)|refused the offers": "may miss a gate"}
+POWERS_MW = {
+    "alpha": {"load-lake": -80, "load-mill": -120, "unit-steam": 280, "unit-turbine": 0},
+    "beta": {"load-ridge": -60, "load-town": -160, "unit-breeze": 140, "unit-diesel": 0},
+}
+"""Wind and steam cover the 420 MW. The tie-lines carry 31.6 of 70 MW and 48.4 of 50, so steam sets one price."""
+
+
+@pytest.fixture(scope="module")
+def walked(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Follow both pages. The second destroys disks, so warnings of the nodes are no surprise."""
+    folder = tmp_path_factory.mktemp("reader")
+    walk(WALK, folder, rewrite=request.config.getoption("--rewrite"))
+    return folder
+
+
+def test_a_member_needs_six_commands_and_three_files() -> None:
+    steps = blocks(GUIDE)
+    lines = [line for step in steps if step.runs for line in step.text.splitlines() if "beta" in line]
+    commands = [command for line in lines for command in re.findall(r"gridaccord (member keys|\w+)", line)]
+    assert commands == ["member keys", "prepare", "assemble", "serve", "gateway", "bills"]
+    files = {file for line in lines for file in re.findall(r"\S+\.yaml", line) if not file.startswith("alpha/")}
+    assert files == {"terms.yaml", "valley.yaml", "beta/gateway-valley.yaml"}
+
+
+@pytest.mark.slow
+@pytest.mark.processes(half=0)
+@proves("consortium/devices.py")
+def test_each_owner_is_paid_for_its_metered_energy(walked: Path) -> None:
+    shown = re.search(r"(\S+) +valley +load-town .* 22\.00 +-1\.333 +-29", (walked / "bills.txt").read_text())
+    for owner, powers_mw in POWERS_MW.items():
+        rows = json.loads(gridaccord("bills", walked / owner, "--last", "1000", "--json").out)
+        rows = [row for row in rows if row["interval"].startswith(shown[1])]
+        assert {row["resource"]: row["paid"] for row in rows} == pytest.approx(
+            {name: 22 * power_mw * 30 / 3600 for name, power_mw in powers_mw.items()}, abs=1e-4
+        )
+        assert not any(row["owed"] or row["suspended"] for row in rows)
+
+    excerpt = next(step.text for step in blocks(GUIDE) if "FILL_IN" in step.text)
+    assert excerpt.splitlines()[0] == "load-town:"
+    draft = (walked / "beta" / "gateway-valley.yaml.old").read_text()
+    assert "".join(f"  {line}\n" for line in excerpt.splitlines()[:4]) in draft
+    assert "".join(f"  {line}\n" for line in excerpt.splitlines()[4:]) in draft
+
+    billed_s = (walked / "bills.txt").stat().st_mtime
+    logged = [line for line in surprises_in(walked) if "-gateway.log: " in line.partition("{")[0]]
+    early = [line for line in logged if json.loads(line.partition(": ")[2])["time"] < billed_s]
+    assert unannounced(early, OF_GATEWAYS, text_of(GUIDE)) == []
