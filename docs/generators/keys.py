@@ -75,7 +75,7 @@ MEANINGS = {
     "IntervalSettings.resources": "Resources that the grid's files do not name, such as storage.",
     "IntervalSettings.fallback": "The exchange of an excluded region: zero, or the one to which it last agreed.",
     "IntervalSettings.tie_meters": "Rules to settle differences between metered and scheduled exchange. Without this "
-    "section they are not settled.",
+    "section, regions settle them by their bills.",
     "IntervalSettings.collateral": "Money that is reserved for each region before it is coupled, in micro-units.",
     "IntervalSettings.step_s": "Seconds after which the hub excludes a silent region. Each hub block counts for at "
     "most one second.",

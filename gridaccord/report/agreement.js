@@ -39,7 +39,7 @@ const CHECK_MEANINGS = {
   tips: "no copy of a ledger has a different block, as far as it goes",
   complete: "a finished run has all its intervals, offers and schedules",
   suspension_prices: "uncoupled intervals have the suspension price",
-  suspension_payments: "payments between regions follow from the bills of uncoupled intervals",
+  suspension_payments: "payments between regions for deviations and uncoupled intervals follow from the bills",
 };
 
 // Money.

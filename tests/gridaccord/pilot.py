@@ -44,6 +44,7 @@ class Pilot:
     def __init__(self, folder, east_seats, **intervals):
         self.folder, self.processes, self._ended = folder, {}, threading.Event()
         *addresses, self.spare_address = (f"127.0.0.1:{port}" for port in free_ports(len(MEMBERS) + 1))
+        self.meter_kw = 3600
         common = {"pace": {"delay_ms": 400, "heartbeat_ms": 500}, "assets": [{"name": "EUR"}], "epoch_length": 20}
         accounts = [{"owner": name, "asset": "EUR", "balance": 10**12} for name in MEMBERS]
         region = {**common, "role": "region", "limits": {"EUR": 10**12}, "accounts": accounts}
@@ -84,14 +85,15 @@ class Pilot:
             process.wait()
 
     async def _count(self):
-        """Write the register of a load that uses 1 kWh a second."""
+        """Write the register of a load that uses `meter_kw`, by default 1 kWh a second."""
         first_s = int(time.time())
         with (self.folder / "meter.csv").open("w", buffering=1) as file:
             file.write("time,total\n")
             while not self._ended.is_set():
                 await asyncio.sleep(1.01 - time.time() % 1)
                 now_s = int(time.time())
-                file.write(f"{datetime.fromtimestamp(now_s, UTC).isoformat()},{1000 + now_s - first_s}\n")
+                total_kwh = 1000 + (now_s - first_s) * self.meter_kw / 3600
+                file.write(f"{datetime.fromtimestamp(now_s, UTC).isoformat()},{total_kwh:.3f}\n")
 
     def write(self, name, content):
         (self.folder / name).write_text(json.dumps(content))

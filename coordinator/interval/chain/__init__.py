@@ -18,7 +18,7 @@ region_ties     a region's ends of tie-lines, and their meters
 region_outages  outages that the owners of breakers announce on the region's chain
 region_grids    changes that the operator announces for the region's grid
 region/         a region's transactions: offers, schedules, bills
-suspension/     settles the energy that flowed while not all regions were coupled
+suspension/     settles the energy that flowed beyond what a coupling paid for
 tree/           the steps of an interval on the hubs of a tree of groups
 terms           the hub's change that lets regions join or leave, and changes the tie-lines
 hub             the hub's transactions, and the rules that run at the end of each block

@@ -17,7 +17,7 @@ from coordinator.escrow.protocol.netting import (
     TieReading,
     exchange_settlement,
 )
-from coordinator.interval.statements.changes import TieLine
+from coordinator.interval.statements.changes import TieLine, TieMeterTerms
 from coordinator.interval.statements.decisions import Numbers, TieSchedule
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, Metered
@@ -30,7 +30,7 @@ from coordinator.market.fixed_point import PRICE_BITS
 
 @dataclass(frozen=True, slots=True)
 class TieRules(Record):
-    """The rules for metered exchange from the hub's genesis.
+    """The rules for metered exchange from the hub's genesis, or from later terms.
 
     Once the first region has reported its readings, the hub waits `patience_s` seconds for the others. The payments for
     metered exchange are unknown at first, so the hub reserves a flat amount (`collateral`, in micro-units) from each
@@ -45,6 +45,10 @@ class TieRules(Record):
     patience_s: Uint32
     collateral: Int64 = 0
     unbilled_per_mille: Uint32 = 80
+
+    @staticmethod
+    def of_terms(lines: tuple[TieLine, ...], terms: TieMeterTerms) -> TieRules:
+        return TieRules(lines, terms.meters, terms.patience_s, terms.collateral, terms.unbilled_per_mille)
 
     def ties_of(self, region: str) -> tuple[str, ...]:
         """Return the names of the tie-lines that end in a region."""
@@ -126,11 +130,15 @@ def read_tie_rules(section: Mapping[str, object], module: str) -> TieRules | Non
         return None
     if not isinstance(ties, list) or not isinstance(meters, dict) or not all(isinstance(tie, dict) for tie in ties):
         raise GenesisError(f"{module}: `ties` must be a list of objects, and `tie_meters` an object")
-    lines = tuple(_read_line(tie, module) for tie in ties)
+    return TieRules.of_terms(tuple(_read_line(tie, module) for tie in ties), read_tie_meters(meters, module))
+
+
+def read_tie_meters(meters: Mapping[str, object], module: str) -> TieMeterTerms:
+    """Read the section `tie_meters`. Raises GenesisError."""
     tolerance_wh, collateral = (number_of(meters, name, module, least=0) for name in ("tolerance_wh", "collateral"))
     meter_rules = MeterRules(tolerance_wh, choice_of(meters, "disagreement", MeterRule, module))
     unbilled = number_of(meters, "unbilled_per_mille", module, least=0, most=1000)
-    return TieRules(lines, meter_rules, number_of(meters, "patience_s", module, most=SMALL), collateral, unbilled)
+    return TieMeterTerms(meter_rules, number_of(meters, "patience_s", module, most=SMALL), collateral, unbilled)
 
 
 def _read_line(tie: Mapping[str, object], module: str) -> TieLine:

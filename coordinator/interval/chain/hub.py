@@ -10,7 +10,7 @@ new_terms     MarketTerms, with the time at which they really begin
 
 Changes (they need a quorum of the validators)
 coupling_rules  `CouplingChange`; it applies at once, even to the protocol step in progress
-terms           `MarketTerms`: other regions or tie-lines, from an interval that has not begun
+terms           `MarketTerms`: other regions, tie-lines or tie meters, from an interval that has not begun
 
 In a tree of groups, each group's chain is a hub too, and `tree.steps` has the steps between COMMIT and SCHEDULE.
 
@@ -109,7 +109,7 @@ def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: 
         suspension.add_billed(books, number, Batch.decode(message))
         return
     if topic.step is Step.TOTALS:
-        hub_totals.on_totals(books, hub_exchange.Exchanges(books).rules, topic, number, message)
+        hub_totals.on_totals(books, hub_exchange.Exchanges(books).rules_in(topic.interval), topic, number, message)
         return
     if topic.step in SETTLEMENT_STEPS:
         handler = hub_claims.on_repayment if topic.step is Step.REPAY else hub_exchange.on_statement
@@ -407,5 +407,6 @@ INTERVAL_HUB = Module(
     listeners={END_EVENT: suspension.on_interval_end, hub_exchange.EXCHANGE_EVENT: suspension.on_metered_exchange},
     end_of_block=_end_of_block,
     genesis=initialize,
+    dated=(suspension.ACCOUNT_KEY,),
 )
 """The ledger module. It needs the escrow module of the hub."""

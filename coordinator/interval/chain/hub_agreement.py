@@ -34,7 +34,7 @@ def reserve_collateral(books: HubIntervals, interval: Interval, number: int) -> 
     if escrow.reserved(nonce, name, parameters.asset):
         return
     try:
-        reserve(escrow, nonce, name, parameters.asset, amount + hub_exchange.collateral(books))
+        reserve(escrow, nonce, name, parameters.asset, amount + hub_exchange.collateral(books, interval))
         escrow.apply(reserve(escrow, nonce, name, parameters.asset, amount))
         hub_exchange.reserve_collateral(books, interval, name)
     except InvalidSettlement as error:

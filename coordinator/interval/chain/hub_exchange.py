@@ -15,7 +15,7 @@ they had carried exactly the scheduled energy. Nothing is then due for those lin
 nothing is paid at all. Once the hub has computed the amounts, it rejects further readings.
 
 Key                       entry
-tie_rules                 TieRules; absent if metered exchange is not settled
+tie_rules                 TieRules; absent unless genesis has `tie_meters`
 exchange/<interval>       Exchange, until the netting is opened
 tied/<interval><region>   the readings that the region with this number has reported
 clock/<interval>          marks that a deadline is running; set when the first region reports its readings
@@ -84,13 +84,15 @@ class Exchanges:
 
     @property
     def rules(self) -> TieRules | None:
-        """The rules from genesis. None if metered exchange is not settled."""
+        """The rules from genesis, or None."""
         return self.records.find(_RULES, TieRules)
 
     def rules_in(self, interval: Interval) -> TieRules | None:
-        """Return the rules with the tie-lines of an interval's terms."""
+        """Return the rules with the tie-lines of an interval's terms. None if its metered exchange is not settled."""
         rules = self.rules
         terms = self.books.terms(interval.start_s)
+        if terms is not None and terms.tie_meters is not None:
+            return TieRules.of_terms(terms.ties, terms.tie_meters)
         return rules if rules is None or terms is None else replace(rules, lines=terms.ties)
 
     def find(self, interval: Interval) -> Exchange | None:
@@ -169,15 +171,15 @@ def add_exchange(books: HubIntervals, interval: Interval, ties: tuple[TieSchedul
         exchanges.delete(old)
 
 
-def collateral(books: HubIntervals) -> int:
-    """Return how much collateral `reserve_collateral` sets aside per region and interval, in micro-units."""
-    rules = Exchanges(books).rules
+def collateral(books: HubIntervals, interval: Interval | None = None) -> int:
+    """Return how much collateral `reserve_collateral` sets aside per region, by default for the next interval."""
+    rules = Exchanges(books).rules_in(interval or Interval(books.first_open_s, books.parameters.duration_s))
     return 0 if rules is None else rules.collateral
 
 
 def reserve_collateral(books: HubIntervals, interval: Interval, name: str) -> None:
     """Reserve collateral for a region's metered exchange before the coupling. Raises InvalidSettlement."""
-    nonce, asset, amount = Exchanges(books).nonce(interval), books.parameters.asset, collateral(books)
+    nonce, asset, amount = Exchanges(books).nonce(interval), books.parameters.asset, collateral(books, interval)
     if amount and not books.escrow.reserved(nonce, name, asset):
         books.escrow.apply(reserve(books.escrow, nonce, name, asset, amount))
 
@@ -304,7 +306,7 @@ def end_of_block(books: HubIntervals) -> None:
     """Move each exchange to its next step if its deadline has passed, without waiting for late regions."""
     exchanges = Exchanges(books)
     for exchange in exchanges.in_progress():
-        rules = exchanges.rules
+        rules = exchanges.rules_in(exchange.interval)
         assert rules is not None, "an exchange exists only if there are tie rules"
         assert exchange.since is not None, "an exchange in progress has begun"
         waited_ms = books.now.waited_ms(exchange.since)

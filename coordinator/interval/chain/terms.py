@@ -8,15 +8,17 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.types import HASH_SIZE, HUB, REGION_BYTES_MAX
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_genesis import REGIONS_MAX
-from coordinator.interval.statements.changes import MarketTerms, TieLine
+from coordinator.interval.statements.changes import WAIT_MAX_S, MarketTerms, TieLine
 from coordinator.interval.statements.decisions import TIES_MAX
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 TERMS = "terms"
@@ -27,6 +29,9 @@ def change_terms(context: Context, content: bytes) -> None:
     """Store new terms. If their first interval has begun, they apply from the next one. Raises Rejected."""
     books = HubIntervals(context)
     terms = MarketTerms.decode(content)
+    if terms.tie_meters is not None and not Rule.LATER_METERS_AND_CLOCK.applies(context.view):
+        needed = Rule.LATER_METERS_AND_CLOCK.since
+        raise DecodeError(f"terms with `tie_meters` need protocol version {needed}; raise the hub's version")
     check_terms(books, terms)
     if not books.all_terms():
         books.put_terms(_terms_of_genesis(books))
@@ -55,6 +60,10 @@ def check_terms(books: HubIntervals, terms: MarketTerms) -> None:
         raise _bad("they name no grid files; signal them with `gridaccord amend`")
     _check_regions(parameters.regions, terms)
     _check_lines(books, terms)
+    if (meters := terms.tie_meters) is not None:
+        is_negative = min(meters.collateral, meters.meters.tolerance_wh) < 0
+        if is_negative or not 1 <= meters.patience_s <= WAIT_MAX_S or meters.unbilled_per_mille > 1000:
+            raise _bad("a value in `tie_meters` is out of range; correct it")
     for _, operator in terms.operators:
         if participant_of(books.context.view, operator) is None:
             raise Rejected("unknown_participant", f"operator {operator[:60]!r} is not registered on the hub; admit it")

@@ -6,13 +6,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.books import OFFER_KEY
+from coordinator.interval.chain.region.deviation import deviation_of
 from coordinator.interval.chain.region.silence import silent_power
 from coordinator.interval.party.suspension_terms import can_suspend
 from coordinator.interval.statements.schedules import Metered, scheduled_wh
 from coordinator.interval.statements.suspension import NOBODY_SILENT
-from coordinator.interval.statements.topics import Interval
+from coordinator.interval.statements.topics import DEVIATES, FILLS_GAP, Interval
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
 
@@ -70,6 +72,18 @@ def waits_for_offers(on_hub: HubIntervals, here: RegionIntervals, gate: Interval
     if on_hub.running is not None or _has_offers(here, gate) or not prices_every_interval(on_hub, here):
         return False
     return all(ready.interval != gate for ready in on_hub.ready().values())
+
+
+def mark_of_bill(on_hub: HubIntervals, here: RegionIntervals, interval: Interval, rows: Sequence[Metered]) -> int:
+    """Return the attempt of a bill's topic. It tells the region's chain which sums the hub can settle."""
+    if fills_gap(on_hub, here, interval, rows):
+        return FILLS_GAP
+    has_rule = Rule.DEVIATIONS.applies(on_hub.context.view) and here.applies(Rule.DEVIATIONS, interval)
+    if not has_rule or not here.ties.owners() or Exchanges(on_hub).rules_in(interval) is not None:
+        return 0
+    positions = here.positions(interval)
+    positions |= {row.resource: replace(positions[row.resource], version=1, metered_wh=row.energy_wh) for row in rows}
+    return DEVIATES if deviation_of(here, interval, positions).energy_wh else 0
 
 
 def fills_gap(on_hub: HubIntervals, here: RegionIntervals, interval: Interval, rows: Sequence[Metered]) -> bool:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from coordinator.interval.chain.hub_agreement import spare_collateral
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import Beacon, follow_attempt, has_passed
@@ -69,7 +70,8 @@ class HubDuty:
             if not self._use_terms(books.grid_files(running.interval.start_s)):
                 return
             self._attempt, self._judged = attempt, {}
-            self._use(books.summaries(running.interval.start_s))
+            meters_ties = Exchanges(books).rules_in(running.interval) is not None
+            self._use(books.summaries(running.interval.start_s), meters_ties=meters_ties)
             rules = books.market_rules(self._first.rules)
             self._party.begin(attempt, books.ties_out(running.interval), rules, books.sales(running.interval))
         if running is not None and running.waiting_for is Step.DECISION:
@@ -92,9 +94,10 @@ class HubDuty:
         self._party = HubParty(self._first)
         return True
 
-    def _use(self, summaries: Summaries) -> None:
-        """Compute with these summaries of changed grids from now on."""
-        if summaries != self._summaries:
+    def _use(self, summaries: Summaries, *, meters_ties: bool) -> None:
+        """Compute with these summaries of changed grids from now on, and with or without tie meters."""
+        if (summaries, meters_ties) != (self._summaries, self._first.meters_ties):
+            self._first = replace(self._first, meters_ties=meters_ties)
             public, self._summaries = changed_public(self._first.public, summaries), summaries
             self._party = HubParty(replace(self._first, public=public.network, unusable=public.unusable))
 

@@ -407,16 +407,14 @@ class RegionDuty:
         An interval maps to True if it is urgent: half of the hub's waiting time for readings has passed.
         """
         exchanges = Exchanges(on_hub)
-        rules, regions = exchanges.rules, exchanges.books.parameters.regions
-        if rules is None:
-            return {}
-        now, most_ms = self._transcript.now, 1000 * rules.patience_s
+        now = self._transcript.now
         waiting = [one for one in map(exchanges.find, recent) if one is not None and not one.amounts]
         return {
-            one.interval: one.since is not None and 2 * now.waited_ms(one.since) >= most_ms
+            one.interval: one.since is not None and 2 * now.waited_ms(one.since) >= 1000 * rules.patience_s
             for one in waiting
             if self._number not in exchanges.stated(one.interval)
-            and (exchanges.rules_in(one.interval) or rules).ties_of(regions[self._number])
+            and (rules := exchanges.rules_in(one.interval))
+            and rules.ties_of(on_hub.parameters.regions[self._number])
         }
 
     def _unbooked_amounts(self, on_hub: HubIntervals, here: RegionIntervals) -> dict[Topic, int]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, ClassVar, TypeVar
 
+from coordinator.escrow.protocol.netting import MeterRules
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Hash, Height, Int64, Record, Uint32
 from coordinator.ledger.machine.genesis_section import SMALL
@@ -36,13 +37,15 @@ _Rules = TypeVar("_Rules", bound="DataclassInstance")
 
 @dataclass(frozen=True, slots=True)
 class IntervalChange(Record):
-    """The change `interval_rules`: new parameters of a region."""
+    """The change `interval_rules`: new parameters of a region. With an empty `stepper`, the clock closes gates."""
 
+    ADDED: ClassVar[int] = 1
     gate_closure_s: Uint32 | None = None
     billing_delay_s: Uint32 | None = None
     horizon: Uint32 | None = None
     imbalance_spread: Int64 | None = None
     operator: str | None = None
+    stepper: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,14 +82,25 @@ class TieLine(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class TieMeterTerms(Record):
+    """The section `tie_meters` of later terms. `TieRules` explains the fields."""
+
+    meters: MeterRules
+    patience_s: Uint32
+    collateral: Int64
+    unbilled_per_mille: Uint32
+
+
+@dataclass(frozen=True, slots=True)
 class MarketTerms(Record):
     """The change `terms`: the regions and their interconnection in the intervals from `from_s` on.
 
     `regions` has all that have ever taken part, so each keeps its number. Those in `departed` no longer trade, but
     still settle. `files` is the digest of the public grid files, or empty for those of genesis. `operators` names the
-    participant that plans the day for each new region.
+    participant that plans the day for each new region. Without `tie_meters`, those of genesis apply.
     """
 
+    ADDED: ClassVar[int] = 1
     from_s: Height
     files: bytes
     topology: Hash
@@ -95,6 +109,7 @@ class MarketTerms(Record):
     ties: tuple[TieLine, ...] = ()
     links: tuple[TieLine, ...] = ()
     operators: tuple[tuple[str, str], ...] = ()
+    tie_meters: TieMeterTerms | None = None
 
     @property
     def members(self) -> tuple[str, ...]:

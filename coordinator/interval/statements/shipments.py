@@ -4,7 +4,7 @@ All shipments travel through the hub. Between a region and the hub, each directi
 The sending chain stores the queue. The region's validators read both chains, and copy queued shipments to the receiving
 chain with a SHIPMENTS statement. The numbering ensures that shipments arrive exactly once, and in order.
 
-The same queues carry the sums with which a region and the hub settle a suspension.
+The same queues carry the sums with which a region and the hub settle a suspension or a deviation.
 
 Key                     entry
 <prefix>counts          Counts
@@ -53,10 +53,18 @@ class Cargo(IntEnum):
     """To the hub: a change of the net injection in these bills, in Wh."""
     SHIFTED = 10
     """To the hub: the readings have a gap. In a fully coupled interval, also a change of the sum that is lacking."""
+    DEVIATED = 11
+    """To the hub: a change of the worth of the region's deviation in a fully coupled interval."""
+    DEVIATED_WH = 12
+    """To the hub: a change of that deviation, in Wh."""
+
+    @property
+    def is_of_deviation(self) -> bool:
+        return self in (Cargo.DEVIATED, Cargo.DEVIATED_WH)
 
     @property
     def is_of_bill(self) -> bool:
-        return self in (Cargo.BILLED, Cargo.EXPORTED, Cargo.SHIFTED)
+        return self.is_of_deviation or self in (Cargo.BILLED, Cargo.EXPORTED, Cargo.SHIFTED)
 
     @property
     def is_of_suspension(self) -> bool:
@@ -177,6 +185,9 @@ class Channel:
         has_suspension = any(shipment.cargo.is_of_suspension for shipment in batch.shipments)
         if has_suspension and not Rule.SUSPENSION.applies(self.records.view):
             raise DecodeError(f"the sums of a suspension need protocol version {Rule.SUSPENSION.since}")
+        has_deviation = any(shipment.cargo.is_of_deviation for shipment in batch.shipments)
+        if has_deviation and not Rule.DEVIATIONS.applies(self.records.view):
+            raise DecodeError(f"the sums of a deviation need protocol version {Rule.DEVIATIONS.since}")
         if batch.first != counts.received or batch.received < counts.confirmed:
             rule = f"start with shipment {counts.received} and confirm at least {counts.confirmed} shipments"
             raise Rejected("again", f"the batch is out of sequence; it must {rule}")

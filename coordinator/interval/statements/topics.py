@@ -129,6 +129,8 @@ ALONE = 2**32 - 1
 """A special value of `Topic.attempt`. It marks the schedule of a region that cleared its own market."""
 FILLS_GAP = 1
 """The attempt of a bill that spreads a gap in the readings, if the hub can settle this with the other regions."""
+DEVIATES = 2
+"""The attempt of another bill whose net energy differs from the schedule, if the hub can settle this."""
 MISSED = 1
 """The `Topic.round` of such a schedule, if the region's chain stood still until it was too late for a dispatch."""
 

@@ -86,6 +86,8 @@ class Rule(Enum):
 
     READINGS_AT_ANY_TIME = 5, "The interval of a reading may begin at any second, such as a full hour in India."
     RENT_BY_LINE = 5, "With day-ahead prices too, a region keeps the rent of its lines, and shares that of tie-lines."
+    DEVIATIONS = 5, "Without tie meters, coupled regions settle their deviations by the sums of their bills."
+    LATER_METERS_AND_CLOCK = 5, "New terms can set `tie_meters`, and a quorum can change or remove a `stepper`."
 
     def __init__(self, since: int, meaning: str) -> None:
         self.since = since

@@ -25,7 +25,7 @@ from coordinator.interval.metering.billing import Billing
 from coordinator.interval.metering.recent_registers import RecentRegisters
 from coordinator.interval.metering.suspicion import SuspectSearch
 from coordinator.interval.metering.witness import Witness
-from coordinator.interval.party.absence import fills_gap
+from coordinator.interval.party.absence import mark_of_bill
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.region_duty import Drafts, RegionDuty
 from coordinator.interval.party.transcript import Transcript
@@ -33,7 +33,7 @@ from coordinator.interval.party.tree.group_duty import GroupDuty
 from coordinator.interval.party.tree.top_duty import TopDuty
 from coordinator.interval.statements.schedules import Bill, TieMeters
 from coordinator.interval.statements.signed import STATEMENT, Statement
-from coordinator.interval.statements.topics import FILLS_GAP, Interval, Step, Topic
+from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
@@ -111,8 +111,8 @@ class RegionSeat:
             region, time_ms, drafts = state.view, state.header.time_ms, {}
             if (bill := self.billing.due(region, time_ms)) is not None:
                 books = RegionIntervals.of(region)
-                is_gap = hub is not None and fills_gap(HubIntervals.of(hub), books, bill.interval, bill.rows)
-                topic = Topic(bill.interval, Step.METERED, FILLS_GAP if is_gap else 0, bill.version)
+                mark = 0 if hub is None else mark_of_bill(HubIntervals.of(hub), books, bill.interval, bill.rows)
+                topic = Topic(bill.interval, Step.METERED, mark, bill.version)
                 drafts[topic] = Bill(state.header.height, tuple(bill.rows), bill.flows).encode()
                 if bill.version == 1:
                     self.witness.on_first_bill(bill.interval)

@@ -39,7 +39,7 @@ def amend(
     address: Address = "",
     as_json: AsJson = False,
 ) -> None:
-    """Agree to new terms: a region joins or leaves, or tie-lines and links change.
+    """Agree to new terms: a region joins or leaves, or tie-lines, links and tie meters change.
 
     Every member runs this command with the parts of all members, before the terms begin. It is safe to repeat.
     A newcomer starts its node afterwards. The other nodes keep running.
@@ -98,7 +98,7 @@ async def _signal(client: Client, home: Home, amendment: Amendment, seats: list[
         if ends := amendment.new_ends(chain, view):
             await carry_out(client, home, chain, SIGNAL, Change(NEW_ENDS, ends.encode()).encode())
         if chain == amendment.hub.name and amendment.terms is not None and amendment.agreed_from_s(view) is None:
-            await carry_out(client, home, chain, SIGNAL, Change(TERMS, amendment.terms.encode()).encode())
+            await carry_out(client, home, chain, SIGNAL, Change(TERMS, amendment.terms_for(view).encode()).encode())
 
 
 def _summary(amendment: Amendment, agreed_s: int | None) -> dict[str, object]:
@@ -124,6 +124,8 @@ def _described(amendment: Amendment) -> Iterator[str]:
     limits = _limits(amendment)
     for line in (*terms.ties, *terms.links) if terms else ():
         yield f"{line.name} joins {line.from_region} and {line.to_region}{limits.get(line.name, '')}"
+    if terms and terms.tie_meters:
+        yield "the tie-lines get new rules for their meters"
     yield f"fingerprint {amendment.documents.fingerprint}"
 
 

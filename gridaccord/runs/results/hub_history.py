@@ -26,7 +26,7 @@ from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
 from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
 from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
-from coordinator.interval.chain.suspension.accounts import all_accounts
+from coordinator.interval.chain.suspension.accounts import accounts_around
 from coordinator.interval.chain.suspension.debts import suspension_nonce, unpaid_micro
 from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.party.changed_public import changed_public
@@ -178,14 +178,17 @@ class _FixedPrice(NamedTuple):
 
 @dataclass
 class Suspensions:
-    """The hub's rules and accounts for the intervals in which not all regions were coupled."""
+    """The hub's rules and accounts for the energy that flowed beyond what a coupling paid for."""
 
     stakes: dict[Interval, tuple[Stake, ...]] = field(default_factory=dict)
-    """The last state of each account. It is empty if the hub has deleted the account at once."""
+    """The last state of each account for which a region has stated a sum."""
+    deviations_from_s: int | None = field(default=None, kw_only=True)
+    """The start of the first interval that began under `Rule.DEVIATIONS`."""
     unpaid_micro: dict[str, int] = field(default_factory=dict)
     declared: set[Interval] = field(default_factory=set)
     """The intervals for which the hub's validators have suspended the market in all regions."""
     _fixed: list[_FixedPrice] = field(default_factory=list)
+    _billed: set[Interval] = field(default_factory=set)
 
     def follow(self, books: HubIntervals, entry: LedgerBlock) -> None:
         """Read the state after a block."""
@@ -193,10 +196,19 @@ class Suspensions:
         if not self._fixed or self._fixed[-1].price != price:
             self._fixed.append(_FixedPrice(price, books.first_open_s, entry.header.time_ms if self._fixed else 0))
         batches = (Batch.decode(item.message) for item, _ in _statements(entry) if item.topic.step is Step.SHIPMENTS)
-        has_bills = any(item.cargo.is_of_bill for batch in batches for item in batch.shipments)
-        events = (event for receipt in entry.receipts for event in receipt.events)
-        if has_bills or any(event.kind in (END_EVENT, EXCHANGE_EVENT) for event in events):
-            self.stakes |= {interval: account.stakes for interval, account in all_accounts(books).items()}
+        changed = {item.interval for batch in batches for item in batch.shipments if item.cargo.is_of_bill}
+        self._billed |= changed
+        for event in (event for receipt in entry.receipts for event in receipt.events):
+            if event.kind in (END_EVENT, EXCHANGE_EVENT):
+                changed.add((Ended if event.kind == END_EVENT else AmountsDue).decode(event.payload).interval)
+        while changed:
+            accounts = accounts_around(books, changed.pop())
+            changed -= accounts.keys()
+            self.stakes |= {
+                interval: account.stakes for interval, account in accounts.items() if interval in self._billed
+            }
+        if self.deviations_from_s is None and Rule.DEVIATIONS.applies(books.context.view):
+            self.deviations_from_s = books.first_open_s
         if self.stakes:
             self.unpaid_micro = {name: unpaid_micro(books, k) for k, name in enumerate(books.parameters.regions)}
 

@@ -8,6 +8,7 @@ import pytest
 
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.suspension.accounts import all_accounts
+from coordinator.interval.chain.suspension.matching import is_ordinary
 from coordinator.interval.chain.terms import check_terms
 from coordinator.interval.statements.changes import TieLine
 from coordinator.interval.statements.schedules import Metered
@@ -30,7 +31,8 @@ def test_a_region_joins_and_the_market_loses_no_interval(tmp_path):
     assert (valley.hub.ended.coupled, valley.hub.absent) == (True, ())
     assert [valley.schedule(2, name) for name in ("hydro", "square", "green")] == [(500, 50), (-400, 50), (-100, 50)]
     assert valley.settle(3) == {"upland": 65, "town": -60, "village": -5}
-    assert not all_accounts(valley.hub), "no interval was suspended"
+    accounts = all_accounts(valley.hub).values()
+    assert [is_ordinary(account.stakes) for account in accounts] == [True] * 4, "no interval was suspended"
     for chain in (valley.net.hub, *valley.net.regions):
         check_books(chain.state.tree)
 

@@ -10,7 +10,8 @@ ceilings     the most energy that a resource's meters can count
 charges      payments besides the bills of resources, and their shares
 loss_surplus  returns the surplus of marginal loss prices to consumers
 silence      the resources that have stopped making offers
-suspension   the open sums of intervals in which not all regions were coupled
+deviation    the net electric energy beyond the schedule, and its worth
+suspension   the sums for energy that flowed between regions beyond what a coupling paid for
 scheduling   positions and dispatch instructions
 bills        applies bills and pays them
 statements   what the region's validators have signed

@@ -81,7 +81,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     elif topic.round > 1:
         withdrawn_wh.subtract(withdrawn_before_wh)
         follow_withdrawals(books, interval, withdrawn_wh)
-    ship_bill(books, topic, positions.values())
+    ship_bill(books, topic, positions)
     books.context.emit(BILLED_EVENT, Billed(interval, topic.round, paid).encode())
     is_excused = books.is_suspended(interval)
     for name, missed_ppm in _missed_ppm(positions, interval.duration_s).items():

@@ -59,7 +59,7 @@ def are_offers_final(view: View, interval: Interval) -> bool:
 def on_target(context: Context, content: bytes) -> None:
     books, interval = RegionIntervals(context), Interval.decode(content)
     if not context.signer or context.signer != books.parameters.stepper:
-        raise Rejected("not_stepper", f"{context.signer} may not close gates; only the `stepper` set in genesis may")
+        raise Rejected("not_stepper", f"{context.signer} may not close gates; only the region's `stepper` may")
     check_open(books, interval)
     books.records.put(TARGET_KEY, interval.encode())
 

@@ -22,7 +22,7 @@ delivered  a `Batch` of shipments from other regions
 grid_changed  `Announced`: the number of a change, and the first interval that it can affect
 
 Changes (they need a quorum of the validators)
-interval_rules  `IntervalChange`, such as a new time of gate closure or a new grid operator
+interval_rules  `IntervalChange`, such as a new time of gate closure, a new grid operator, or no more stepper
 connection_limits  `LimitRules`: from now on, schedules give limits to the connections in feeders
 resource        `NamedResource`: a new resource, or changed data of an existing one
 ties            `NewEnds`: the region's ends of the tie-lines and links that new terms add
@@ -65,6 +65,7 @@ from coordinator.interval.chain.region.books import (
     SCHEDULE_KEY,
     STATED_KEY,
     TARGET,
+    TARGET_KEY,
     RegionIntervals,
 )
 from coordinator.interval.chain.region.charges import CHARGE_KEY
@@ -78,7 +79,7 @@ from coordinator.interval.chain.region.gates import (
 from coordinator.interval.chain.region.meters import guard_device
 from coordinator.interval.chain.region.offers import on_offers
 from coordinator.interval.chain.region.statements import on_statement
-from coordinator.interval.chain.region.suspension import EXCHANGED_KEY
+from coordinator.interval.chain.region.suspension import EXCHANGED_KEY, UNSETTLED_KEY
 from coordinator.interval.chain.region_records import (
     NewRules,
     read_parameters,
@@ -103,6 +104,7 @@ from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
+_BETWEEN_REGIONS = (TIED_KEY, EXCHANGED_KEY, UNSETTLED_KEY)
 _PAST_GRIDS = 8
 """Validators compare readings with the grid of their time, up to this many intervals after a first bill is due."""
 
@@ -148,11 +150,17 @@ def _on_conviction(context: Context, payload: bytes) -> None:
 
 def _change_rules(context: Context, content: bytes) -> None:
     books, change = RegionIntervals(context), IntervalChange.decode(content)
-    if change.operator is not None and participant_of(context.view, change.operator) is None:
-        raise Rejected("unknown_participant", f"operator {change.operator[:60]!r} is not registered")
+    if change.stepper is not None and not Rule.LATER_METERS_AND_CLOCK.applies(context.view):
+        needed = Rule.LATER_METERS_AND_CLOCK.since
+        raise DecodeError(f"a change of `stepper` needs protocol version {needed}; raise the chain's version")
+    for role, name in (("operator", change.operator), ("stepper", change.stepper or None)):
+        if name is not None and participant_of(context.view, name) is None:
+            raise Rejected("unknown_participant", f"{role} {name[:60]!r} is not registered")
     before, next_gate_s = books.parameters, horizon_start_s(books)
     books.records.put(PARAMETERS_KEY, changed(before, change).encode())
-    if horizon_start_s(books) > next_gate_s:
+    if books.parameters.stepper != before.stepper:
+        books.records.delete(TARGET_KEY)  # The intervals between the last gate and the clock count as missed.
+    elif horizon_start_s(books) > next_gate_s:
         remedy = f"raise `gate_closure_s` in steps of at most {before.duration_s} s, one step after each schedule"
         raise Rejected("bad_rules", f"the region would skip the interval at {next_gate_s} s; {remedy}")
     context.emit(NEW_RULES_EVENT, NewRules(before, books.parameters).encode())
@@ -238,6 +246,6 @@ INTERVAL_REGION = Module(
         CONNECTION_LIMITS: Rule.CONNECTION_LIMITS.since,
         NEW_ENDS: Rule.NEW_TERMS.since,
     },
-    dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, TIED_KEY, EXCHANGED_KEY),
+    dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, *_BETWEEN_REGIONS),
 )
 """The ledger module. It needs the escrow module of a region."""

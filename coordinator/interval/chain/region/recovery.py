@@ -88,13 +88,17 @@ def _on_paid(context: Context, payload: bytes) -> None:
 
 
 def _on_exchanged(context: Context, payload: bytes) -> None:
-    """Book what other regions pay later. The bill usually comes first, and may have charged the owners for it."""
+    """Book what other regions pay or get later. The bill usually comes first, so the interval's deficit follows."""
     income = Paid.decode(payload)
     _add_to_position(context, income.amount)
+    books = RegionIntervals(context)
+    if not any(position.version for position in books.positions(income.interval).values()):
+        return
+    balance = money(context.records, _POSITION)
     if income.amount > 0 and Rule.EXCHANGE_REFUNDS.applies(context.view):
-        is_billed = any(position.version for position in RegionIntervals(context).positions(income.interval).values())
-        if is_billed:
-            _give_back(context, income.interval, min(income.amount, max(0, money(context.records, _POSITION))))
+        _give_back(context, income.interval, min(income.amount, max(0, balance)))
+    elif -balance > money(context.records, _THRESHOLD) and books.applies(Rule.DEVIATIONS, income.interval):
+        _charge(context, income.interval, min(-balance, -income.amount))
 
 
 def _on_billed(context: Context, payload: bytes) -> None:

@@ -1,12 +1,15 @@
-"""A region's side of settling the intervals in which not all regions were coupled.
+"""A region's side of settling the energy that flowed between regions beyond what a coupling paid for.
 
-The bills of such an interval pay for exports, or collect for imports, that no transfer covers. The chain ships this sum
-to the hub (`chain/suspension`). It stays open until the hub has awarded it, and is meanwhile neither a deficit nor a
-surplus. The rest becomes one when the interval's bills can no longer change. The hub also sends adjustments, so that
-both sides pay and get the same. These go on to the owners.
+If not all regions were coupled, bills pay for exports, or collect for imports, that no transfer covers. The chain
+ships this sum to the hub (`chain/suspension`). It stays open until the hub has awarded it, and is meanwhile neither a
+deficit nor a surplus. The rest becomes one when the interval's bills can no longer change. The hub also sends
+adjustments, so that both sides pay and get the same. These go on to the owners.
 
 A gap in the readings shifts energy between intervals. So a fully coupled interval takes part too, once the validators
 have marked one of its bills as `FILLS_GAP`.
+
+Any other interval is ordinary. Once a bill is marked as `DEVIATES`, the chain ships the deviation. That may also come
+from losses or wrong meters, for which no other region pays. So it never stays open, and an award is plain income.
 
 Key                       entry
 suspension                the Suspension of the last schedule at suspension prices
@@ -23,19 +26,21 @@ adjusted    an interval, and the sum that owners have paid for its adjustment
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from typing import ClassVar
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.chain.region.books import EXCHANGED_EVENT, SUSPENDED_KEY, Paid, RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges, share
+from coordinator.interval.chain.region.deviation import deviation_of
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.shipments import Cargo, Shipment, within_int64
 from coordinator.interval.statements.suspension import Suspension
-from coordinator.interval.statements.topics import ALONE, FILLS_GAP, Interval, Topic
+from coordinator.interval.statements.topics import ALONE, DEVIATES, FILLS_GAP, Interval, Topic
 from coordinator.ledger.formats.codec import Int64, Int128, Record
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
@@ -46,6 +51,7 @@ EXCHANGED_KEY = b"exchanged/"
 UNSETTLED_KEY = b"unsettled/"
 _LAST = b"suspension"
 _SUM = b"unsettled_sum"
+_RULE_OF_MARK = {FILLS_GAP: Rule.SUSPENSION, DEVIATES: Rule.DEVIATIONS}
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +61,7 @@ class Unsettled(Record):
     With `was_fully_coupled`, the sum leaves out the transfer and the metered exchange.
     """
 
+    ADDED: ClassVar[int] = 1
     transfer: Int64
     stated: Int128 | None = None
     awarded: Int128 = 0
@@ -62,10 +69,22 @@ class Unsettled(Record):
     exported_wh: Int128 = 0
     was_fully_coupled: bool = False
     has_gap: bool = False
+    deviation_wh: Int128 = 0
+
+    @property
+    def is_ordinary(self) -> bool:
+        return self.was_fully_coupled and not self.has_gap
+
+    @property
+    def counted_micro(self) -> int:
+        """The income that the neutral account has counted on so far."""
+        if self.is_ordinary:
+            return self.awarded
+        return self.transfer if self.stated is None else self.stated
 
     @property
     def open_micro(self) -> int:
-        return (self.stated or 0) - self.awarded
+        return 0 if self.is_ordinary else (self.stated or 0) - self.awarded
 
 
 def open_micro(books: RegionIntervals) -> int:
@@ -96,15 +115,21 @@ def note_suspension(books: RegionIntervals, topic: Topic, schedule: Schedule) ->
         books.records.put(UNSETTLED_KEY + topic.interval.encode(), Unsettled(schedule.transfer).encode())
 
 
-def ship_bill(books: RegionIntervals, topic: Topic, positions: Collection[Position]) -> None:
+def ship_bill(books: RegionIntervals, topic: Topic, by_resource: Mapping[str, Position]) -> None:
     """Tell the hub how a bill has changed the sum that the region should receive."""
     interval = topic.interval
     before = unsettled(books, interval)
     fills_gap = topic.attempt == FILLS_GAP
-    if before is None and fills_gap and Rule.SUSPENSION.applies(books.context.view):
+    rule = _RULE_OF_MARK.get(topic.attempt)
+    if before is None and rule is not None and rule.applies(books.context.view):
         before = Unsettled(0, was_fully_coupled=True)
     if before is None:
         return
+    if before.is_ordinary and not fills_gap:
+        energy_wh, worth = deviation_of(books, interval, by_resource)
+        _state(books, interval, before, replace(before, stated=worth, deviation_wh=energy_wh))
+        return
+    positions = by_resource.values()
     is_suspended = books.is_suspended(interval)
     is_blank = all(position.substituted and not position.metered_wh for position in positions)
     if is_suspended and is_blank and before.stated is None:
@@ -123,7 +148,7 @@ def ship_bill(books: RegionIntervals, topic: Topic, positions: Collection[Positi
     _state(books, interval, before, after)
     if after.adjustment:
         _adjust_bills(books, interval, after, 0)
-    if uncovered := stated - (before.transfer if before.stated is None else before.stated):
+    if uncovered := stated - before.counted_micro:
         books.context.emit(UNSETTLED_EVENT, Paid(interval, within_int64(uncovered)).encode())
 
 
@@ -134,7 +159,7 @@ def book_exchange(books: RegionIntervals, interval: Interval, amount: int) -> No
         return  # The hub's award includes this amount.
     if Rule.SUSPENSION.applies(books.context.view) and not books.parameters.stepper:
         set_sum(books.records, EXCHANGED_KEY + interval.encode(), amount)
-    if before is None:
+    if before is None or before.is_ordinary:
         books.context.emit(EXCHANGED_EVENT, Paid(interval, amount).encode())
     else:
         _state(books, interval, before, replace(before, stated=(before.stated or 0) - amount))
@@ -145,7 +170,10 @@ def _state(books: RegionIntervals, interval: Interval, before: Unsettled, after:
     _replace(books, interval, before, after)
     changes = {Cargo.SHIFTED: 0} if after.has_gap != before.has_gap else {}
     if after.stated != before.stated:
-        changes[Cargo.SHIFTED if after.was_fully_coupled else Cargo.BILLED] = (after.stated or 0) - (before.stated or 0)
+        when_coupled = Cargo.DEVIATED if after.is_ordinary else Cargo.SHIFTED
+        changes[when_coupled if after.was_fully_coupled else Cargo.BILLED] = (after.stated or 0) - (before.stated or 0)
+    if after.deviation_wh != before.deviation_wh:
+        changes[Cargo.DEVIATED_WH] = after.deviation_wh - before.deviation_wh
     if after.exported_wh != before.exported_wh:
         changes[Cargo.EXPORTED] = after.exported_wh - before.exported_wh
     for cargo, amount in changes.items():
@@ -163,6 +191,8 @@ def take_results(books: RegionIntervals, shipments: Iterable[Shipment]) -> None:
             _count_as_income(books, interval, shipment.amount)
         elif shipment.cargo is Cargo.AWARD:
             _replace(books, interval, before, replace(before, awarded=before.awarded + shipment.amount))
+            if before.is_ordinary:
+                _count_as_income(books, interval, shipment.amount)
         else:
             after = replace(before, adjustment=before.adjustment + shipment.amount)
             _replace(books, interval, before, after)

@@ -1,4 +1,4 @@
-"""The hub's account of each interval in which not all regions were coupled, or one had a gap in its readings.
+"""The hub's account of the energy that flowed in an interval, and of the money that each region has got for it.
 
 With each bill, a region ships the change of its sum. The hub matches the interval anew, and ships each region the
 change of its result. Only changes travel, so nothing is paid twice, even after the hub has forgotten an interval.
@@ -16,7 +16,14 @@ from coordinator.interval.chain.hub_books import Ended, HubIntervals
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.suspension.debts import collect_debts, replace_debts
-from coordinator.interval.chain.suspension.matching import Stake, Stakes, is_complete, matched
+from coordinator.interval.chain.suspension.matching import (
+    Stake,
+    Stakes,
+    is_complete,
+    is_ordinary,
+    matched,
+    matched_deviations,
+)
 from coordinator.interval.statements.decisions import Agreed
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
@@ -25,7 +32,7 @@ from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
-_ACCOUNT = b"suspension/"
+ACCOUNT_KEY = b"suspension/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +45,7 @@ class Account(Record):
 
 def find_account(books: HubIntervals, interval: Interval) -> Account | None:
     """Return the account of an interval, or None. It has a stake for each region, also if that joined later."""
-    stored = books.records.find(_ACCOUNT + interval.encode(), Account)
+    stored = books.records.find(ACCOUNT_KEY + interval.encode(), Account)
     if stored is None:
         return None
     later = len(books.parameters.regions) - len(stored.stakes)
@@ -46,12 +53,13 @@ def find_account(books: HubIntervals, interval: Interval) -> Account | None:
 
 
 def add_transfers(books: HubIntervals, interval: Interval, agreed: Agreed, coupled: Collection[int]) -> None:
-    """Note the transfers of a coupling, unless all regions are `coupled` and have confirmed their schedules."""
-    if len(coupled) == len(books.members(interval.start_s)) or not Rule.SUSPENSION.applies(books.context.view):
+    """Note the transfers of a coupling. Before protocol version 5, do so only if some region is not `coupled`."""
+    is_full = len(coupled) == len(books.members(interval.start_s))
+    if not (Rule.DEVIATIONS if is_full else Rule.SUSPENSION).applies(books.context.view):
         return
     stakes = list(_account(books, interval).stakes)
     for number, transfer in enumerate(agreed.regions):
-        stake = stakes[number]
+        stake = replace(stakes[number], deviation_wh=stakes[number].deviation_wh or 0) if is_full else stakes[number]
         stakes[number] = replace(stake, was_coupled=number in coupled, prepaid=stake.prepaid + transfer.amount)
     _update(books, {interval: stakes})
 
@@ -82,6 +90,10 @@ def _with_shipment(stake: Stake, shipment: Shipment) -> Stake:
         return replace(stake, exported_wh=stake.exported_wh + shipment.amount)
     if shipment.cargo is Cargo.SHIFTED:
         return replace(stake, shifted=stake.shifted + shipment.amount, has_gap=True)
+    if shipment.cargo is Cargo.DEVIATED:
+        return replace(stake, shifted=stake.shifted + shipment.amount, deviation_wh=stake.deviation_wh or 0)
+    if shipment.cargo is Cargo.DEVIATED_WH:
+        return replace(stake, deviation_wh=(stake.deviation_wh or 0) + shipment.amount)
     return replace(stake, stated=(stake.stated or 0) + shipment.amount)
 
 
@@ -95,14 +107,23 @@ def on_interval_end(context: Context, payload: bytes) -> None:
 def all_accounts(books: HubIntervals) -> dict[Interval, Account]:
     """Return the accounts in order of time."""
     return {
-        Interval.of_key(key[len(_ACCOUNT) :]): Account.decode(value) for key, value in books.records.items(_ACCOUNT)
+        Interval.of_key(key[len(ACCOUNT_KEY) :]): Account.decode(value)
+        for key, value in books.records.items(ACCOUNT_KEY)
     }
+
+
+def accounts_around(books: HubIntervals, interval: Interval) -> dict[Interval, Account]:
+    """Return an interval's account, if it has one, and all that may have changed with it."""
+    account = find_account(books, interval)
+    if account is None:
+        return {}
+    return {interval: account} | ({} if is_ordinary(account.stakes) else _neighbours(books, interval, {}))
 
 
 def _forget_old(books: HubIntervals) -> None:
     """Delete the accounts whose bills can no longer change. The clock counts too, because coupling may never resume."""
-    for key, value in books.records.items(_ACCOUNT):
-        market_age_s = books.first_open_s - Interval.of_key(key[len(_ACCOUNT) :]).end_s
+    for key, value in books.records.items(ACCOUNT_KEY):
+        market_age_s = books.first_open_s - Interval.of_key(key[len(ACCOUNT_KEY) :]).end_s
         clock_age_s = books.now.time_ms // 1000 - Account.decode(value).opened_s
         if max(market_age_s, clock_age_s) <= reading_rules(books.context.view).late_limit_s:
             break
@@ -123,12 +144,15 @@ def _update(books: HubIntervals, changed: Mapping[Interval, Sequence[Stake]]) ->
     while pending:
         spell = _spell(books, min(pending), pending)
         before = [pending.pop(interval, account.stakes) for interval, account in spell.items()]
-        # The sums of a group also have its trade with other groups, so their difference says nothing about prices.
-        after = matched(before, adjusts=books.tree is None)
+        if is_ordinary(before[0]):
+            after = [matched_deviations(before[0])]
+        else:
+            # The sums of a group also have its trade with other groups, so their difference says nothing about prices.
+            after = matched(before, adjusts=books.tree is None)
         replace_debts(books, _received_by_region(before), _received_by_region(after))
         for (interval, account), stakes in zip(spell.items(), after, strict=True):
             if interval in changed or stakes != account.stakes:
-                books.records.put(_ACCOUNT + interval.encode(), replace(account, stakes=stakes).encode())
+                books.records.put(ACCOUNT_KEY + interval.encode(), replace(account, stakes=stakes).encode())
                 _ship_results(books, interval, account.stakes, stakes)
 
 
@@ -136,15 +160,23 @@ def _spell(books: HubIntervals, interval: Interval, pending: Mapping[Interval, S
     """Return the consecutive accounts that a change of one interval can affect, in order of time."""
     spell = {interval: _account(books, interval)}
     stakes = pending[interval]
-    if sum(stake.received for stake in stakes) or is_complete(stakes):
-        for step_s in (-interval.duration_s, interval.duration_s):
-            for start_s in range(interval.start_s + step_s, -1 if step_s < 0 else INT64_MAX, step_s):
-                neighbour = replace(interval, start_s=start_s)
-                account = _account(books, neighbour) if neighbour in pending else find_account(books, neighbour)
-                if account is None:
-                    break
-                spell[neighbour] = account
+    carried = sum(stake.received for stake in stakes)
+    if not is_ordinary(stakes) and (carried or is_complete(stakes)):
+        spell |= _neighbours(books, interval, pending)
     return dict(sorted(spell.items()))
+
+
+def _neighbours(books: HubIntervals, interval: Interval, pending: Mapping[Interval, Stakes]) -> dict[Interval, Account]:
+    """Return the accounts before and after an interval, up to the first that is missing or ordinary."""
+    neighbours = {}
+    for step_s in (-interval.duration_s, interval.duration_s):
+        for start_s in range(interval.start_s + step_s, -1 if step_s < 0 else INT64_MAX, step_s):
+            neighbour = replace(interval, start_s=start_s)
+            account = _account(books, neighbour) if neighbour in pending else find_account(books, neighbour)
+            if account is None or is_ordinary(pending.get(neighbour, account.stakes)):
+                break
+            neighbours[neighbour] = account
+    return neighbours
 
 
 def _received_by_region(spell: Iterable[Stakes]) -> list[int]:

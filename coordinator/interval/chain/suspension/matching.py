@@ -3,6 +3,9 @@
 A gap in a meter's readings is spread evenly, so exporter and importer may bill the same energy at different times.
 Consecutive intervals are therefore matched together. The remaining difference comes from prices, and adjusts the bills.
 
+An interval without a suspension or a gap is ordinary. It stands alone, and its deviations are matched by their energy,
+because losses must stay in their region. The difference between the prices is rent, which both sides share.
+
 Nobody else can check a region's sum at once. So none pays more than twice what it admits. Amounts are in micro-units.
 """
 
@@ -10,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import ClassVar
 
 from coordinator.commitment.costs import shares_micro
 from coordinator.ledger.formats.codec import Int128, Record
@@ -19,6 +23,7 @@ from coordinator.ledger.formats.codec import Int128, Record
 class Stake(Record):
     """A region in one interval."""
 
+    ADDED: ClassVar[int] = 1
     was_coupled: bool = False
     prepaid: Int128 = 0
     """The sum that it has received from the coupling and for metered exchange."""
@@ -26,7 +31,7 @@ class Stake(Record):
     """The sum that it should receive by its bills, or None before it has stated one."""
     exported_wh: Int128 = 0
     shifted: Int128 = 0
-    """The sum that it lacks in a fully coupled interval with a gap in its readings."""
+    """The sum that it lacks in a fully coupled interval, for its deviation or a gap in its readings."""
     received: Int128 = 0
     """The sum that it gets from the matching."""
     adjustment: Int128 = 0
@@ -34,6 +39,8 @@ class Stake(Record):
     has_gap: bool = False
     is_outside: bool = False
     """Whether it had not joined yet, or had left."""
+    deviation_wh: Int128 | None = None
+    """Its net injection beyond its schedule. It is None unless it has stated one, or all regions were coupled."""
 
     @property
     def claim(self) -> int:
@@ -53,6 +60,33 @@ def is_complete(stakes: Stakes) -> bool:
     """Return whether all uncoupled regions have stated their sums, so that none would pay for another's imports."""
     members = (stake for stake in stakes if not stake.is_outside)
     return _is_only_gap(stakes) or all(stake.was_coupled or stake.stated is not None for stake in members)
+
+
+def is_ordinary(stakes: Stakes) -> bool:
+    """Return whether an interval needs no more than its deviations settled."""
+    has_deviation = any(stake.deviation_wh is not None for stake in stakes)
+    return has_deviation and _is_only_gap(stakes) and not any(stake.has_gap for stake in stakes)
+
+
+def matched_deviations(stakes: Stakes) -> Stakes:
+    """Return the stakes of an ordinary interval with new results, which sum to zero.
+
+    The smaller of all excess and all lacking energy has flowed. Each region gets the worth of its part of it, and
+    shares the rent by that part. It bears a negative rent only up to that worth.
+    """
+    energies_wh = [stake.deviation_wh or 0 for stake in stakes]
+    sides_wh = {sign: sum(max(0, sign * energy_wh) for energy_wh in energies_wh) for sign in (1, -1)}
+    flowed_wh = min(sides_wh.values())
+    worths = [
+        stake.shifted * flowed_wh // sides_wh[_sign(energy_wh)] if energy_wh else 0
+        for stake, energy_wh in zip(stakes, energies_wh, strict=True)
+    ]
+    rents = _shares(-sum(worths), [abs(energy_wh) * sides_wh[-_sign(energy_wh)] for energy_wh in energies_wh])
+    results = tuple(
+        replace(stake, received=worth + max(rent, -abs(worth)))
+        for stake, worth, rent in zip(stakes, worths, rents, strict=True)
+    )
+    return _left_open(results, _received(results))
 
 
 def matched(spell: Sequence[Stakes], *, adjusts: bool = True) -> list[Stakes]:

@@ -6,15 +6,19 @@ The chains that run keep their genesis documents and their books. Only a region 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from coordinator.interval.chain import hub_books, region
+from coordinator.interval.chain.exchange import read_tie_meters
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.changes import MarketTerms, NewEnds, TieLine
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.node.setup.founding.differences import differences
@@ -30,9 +34,9 @@ from coordinator.node.setup.members import Member, validator_of
 from gridaccord_base.errors import ConfigurationError
 from topology.errors import counted
 
-_FOLLOW_THE_TERMS = ("topology", "opens_s", "regions", "ties", "links", "operators", FIRST_TERMS)
+_FOLLOW_THE_TERMS = ("topology", "opens_s", "regions", "ties", "links", "operators", "tie_meters", FIRST_TERMS)
 _OF_GENESIS = ("format", "time_ms", "version", "salt", "hub_chain_id", "hub_validators", "hub_epoch_length")
-_CHECKED_APART = ("validators", "participants", "resources")
+_CHECKED_APART = ("validators", "participants", "resources", "stepper")
 
 
 class Amendment:
@@ -57,6 +61,8 @@ class Amendment:
         public = PublicNetwork(market.interconnection, market.equivalents)
         section = market.hub_sections()[hub_books.NAME]
         new = [name for name in market.names if name not in self.running.numbered]
+        meters: Any = section.get("tie_meters")
+        has_new_meters = meters is not None and meters != (self.running.market or {}).get("tie_meters")
         return MarketTerms(
             from_s=section["opens_s"],
             files=files_digest(public),
@@ -66,6 +72,7 @@ class Amendment:
             ties=tuple(TieLine(one["name"], one["from"], one["to"], one["limit_w"]) for one in section["ties"]),
             links=tuple(TieLine(one["name"], one["from"], one["to"], 0) for one in section["links"]),
             operators=tuple((name, market.settings.owners[name]) for name in new if self.charter.terms.day_ahead),
+            tie_meters=read_tie_meters(meters, hub_books.NAME) if has_new_meters else None,
         )
 
     def _with_first_terms(self, chain: str, content: dict[str, Any]) -> dict[str, Any]:
@@ -127,7 +134,15 @@ class Amendment:
         unchanged = [
             from_s for from_s, last in self.running.terms[-1:] if last == files and from_s <= self.terms.from_s
         ]
-        return next(iter([from_s for from_s, own in self._terms_since(hub) if own == files] or unchanged), None)
+        starts_s = [from_s for from_s, own in self._terms_since(hub) if own == files] or unchanged
+        meters = {one.from_s: one.tie_meters for one in HubIntervals.of(hub).all_terms()}
+        wanted = self.terms_for(hub).tie_meters
+        return next((from_s for from_s in starts_s if meters.get(from_s) == wanted), None)
+
+    def terms_for(self, hub: View) -> MarketTerms:
+        """Return the change for the hub, without what its protocol version cannot take."""
+        assert self.terms is not None, "only a market has terms"
+        return self.terms if Rule.LATER_METERS_AND_CLOCK.applies(hub) else replace(self.terms, tie_meters=None)
 
     def _terms_since(self, hub: View) -> list[tuple[int, str]]:
         """Return the terms that the hub has got since the members prepared their parts."""
@@ -163,9 +178,20 @@ class Amendment:
                     problem = f"new terms do not change its {', '.join(kept)}"
                     warnings.append(f"chain {chain.name}: {problem}; `gridaccord signal` changes a running chain")
                 warnings += self._check_resources(chain.name, views[chain.name])
+                warnings += _check_stepper(chain.name, wanted, views[chain.name])
+        if hub is not None:
+            warnings += self._check_tie_meters(hub)
         if hub is not None and self.terms and self.terms.from_s < HubIntervals.of(hub).first_open_s:
             warnings.append("intervals.opens has passed, so the terms begin as soon as a quorum has signalled them")
         return warnings
+
+    def _check_tie_meters(self, hub: View) -> Iterator[str]:
+        settings = self.charter.terms.intervals
+        if self.terms is not None and self.terms != self.terms_for(hub):
+            needed = Rule.LATER_METERS_AND_CLOCK.since
+            yield f"intervals.tie_meters: is not used; raise the hub's protocol version to {needed}, and repeat this"
+        if settings is not None and settings.tie_meters is None and Exchanges.of(hub).rules is not None:
+            yield "intervals.tie_meters: is missing, so the section from the founding applies"
 
     def _check_resources(self, name: str, view: View) -> list[str]:
         own = self.documents.own_markets.get(name)
@@ -181,6 +207,14 @@ class Amendment:
         new = [one["name"] for one in own.resources if one["name"] not in registered]
         problem = "resources that still need `gridaccord contract connect`"
         return [f"region {name}: {counted(problem, new)}"] if new else []
+
+
+def _check_stepper(chain: str, wanted: Mapping[str, Any], view: View) -> Iterator[str]:
+    """Yield a warning if the terms name another stepper than a region's chain has now."""
+    section = wanted["modules"].get(region.NAME)
+    if section is not None and section["stepper"] != RegionIntervals.of(view).parameters.stepper:
+        command = f"""gridaccord signal HOME interval_rules '{{"stepper": "{section["stepper"]}"}}' --chain {chain}"""
+        yield f"chain {chain}: new terms do not change its stepper; a quorum does so with `{command}`"
 
 
 def _kept_keys(chain: ConsortiumChain, wanted: Mapping[str, Any], genesis: Genesis, view: View) -> Iterator[str]:

@@ -1,11 +1,13 @@
-"""Recomputes the payments between regions for suspended intervals, in fractions, by the documented rules."""
+"""Recomputes the payments between regions for suspensions and deviations, in fractions, by the documented rules."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from fractions import Fraction
 
+from coordinator.economy.origin import Certificates
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
@@ -13,14 +15,17 @@ from coordinator.interval.chain.region.suspension import open_micro
 from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import HubHistory, Purpose
 from gridaccord.runs.results.region_history import RegionHistory
+from topology.grid import ELECTRICITY
 
 _ROUNDING_MICRO = 2
+_ENERGIES = {Cargo.EXPORTED: "export in Wh", Cargo.DEVIATED_WH: "deviation in Wh"}
 _Totals = Counter[tuple[Cargo, Interval]]
 
 
@@ -45,17 +50,18 @@ class SuspensionPayments:
         arrived = [shipment for sender, shipment in hub.shipments.sent if sender == region.name]
         count = books.shipments.counts.sent
         if any(shipment.cargo.is_of_bill for shipment in arrived[count:]):
-            self.unchecked.append(
-                f"sums of suspended intervals that the hub has from {region.name}, but its ledger lacks"
-            )
+            self.unchecked.append(f"sums of intervals that the hub has from {region.name}, but its ledger lacks")
         shipped = (*arrived[:count], *books.shipments.queued(len(arrived)))
         if books.ties.owners() and not region.snapshot_height:
             stated = _totals(shipment for shipment in shipped if shipment.cargo.is_of_bill)
-            billed = _billed(region)
+            for interval in region.gaps:  # The sum for a gap replaces that for a deviation.
+                stated[Cargo.SHIFTED, interval] += stated.pop((Cargo.DEVIATED, interval), 0)
+                stated.pop((Cargo.DEVIATED_WH, interval), 0)
+            billed = _billed(region, _ordinary(region, hub, stated))
             for key in sorted(stated.keys() | billed.keys()):
                 cargo, interval = key
                 problem = f"it has stated {stated[key]}, but its bill gives {billed[key]}"
-                element = "export in Wh" if cargo is Cargo.EXPORTED else "sum in micro-units"
+                element = _ENERGIES.get(cargo, "sum in micro-units")
                 self.check.add_condition(stated[key] == billed[key], interval, region.name, element, problem)
             self._owners(region)
         forwarded = Counter(hub.shipments.forwarded.get(region.name, ()))
@@ -124,8 +130,13 @@ class SuspensionPayments:
     def _results(self, interval: Interval, by_name: Mapping[str, Stake]) -> None:
         """Check how an interval's difference is borne, as far as the other intervals have not made up for it."""
         stakes = [*by_name.values()]
-        excess = sum(stake.claim for stake in stakes)
         has_sums = any(stake.stated is not None for stake in stakes)
+        if not has_sums and not any(stake.has_gap for stake in stakes):
+            for (name, stake), due in zip(by_name.items(), _for_deviations(stakes), strict=True):
+                wrong = float(abs(stake.received - due) + abs(stake.adjustment))
+                self.check.add_deviation(wrong, interval, name, "award for a deviation", _ROUNDING_MICRO * len(stakes))
+            return
+        excess = sum(stake.claim for stake in stakes)
         waits = has_sums and any(stake.stated is None and not stake.was_coupled for stake in stakes)
         carried = 0 if waits else sorted((0, sum(stake.received for stake in stakes), excess))[1]
         shortfall = excess - carried
@@ -148,14 +159,31 @@ def _totals(shipments: Iterable[Shipment]) -> _Totals:
     return totals
 
 
-def _billed(region: RegionHistory) -> _Totals:
+def _ordinary(region: RegionHistory, hub: HubHistory, stated: _Totals) -> set[Interval]:
+    """Return the intervals for which a region must state its deviation, or has done so."""
+    books = RegionIntervals.of(region.view)
+    from_s = hub.suspensions.deviations_from_s
+    due = {interval for cargo, interval in stated if cargo.is_of_deviation}
+    for interval in region.schedules:
+        hub_has_rule = from_s is not None and from_s <= interval.start_s
+        if hub_has_rule and books.applies(Rule.DEVIATIONS, interval) and hub.tie_rules_in(interval) is None:
+            due.add(interval)
+    coupled = {interval for interval, signed in region.schedules.items() if signed.schedule.suspension is None}
+    return (due & coupled) - region.gaps
+
+
+def _billed(region: RegionHistory, ordinary: Collection[Interval]) -> _Totals:
     """Return the sums that a region must state by its latest bills."""
     metered_wh: defaultdict[Interval, dict[str, int]] = defaultdict(dict)
     for bill in region.bills:
-        if region.schedules[bill.interval].schedule.suspension is not None or bill.interval in region.gaps:
+        is_suspended = region.schedules[bill.interval].schedule.suspension is not None
+        if is_suspended or bill.interval in region.gaps or bill.interval in ordinary:
             metered_wh[bill.interval].update((row.resource, row.energy_wh) for row in bill.rows)
     totals = _Totals()
     for interval, energies_wh in metered_wh.items():
+        if interval in ordinary:
+            totals.update(_deviation(region, interval, energies_wh))
+            continue
         signed = region.schedules[interval]
         covered_h = Fraction(interval.duration_s if signed.suspension is None else 0, 3600)
         rows = (row for row in signed.schedule.rows if row.resource in energies_wh)
@@ -169,14 +197,51 @@ def _billed(region: RegionHistory) -> _Totals:
     return totals
 
 
+def _deviation(region: RegionHistory, interval: Interval, energies_wh: Mapping[str, int]) -> _Totals:
+    """Return a region's net electric energy beyond its schedule, and its worth at the LMPs of its causes."""
+    certificates = Certificates.of(region.view)
+    rows = region.schedules[interval].schedule.rows
+    deviations_wh = {}
+    for row in (row for row in rows if row.resource in energies_wh):
+        if own_wh := energies_wh[row.resource] - round(Fraction(row.power_w * interval.duration_s, 3600)):
+            site = certificates.site(region.resources[row.resource].bus)
+            deviations_wh[row.resource] = site.by_carrier(own_wh).get(ELECTRICITY, 0)
+    net_wh = sum(deviations_wh.values())
+    if abs(net_wh) <= sum(own_wh != 0 for own_wh in deviations_wh.values()):
+        return _Totals()
+    sites = ((row, certificates.site(region.resources[row.resource].bus)) for row in rows)
+    electric = [row for row, site in sites if site.carrier == ELECTRICITY and not site.converts]
+    weights = [max(0, deviations_wh.get(row.resource, 0) * net_wh) for row in electric]
+    parts_wh = _divided(net_wh, weights if any(weights) else [1] * len(electric))
+    exact = sum((part_wh * row.price for part_wh, row in zip(parts_wh, electric, strict=True)), Fraction())
+    worth = round(exact / (10**6 * PRICES_PER_MICRO))
+    return _Totals({(Cargo.DEVIATED_WH, interval): net_wh, (Cargo.DEVIATED, interval): worth})
+
+
+def _for_deviations(stakes: Sequence[Stake]) -> list[Fraction]:
+    """Return the sum that each region gets for its deviation in an ordinary interval."""
+    energies_wh = [stake.deviation_wh or 0 for stake in stakes]
+    opposite_wh = [-energy_wh for energy_wh in energies_wh]
+    flowed_wh = min(sum(max(0, energy_wh) for energy_wh in side) for side in (energies_wh, opposite_wh))
+    parts_wh = [*map(max, _divided(flowed_wh, energies_wh), _divided(flowed_wh, opposite_wh))]
+    worths = [
+        part_wh * stake.shifted / abs(stake.deviation_wh or 1) for part_wh, stake in zip(parts_wh, stakes, strict=True)
+    ]
+    rents = _divided(-sum(worths), parts_wh)
+    due = [worth + max(rent, -abs(worth)) for worth, rent in zip(worths, rents, strict=True)]
+    return [amount - unpaid for amount, unpaid in zip(due, _divided(sum(due), due), strict=True)]
+
+
 def _shipped_stake(sums: _Totals, interval: Interval, was_coupled: bool, prepaid: int) -> Stake:
     """Return a region's stake as its shipments to and from the hub give it."""
     stated = sums.get((Cargo.BILLED, interval))
     adjustment = sums[Cargo.ADJUSTMENT, interval]
     received = sums[Cargo.AWARD, interval] + adjustment - (0 if stated is None else prepaid)
     exported_wh = sums[Cargo.EXPORTED, interval]
-    shifted = sums.get((Cargo.SHIFTED, interval))
-    return Stake(was_coupled, prepaid, stated, exported_wh, shifted or 0, received, adjustment, shifted is not None)
+    shifted = sums[Cargo.SHIFTED, interval] + sums[Cargo.DEVIATED, interval]
+    has_gap = (Cargo.SHIFTED, interval) in sums
+    stake = Stake(was_coupled, prepaid, stated, exported_wh, shifted, received, adjustment, has_gap)
+    return replace(stake, deviation_wh=sums[Cargo.DEVIATED_WH, interval])
 
 
 def _prepaid(hub: HubHistory, interval: Interval) -> Counter[str]:

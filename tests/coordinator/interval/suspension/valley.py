@@ -10,10 +10,10 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.suspension import open_micro
-from coordinator.interval.party.absence import fills_gap
+from coordinator.interval.party.absence import mark_of_bill
 from coordinator.interval.statements.changes import MarketTerms, NewEnds
 from coordinator.interval.statements.schedules import Bill, Curve, Metered
-from coordinator.interval.statements.topics import FILLS_GAP, Interval, Step, Topic
+from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.state import Change
 from coordinator.market.fixed_point import PRICE_BITS
@@ -141,7 +141,7 @@ class Valley:
             chain = self.chain(region)
             positions = self.books(region).positions(hour(number))
             rows = tuple(Metered(name, 1000 * metered_kwh.get(name, 0), is_estimated) for name in positions)
-            attempt = FILLS_GAP if fills_gap(self.hub, self.books(region), hour(number), rows) else 0
+            attempt = mark_of_bill(self.hub, self.books(region), hour(number), rows)
             version = 1 + max(position.version for position in positions.values())
             topic = Topic(hour(number), Step.METERED, attempt, version)
             assert chain.block(chain.statement(topic, Bill(chain.state.header.height, rows).encode())) == [""]
