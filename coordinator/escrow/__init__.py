@@ -44,6 +44,10 @@ blocks (`proofs.ProvenEvent`), so anyone can relay these events.
       P3           A YES never times out: it holds until the hub's decision arrives.
       P4           The region checks the hub's events with a light client, which tracks the hub's validators. This
                    client is stored in the region's state, so all of the region's validators judge a proof alike.
+      P5 REPLAY    A region that has dropped blocks in a recovery applies again what the hub has committed. A quorum of
+                   its validators names settlements for which their ledger has no receipt, and the watermark at which
+                   they looked. The region applies each once, if that watermark still holds. Relays give a region no
+                   OPEN for which the hub has its vote, and no COMMIT for which it has no YES.
 
 Reasons for some of the rules:
   * H5 keeps the record until D has passed, because H1 needs the record to recognize a repeated OPEN. Without the
@@ -67,6 +71,9 @@ Reasons for some of the rules:
     has aborted. The region refunds the old escrow first, and then checks whether it can pay the new debits.
   * The hub also records a vote that arrives after the decision. If that vote conflicts with the region's earlier vote,
     the hub still freezes the region.
+  * P5 needs the region's quorum, because a proof of the COMMIT would let a corrupt hub debit any account. The state
+    alone cannot tell a lost settlement from a pruned one either. Only a new watermark prunes records, so a settlement
+    that was applied after the validators looked still has its record.
   * A COMMIT must not fail. For this reason, owners cannot spend money in escrow, and a region votes NO if a credit
     could overflow an account's int64 balance. If a credit or refund would still cause an overflow, the ledger sets the
     amount aside ("in suspense") until the account has room.

@@ -31,6 +31,7 @@ from coordinator.node.api.alerts import (
     Kind,
     alerts,
     certificate_alerts,
+    difference_alerts,
     meter_alerts,
     money_alerts,
 )
@@ -39,6 +40,7 @@ from coordinator.node.api.gateway_alerts import gateway_alerts
 from coordinator.node.api.member_alerts import (
     AbsentPeers,
     RefusedOffers,
+    SilentSeats,
     conviction_alerts,
     frozen_alerts,
     terms_alerts,
@@ -159,6 +161,7 @@ class Node:
         self._readers: dict[bytes, Queries] = {}
         self._intakes: dict[bytes, BatchIntake] = {}
         self._absent_peers = AbsentPeers()
+        self._silent_seats = SilentSeats(self._signer.public_key)
         self._refused_offers: list[RefusedOffers] = []
         for chain in settings.chains:
             genesis = _genesis(home, chain.name)
@@ -304,6 +307,7 @@ class Node:
             self._transport,
             lambda: [alert.text for alert in self._alerts()],
             self._gate.authenticate,
+            self._interregional.is_restoring,
         )
         parties = PartyService(self._signer.public_key, self._hosts, self._readers, ledger)
         me, hubs = (
@@ -417,6 +421,7 @@ class Node:
             *self._unusable_files,
             *self._member_alerts(now),
             *money_alerts([*self._hosts.values(), *self._followed.values()]),
+            *difference_alerts(self._interregional.differences),
             *gateway_alerts(self._home.path, now),
             *(alert for chain, one in self._intakes.items() for alert in meter_alerts(self._hosts[chain], one.held)),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
@@ -424,7 +429,9 @@ class Node:
 
     def _member_alerts(self, now: datetime.datetime) -> Iterator[Alert]:
         links = self._transport.links.values()
-        yield from self._absent_peers.alerts([link.peer.name for link in links if link.session is None], now)
+        absent = [link for link in links if link.session is None]
+        yield from self._absent_peers.alerts([link.peer.name for link in absent], now)
+        yield from self._silent_seats.alerts(self._hosts.values(), now)
         for refused in self._refused_offers:
             yield from refused.alerts(now)
         organizations = {self._settings.organization, *(link.peer.organization for link in links)}
@@ -432,7 +439,7 @@ class Node:
         chains: list[ChainHost | FollowedChain] = [*self._hosts.values(), *self._followed.values()]
         for chain in chains:
             yield from conviction_alerts(chain.genesis.name, chain.durable_state, organizations)
-            yield from uncoupled_alerts(chain.durable_state.view, own_chains)
+            yield from uncoupled_alerts(chain.durable_state.view, own_chains, {link.key for link in absent})
             yield from terms_alerts(chain.durable_state.view, self._home.chain_folder(chain.genesis.name))
             yield from frozen_alerts(chain.durable_state) if is_hub(chain.genesis) else ()
 

@@ -40,6 +40,7 @@ BEFORE = {
     "mean LMP of its borders. All regions share the remaining rent equally. A day keeps the rule of its plan.",
     Rule.READINGS_AT_ANY_TIME: "It begins at a multiple of its length in UTC. A market with other intervals gets no "
     "readings, and its bills are estimated.",
+    Rule.REPLAY: "Its nodes alert with the amount, and apply it once the chain has this version.",
 }
 """The behaviour of a chain without the rule, where the rule does not imply it."""
 

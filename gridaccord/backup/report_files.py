@@ -5,7 +5,8 @@ from __future__ import annotations
 import hashlib
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -25,11 +26,26 @@ _FILE_BYTES_MAX = 16 * 2**20
 Json = dict[str, Any]
 
 
-def write_report(path: Path, report: Report, signer: Signer) -> None:
+@dataclass(frozen=True, slots=True)
+class Filed:
+    """A report, and what else its file says."""
+
+    report: Report
+    time_ms: int
+    since_ms: int = 0
+    """Its writer uses no report that was written before this time."""
+    settled_micro: Mapping[str, Mapping[str, int]] | None = None
+    """On a hub, the sum of each region's settlements, by region and asset."""
+
+
+def write_report(path: Path, filed: Filed, signer: Signer) -> None:
+    report = filed.report
     content = {
         "chain_id": report.final.chain_id.hex(),
         "key": report.key.hex(),
-        "time_ms": time.time_ns() // 1_000_000,
+        "time_ms": filed.time_ms,
+        "since_ms": filed.since_ms,
+        "settled_micro": filed.settled_micro,
         "final": report.final.encode().hex(),
         "best": _encoded(report.best),
         "handovers": [_encoded(proof) for proof in report.handovers],
@@ -42,13 +58,13 @@ def write_report(path: Path, report: Report, signer: Signer) -> None:
     replace_file(path, json.dumps(FORMAT.stamped(signed), indent=1).encode())
 
 
-def read_reports(folder: Path) -> tuple[dict[Path, Report], list[str]]:
+def read_reports(folder: Path) -> tuple[dict[Path, Filed], list[str]]:
     """Return the newest valid report of each chain and key, and a line about each file that is not used."""
     found = []
     unused = []
     for path in _files(folder):
         try:
-            time_ms, report = _read(path)
+            filed = _read(path)
         except FormatError as error:
             unused.append(str(error))
         except OSError as error:
@@ -56,10 +72,10 @@ def read_reports(folder: Path) -> tuple[dict[Path, Report], list[str]]:
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             unused.append(f"{path}: is no report of `gridaccord recover`, or is damaged; ask for the file again")
         else:
-            found.append((time_ms, path, report))
-    newest: dict[tuple[bytes, bytes], tuple[Path, Report]] = {}
-    for _, path, report in sorted(found, key=lambda one: one[:2], reverse=True):
-        kept, _ = newest.setdefault((report.final.chain_id, report.key), (path, report))
+            found.append((filed.time_ms, path, filed))
+    newest: dict[tuple[bytes, bytes], tuple[Path, Filed]] = {}
+    for _, path, filed in sorted(found, key=lambda one: one[:2], reverse=True):
+        kept, _ = newest.setdefault((filed.report.final.chain_id, filed.report.key), (path, filed))
         if kept != path:
             unused.append(f"{path}: is replaced by {kept}")
     return dict(newest.values()), unused
@@ -70,7 +86,7 @@ def _files(folder: Path) -> Iterator[Path]:
     return (path for path in sorted(folder.iterdir()) if path.is_file() and path.suffix != ".new")
 
 
-def _read(path: Path) -> tuple[int, Report]:
+def _read(path: Path) -> Filed:
     if path.stat().st_size > _FILE_BYTES_MAX:
         raise ValueError
     document = FORMAT.read_json(path)
@@ -84,7 +100,7 @@ def _read(path: Path) -> tuple[int, Report]:
     loss = None if content["loss"] is None else int(content["loss"])
     if not isinstance(pledge, PledgeRecord | None) or not 0 <= (loss or 0) < 2**64:
         raise ValueError
-    return content["time_ms"], Report(
+    report = Report(
         key,
         decode_header(bytes.fromhex(content["final"])),
         _proof(content["best"]),
@@ -94,6 +110,10 @@ def _read(path: Path) -> tuple[int, Report]:
         pledge,
         bytes.fromhex(content["vote"]),
     )
+    settled = content.get("settled_micro")
+    if settled is not None:
+        settled = {name: {asset: int(one) for asset, one in dict(sums).items()} for name, sums in dict(settled).items()}
+    return Filed(report, int(content["time_ms"]), int(content.get("since_ms", 0)), settled)
 
 
 def _signed_bytes(content: Json) -> bytes:

@@ -65,6 +65,11 @@ class StoppedChain(ClosableFile):
     def standing(self) -> Standing:
         return standing_of(self._signer, self._ledger, self._records())
 
+    @property
+    def store(self) -> Store:
+        """The ledger, for reading."""
+        return self._store
+
     def digest_at(self, height: int) -> bytes | None:
         """Return the digest of a block in the ledger, or None."""
         headers = self._store.headers(height, 1) if height <= self._ledger.last.header.height else ()

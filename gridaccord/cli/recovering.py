@@ -15,16 +15,20 @@ import typer
 from coordinator.consensus.disaster.decision import Recovery, Status
 from coordinator.consensus.disaster.reports import Report
 from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.ledger.storage.keys import load_key
+from coordinator.node.between.accepted_loss import note_accepted_loss
 from coordinator.node.setup.home import Home
 from gridaccord.backup.folder import BackupError
-from gridaccord.backup.report_files import read_reports, write_report
+from gridaccord.backup.losses import describe_loss, settled_micro
+from gridaccord.backup.report_files import Filed, read_reports, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
 from gridaccord.terminal import echo
 
 WAITING_CODE = 3
 _LOOK_S = 0.5
 _WAITING = (Status.NEEDS_REPORTS, Status.NEEDS_PLEDGES)
+_NEED_CONSENT = (Status.TOO_FEW_WITNESSES, Status.VOTED_BEYOND, Status.SPLIT)
 _SET_ASIDE = (
     "move ledger.sqlite*, index.sqlite*, escrow.sqlite*, consensus.journal and sign.guard out of chains/{chain}"
 )
@@ -59,6 +63,8 @@ class Progress:
     height: int | None
     block: str | None
     message: str
+    loss: tuple[str, ...] = ()
+    """What an accepted loss does to the chain's money."""
 
 
 def recover(
@@ -109,7 +115,7 @@ def recover(
     if as_json:
         echo(json.dumps({"chains": {name: asdict(one) for name, one in results.items()}, "unused": unused}))
     else:
-        echo("\n".join(f"{name}: {one.message}" for name, one in results.items()))
+        echo("\n".join(f"{name}: {line}" for name, one in results.items() for line in (one.message, *one.loss)))
     if is_refused or not is_done:
         raise typer.Exit(1 if is_refused else WAITING_CODE)
 
@@ -126,6 +132,7 @@ class _Member:
         without: Collection[str],
         accepts_loss: bool,
     ) -> None:
+        self._home = home
         self._signer = signer
         self._folder = folder
         self._chains = chains
@@ -138,15 +145,20 @@ class _Member:
             if name not in others:
                 raise BackupError(f"--without {name}: no other member has this name; choose from: {', '.join(others)}")
         self._without = {key for key, name in self._names.items() if name in without}
-        self._published: dict[str, Report] = {}
+        self._published: dict[str, Filed] = {}
+        self._since_ms: dict[str, int] = {}
+        """For each chain, the time before which a report belongs to an earlier recovery."""
+        self._losses: dict[str, tuple[str, ...]] = {}
 
     def advance(self) -> tuple[dict[str, Progress], list[str]]:
         """Do all that the folder allows. Return the state of each chain, and a line about each unused file."""
-        for chain in self._chains:
-            self._publish(chain, chain.standing().report)
         reports, unused = read_reports(self._folder)
+        for chain in self._chains:
+            if chain.name not in self._since_ms:
+                self._begin(chain, reports.values())
         ids = {chain.chain_id for chain in self._chains}
-        unused += [f"{path}: is for another chain" for path, one in reports.items() if one.final.chain_id not in ids]
+        foreign = (path for path, one in reports.items() if one.report.final.chain_id not in ids)
+        unused += [f"{path}: is for another chain" for path in foreign]
         return {chain.name: self._advance(chain, reports, unused) for chain in self._chains}, unused
 
     @staticmethod
@@ -155,18 +167,45 @@ class _Member:
         ready = [one for one in results.values() if one.status is Status.READY]
         return len(ready) == len(results) or any(one.block is not None for one in ready)
 
-    def _publish(self, chain: StoppedChain, report: Report) -> None:
-        if self._published.get(chain.name) != report:
-            write_report(self._folder / f"{chain.name}.{self._own_name}.json", report, self._signer)
-            self._published[chain.name] = report
+    def _begin(self, chain: StoppedChain, reports: Collection[Filed]) -> None:
+        """Find out which reports are outdated: the chain has run since, or this node has lost records since."""
+        own = chain.standing().report
+        since_ms = own.final.time_ms
+        for filed in reports:
+            earlier = filed.report
+            if (earlier.key, earlier.final.chain_id) == (own.key, chain.chain_id):
+                is_same_recovery = (earlier.final, _loss_of(earlier)) == (own.final, _loss_of(own))
+                since_ms = max(since_ms, filed.since_ms if is_same_recovery else _now_ms())
+        self._since_ms[chain.name] = since_ms
+        if self._accepts_loss and member_section(chain.store.genesis) is not None:
+            note_accepted_loss(self._home.chain_folder(chain.name), _now_ms())
 
-    def _advance(self, chain: StoppedChain, reports: Mapping[Path, Report], unused: list[str]) -> Progress:
-        of_chain = {path: one for path, one in reports.items() if one.final.chain_id == chain.chain_id}
-        others = {path: one for path, one in of_chain.items() if one.key != self._signer.public_key}
+    def _publish(self, chain: StoppedChain, report: Report, wanted_ms: int) -> None:
+        """Write the report if it has changed, or if another member wants one from `wanted_ms` on."""
+        last = self._published.get(chain.name)
+        if last is None or last.report != report or last.time_ms < wanted_ms:
+            settled = settled_micro(chain.store.state) if is_hub(chain.store.genesis) else None
+            filed = Filed(report, _now_ms(), self._since_ms[chain.name], settled)
+            write_report(self._folder / f"{chain.name}.{self._own_name}.json", filed, self._signer)
+            self._published[chain.name] = filed
+
+    def _advance(self, chain: StoppedChain, reports: Mapping[Path, Filed], unused: list[str]) -> Progress:
+        others = {}
+        wanted_ms = 0
+        for path, filed in reports.items():
+            if filed.report.final.chain_id == chain.chain_id and filed.report.key != self._signer.public_key:
+                wanted_ms = max(wanted_ms, filed.since_ms)
+                if filed.time_ms >= self._since_ms[chain.name]:
+                    others[path] = filed.report
+                else:
+                    problem = "is older than this node's last block or loss"
+                    unused.append(f"{path}: {problem}; its member must run `gridaccord recover` again")
         while True:
             own = chain.standing()
-            self._publish(chain, own.report)
+            self._publish(chain, own.report, wanted_ms)
             recovery = Recovery(own, others.values(), self._without, chain.digest_at, Ed25519Scheme())
+            if chain.name not in self._losses and recovery.next_step(False).status in _NEED_CONSENT:
+                self._losses[chain.name] = describe_loss(self._home, chain.store, self._known(reports.values()))
             step = recovery.next_step(self._accepts_loss)
             if step.record is None:
                 break
@@ -181,4 +220,19 @@ class _Member:
         message = _TEXTS[step.status].format(names=", ".join(names) or "none", **facts)
         if step.status is Status.READY and header is not None:
             message = f"agreed to go on from block {height}; start the node"
-        return Progress(step.status, names, height, None if header is None else header.digest.hex(), message)
+        elif step.status is Status.READY and own.report.pledge and own.final_round < own.report.pledge.plan.round:
+            message += "; it has signed for a recovery that was not finished, and votes again in the next epoch"
+        block = None if header is None else header.digest.hex()
+        return Progress(step.status, names, height, block, message, self._losses.get(chain.name, ()))
+
+    def _known(self, reports: Collection[Filed]) -> list[Filed]:
+        return [one for one in reports if one.report.key in self._names and one.report.key not in self._without]
+
+
+def _loss_of(report: Report) -> int | None:
+    """Return the number of a validator's last loss, also after a recovery has made up for it."""
+    return report.pledge.own_loss if report.loss is None and report.pledge is not None else report.loss
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

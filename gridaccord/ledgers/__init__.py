@@ -1,9 +1,10 @@
 """Reads the ledgers of runs and nodes, for all products. `proof.js` is the browser's twin of `verify.py`.
 
-errors         the exception for a folder that does not hold a readable run
-run_ledgers    finds the ledgers of a run
-ledger_blocks  the blocks of a ledger
-node_ledger    reads resources, devices and final readings from a node's ledger
-meter_keys     the keys of meters that cannot sign
-verify         checks a proof file. It imports nothing of GridAccord, and visitors download it
+errors          the exception for a folder that does not hold a readable run
+run_ledgers     finds the ledgers of a run
+ledger_blocks   the blocks of a ledger
+node_ledger     reads resources, devices and final readings from a node's ledger
+reconciliation  compares the ledgers of a region and its hub
+meter_keys      the keys of meters that cannot sign
+verify          checks a proof file. It imports nothing of GridAccord, and visitors download it
 """

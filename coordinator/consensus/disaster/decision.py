@@ -104,7 +104,7 @@ class Recovery:
             return self._join(*self._agreement, accepts_loss)
         voters = tuple(report.key for report in self._seated if self._can_vote(report))
         if len(voters) >= validators.quorum:
-            return Step(Status.READY, voters, None if self._agreement is None else self._agreement[0])
+            return Step(Status.READY, voters, self._current_agreement())
         if len(self._taking_part) < validators.quorum:
             left_out = tuple(key for key in validators.public_keys if key not in self._taking_part)
             return Step(Status.TOO_FEW_KEYS, left_out)
@@ -112,6 +112,12 @@ class Recovery:
             is_troubled = len(voters) + len(missing) < validators.size
             return Step(Status.NEEDS_REPORTS if is_troubled else Status.NO_LOSS, missing)
         return self._pledge(self._chosen_plan(), accepts_loss)
+
+    def _current_agreement(self) -> Plan | None:
+        """Return the agreed plan, unless the chain has gone on since. It then belongs to an earlier recovery."""
+        if self._agreement is None or self._agreement[0].header.height < self._top_plan.header.height:
+            return None
+        return self._agreement[0]
 
     def _missing(self) -> tuple[bytes, ...]:
         return tuple(key for key in self._taking_part if key not in self._reports)
@@ -183,8 +189,9 @@ class Recovery:
         others = tuple(key for key in self._taking_part if key not in pledged and key != own.key)
         if own.key not in self._taking_part or _covers(own.pledge, record):
             return Step(Status.NEEDS_PLEDGES, others, chosen)
-        if self._own.final_round >= plan.round or own.final.height > plan.header.height:
-            return Step(Status.LEDGER_BEYOND, plan=plan)
+        # The plan may be that of an abandoned recovery. The others then go on from the chosen one.
+        if self._own.final_round >= plan.round or own.final.height > chosen.header.height:
+            return Step(Status.LEDGER_BEYOND, plan=chosen)
         is_consent_due = is_new or (own.pledge is not None and own.pledge.own_loss != record.own_loss)
         if is_consent_due and len(self._witnesses) <= self.validators.max_faulty and not accepts_loss:
             return Step(Status.TOO_FEW_WITNESSES, tuple(report.key for report in self._witnesses), plan)

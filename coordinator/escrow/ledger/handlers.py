@@ -19,6 +19,7 @@ genesis. But a region's genesis already contains the hub's chain id.
 
 A quorum can later change how much a region may owe, and who may submit payments from that region (see `RegionChange`).
 It can also thaw a frozen region, once that region's validators have agreed on one history (see `Thaw`).
+A quorum of a restored region can apply the settlements that its chain has lost (see `Replay`).
 """
 
 from __future__ import annotations
@@ -36,8 +37,8 @@ from coordinator.escrow.protocol.books import HubParameters, RegionEntry
 from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.hub_record import accept_receipt, end_of_block, freeze, open_payment
 from coordinator.escrow.protocol.records import HubTransition
-from coordinator.escrow.protocol.region_record import Moment, on_hub_event
-from coordinator.escrow.protocol.types import HUB, NEUTRAL, AssetName, RegionName
+from coordinator.escrow.protocol.region_record import Moment, on_hub_event, replay
+from coordinator.escrow.protocol.types import HUB, NEUTRAL, AssetName, Committed, RegionName, SettlementId
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Size, check_ascending
 from coordinator.ledger.machine import accounts
@@ -48,6 +49,8 @@ from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 FORK = "escrow_fork"
+REPLAY = "replay"
+REPLAYED_MAX = 64
 _VALIDATORS_MAX = 128
 _SIGNAL = b"signal/"
 _NEUTRAL_KEY_DOMAIN = b"gridaccord/v1/escrow/neutral account\x00"
@@ -94,6 +97,14 @@ class Thaw(Record):
 
     name: RegionName
     height: Height
+
+
+@dataclass(frozen=True, slots=True)
+class Replay(Record):
+    """The content of a `replay` signal: settlements that a region's ledger lacked when it had this watermark."""
+
+    watermark: SettlementId | None
+    settlements: Annotated[tuple[Committed, ...], Size(1, REPLAYED_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +235,17 @@ def _region_event(context: Context, content: bytes) -> None:
         raise Rejected(f"escrow_{error.rule.lower()}", str(error)) from None
 
 
+def _region_replay(context: Context, content: bytes) -> None:
+    books = RegionLedger(context)
+    moment = Moment(context.block.height, context.block.epoch)
+    change = Replay.decode(content)
+    try:
+        for lost in change.settlements:
+            books.apply(replay(books, lost, change.watermark, moment))
+    except InvalidSettlement as error:
+        raise Rejected("escrow_p5", str(error)) from None
+
+
 def _region_suspense(context: Context, content: bytes) -> None:
     claim = Claim.decode(content)
     RegionLedger(context).pay_suspense(claim.account.encode(), claim.asset)
@@ -274,6 +296,8 @@ ESCROW_REGION = Module(
         "escrow_boundary": _region_boundary,
         "escrow_suspense": _region_suspense,
     },
+    changes={REPLAY: _region_replay},
+    since={REPLAY: Rule.REPLAY.since},
     genesis=_region_genesis,
 )
 """A region's part of the protocol."""
@@ -282,6 +306,8 @@ GROUP_BOUNDARY = "escrow_hub_boundary"
 ESCROW_GROUP = Module(
     name="escrow_group",
     handlers={"escrow_event": _region_event, GROUP_BOUNDARY: _region_boundary, "escrow_suspense": _region_suspense},
+    changes={REPLAY: _region_replay},
+    since={REPLAY: Rule.REPLAY.since},
     genesis=_region_genesis,
 )
 """The part of a region, for a group of regions. The same chain is the hub of its members, and has `ESCROW_HUB` too."""

@@ -6,7 +6,7 @@ event disappears from the list once the receiving chain has finalized it.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
@@ -74,10 +74,9 @@ def missing(hub: HubLedger, region: RegionLedger) -> tuple[Item, ...]:
     entry = hub.region(name)
     if entry is None or entry.chain_id != region.context.block.chain_id:
         return tuple(to_region)
-    unclosed = hub.index.unclosed_of(name)
-    unfinished = list(_unfinished(hub, region, unclosed))
+    unfinished = list(_unfinished(hub, region, hub.index.unclosed_of(name)))
     to_hub = () if entry.frozen else (*_boundaries(hub, region, to_hub=True, name=name), *_receipts(unfinished, name))
-    return (*to_region, *_decisions(hub, region, unfinished, frozenset(unclosed)), *to_hub)
+    return (*to_region, *_decisions(hub, region, unfinished), *to_hub)
 
 
 def check_agreement(hub: HubLedger, region: RegionLedger) -> None:
@@ -116,22 +115,24 @@ def _unfinished(hub: HubLedger, region: RegionLedger, unclosed: Iterable[Settlem
             yield settled, region.record(sid)
 
 
-def _decisions(
-    hub: HubLedger, region: RegionLedger, unfinished: Iterable[_Pair], unclosed: Container[SettlementId]
-) -> Iterator[Item]:
+def _decisions(hub: HubLedger, region: RegionLedger, unfinished: Sequence[_Pair]) -> Iterator[Item]:
     """Yield the hub's events that the region lacks: opened settlements, decisions, and the watermark (see `Item`).
 
-    A region that voted YES needs the decision even after the hub has closed the settlement.
+    A region that voted YES needs the decision even after the hub has closed the settlement. A restored one needs it
+    even if the hub has its confirmation.
     """
     name = region.region
     for settled, here in unfinished:
         sid = settled.sid
+        if settled.outcome is Outcome.COMMIT and guards.is_lost(here):
+            continue
         if settled.outcome is not None and not guards.is_applied(here):
             yield Item(name, False, Kind.DECIDED, sid)
-        elif settled.outcome is None and not guards.is_known(here) and not guards.below(sid, region.watermark):
+        elif guards.awaits_vote(settled, name) and not (guards.is_known(here) or guards.below(sid, region.watermark)):
             yield Item(name, False, Kind.OPENED, sid)
+    listed = {settled.sid for settled, _ in unfinished}
     for sid in region.sids():
-        here = None if sid in unclosed else region.record(sid)
+        here = None if sid in listed else region.record(sid)
         if here is not None and here.state is RegionState.YES:
             yield Item(name, False, Kind.DECIDED, sid)
     watermark = hub.watermark

@@ -1,4 +1,4 @@
-"""The rules of escrow between chains, H1 to H5 and P1 to P4, as pure functions: they read books and return changes.
+"""The rules of escrow between chains, H1 to H5 and P1 to P5, as pure functions: they read books and return changes.
 
 The docstring of `coordinator.escrow` specifies the rules. "Books" are the state of the hub or of a region.
 
@@ -12,5 +12,5 @@ netting        all payments of an interval as one settlement
 renetting      replaces an aborted netting, leaving out the regions at fault
 admission      H1: which settlements the hub opens
 hub_record     H1 to H5: the hub's side
-region_record  P1 to P4: a region's side
+region_record  P1 to P5: a region's side
 """

@@ -1,7 +1,7 @@
 """The conditions of the protocol's rules. Each function returns whether its condition holds.
 
-H1 to H5 are the rules of the hub, P1 and P2 those of a region: see `coordinator.escrow`. Tests replace one condition at
-a time and check that the protocol then fails.
+H1 to H5 are the rules of the hub, P1, P2 and P5 those of a region: see `coordinator.escrow`. Tests replace one
+condition at a time and check that the protocol then fails.
 """
 
 from __future__ import annotations
@@ -122,6 +122,21 @@ def is_applied(record: RegionRecord | None) -> bool:
 def may_commit(record: RegionRecord | None) -> bool:
     """P2: the region voted YES, so its debits are in escrow."""
     return record is not None and record.state is RegionState.YES
+
+
+def awaits_vote(record: HubRecord, region: str) -> bool:
+    """P5: the hub lacks the region's vote. A restored region must not get an OPEN on which it has voted before."""
+    return record.outcome is None and record.votes[record.participants.index(region)] is None
+
+
+def is_lost(record: RegionRecord | None) -> bool:
+    """P5: the region has neither applied a committed settlement, nor holds its debits in escrow."""
+    return record is None or record.state not in (RegionState.YES, RegionState.COMMITTED)
+
+
+def pruned_nothing(checked: SettlementId | None, watermark: SettlementId | None) -> bool:
+    """P5: the watermark has not moved since the validators checked their ledgers, so no record was deleted since."""
+    return checked == watermark
 
 
 def prunable(record: RegionRecord, watermark: SettlementId) -> bool:

@@ -1,4 +1,4 @@
-"""A region's side of the escrow protocol: the rules P1 to P3 of `coordinator.escrow` as pure functions.
+"""A region's side of the escrow protocol: the rules P1 to P3 and P5 of `coordinator.escrow` as pure functions.
 
 Each function reads the region's state (the books) and returns the changes to write. `moment` is the region's block that
 is being executed. No rule reads a clock. After the region votes YES on a settlement, the money stays locked until the
@@ -25,6 +25,7 @@ from coordinator.escrow.protocol.types import (
     AMOUNT_MAX,
     NEUTRAL,
     Closed,
+    Committed,
     Decided,
     Kind,
     Leg,
@@ -192,6 +193,32 @@ def _abort(books: RegionBooks, record: RegionRecord | None, decided: Decided, mo
     done = replace(record, state=RegionState.ABORTED, applied_epoch=moment.epoch, legs=())
     refunds = _movements(MovementKind.REFUND, record.sid, record.legs, -1)
     return RegionTransition(records=(done,), movements=refunds, events=receipts(books, done)[-1:])
+
+
+def replay(books: RegionBooks, lost: Committed, checked: SettlementId | None, moment: Moment) -> RegionTransition:
+    """P5: apply a committed settlement that a restored region has lost. Raises InvalidSettlement.
+
+    A quorum of the region's validators has found that its ledger lacks the settlement, at the watermark `checked`.
+    """
+    if not guards.pruned_nothing(checked, books.watermark):
+        raise InvalidSettlement("P5", "the watermark has moved; compare the ledgers again")
+    if not guards.is_lost(books.record(lost.sid)):
+        return NOTHING
+    if len({(leg.account, leg.asset) for leg in lost.legs if leg.region == books.region}) < len(lost.legs):
+        raise InvalidSettlement("P5", f"{lost.sid} must have only legs of {books.region}, and each account once")
+    if not all(books.accepts(leg.account, leg.asset) and _fits(books, leg, ()) for leg in lost.legs):
+        raise InvalidSettlement("P5", f"an account of {lost.sid} is not registered, or lacks the money")
+    done = RegionRecord(lost.sid, lost.open_digest, RegionState.COMMITTED, Verdict.YES, moment.epoch, moment.epoch)
+    return RegionTransition(
+        records=(done,),
+        movements=(
+            *_movements(MovementKind.LOCK, lost.sid, lost.legs, -1),
+            *_movements(MovementKind.BURN, lost.sid, lost.legs, -1),
+            *_movements(MovementKind.CREDIT, lost.sid, lost.legs, 1),
+        ),
+        settled_nonces=(lost.nonce,) if lost.kind is Kind.NETTING else (),
+        events=receipts(books, done)[-1:],
+    )
 
 
 def _movements(kind: MovementKind, sid: SettlementId, legs: tuple[Leg, ...], sign: int) -> tuple[Movement, ...]:

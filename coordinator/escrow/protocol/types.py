@@ -262,6 +262,22 @@ class Receipt(Record):
     epoch: Height
 
 
+@dataclass(frozen=True, slots=True)
+class Committed(Record):
+    """A settlement that the hub has committed, with the legs of one region."""
+
+    sid: SettlementId
+    open_digest: Hash
+    kind: Kind
+    nonce: Hash
+    legs: Annotated[tuple[Leg, ...], Size(1, LEGS_MAX)]
+
+    @staticmethod
+    def of(sid: SettlementId, opening: Opening, region: str) -> Committed:
+        content = opening.open
+        return Committed(sid, opening.digest, content.kind, content.nonce, content.legs_of(region))
+
+
 Event = Opened | Decided | Closed | Receipt
 decode_event = OneOf[Event](Opened, Decided, Closed, Receipt).decode
 """Decode an event. Raises DecodeError."""

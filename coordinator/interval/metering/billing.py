@@ -111,6 +111,11 @@ class Billing:
         """The time of the block after which `due` has work, even if nothing changes."""
         return self._again_ms
 
+    @property
+    def last_due(self) -> DueBill | None:
+        """The result of the last call of `due`. Any thread may read it."""
+        return self._due
+
     def on_block(self, final: Finalized) -> None:
         """Process the region's next final block: readings in the block can change the bills of past intervals."""
         for batch in final.batches.values():

@@ -166,10 +166,15 @@ class Channel:
         self.records.put(self._key(counts.sent), Shipment.decode(shipment.encode()).encode())
         self.records.put(self.prefix + _COUNTS, replace(counts, sent=counts.sent + 1).encode())
 
+    def is_outdated(self, other: Channel) -> bool:
+        """Return whether the other end knows of shipments that this end has not sent or received."""
+        own, theirs = self.counts, other.counts
+        return own.sent < theirs.received or own.received < theirs.confirmed
+
     def due(self, other: Channel) -> dict[Topic, bytes]:
         """Return the SHIPMENTS statement that brings the other end up to date, if one is needed."""
         own, theirs = self.counts, other.counts
-        is_outdated = theirs.received < own.confirmed or own.sent < theirs.received or own.received < theirs.confirmed
+        is_outdated = self.is_outdated(other) or theirs.received < own.confirmed
         if is_outdated or (own.sent, own.received) == (theirs.received, theirs.confirmed):
             return {}
         shipments = tuple(islice(self.queued(theirs.received), BATCH_MAX))

@@ -19,6 +19,7 @@ from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.registry import protocol
 from coordinator.market.offers import MarketRules
 from coordinator.node.api.money import money_of
+from coordinator.node.between.differences import Difference
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.identity import Credentials, issuer_of, scope_of
@@ -75,6 +76,10 @@ class Kind(enum.StrEnum):
     PLANNING = "planning"
     MISSED_PLAN = "missed_plan"
     SHORTAGE = "shortage"
+    SILENT = "silent"
+    SETTLEMENTS = "settlements"
+    UNMATCHED = "unmatched"
+    UNBILLED = "unbilled"
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +89,9 @@ class Alert:
     kind: Kind
     text: str
     subject: str = ""
+    amount_micro: int | None = None
+    """For a difference in the books, the money that the region lacks. It is negative if the region has too much."""
+    parties: tuple[str, ...] = ()
 
 
 class AlertReporter:
@@ -98,7 +106,9 @@ class AlertReporter:
         """Update the metrics, and log the new alerts. If a problem goes away and comes back, it is logged again."""
         for alert in current:
             if (alert.kind, alert.subject) not in self._logged:
-                self._log.warning("alert", kind=alert.kind, subject=alert.subject, reason=alert.text)
+                is_difference = alert.amount_micro is not None
+                facts = {"amount_micro": alert.amount_micro, "parties": alert.parties} if is_difference else {}
+                self._log.warning("alert", kind=alert.kind, subject=alert.subject, reason=alert.text, **facts)
         self._logged = {(alert.kind, alert.subject) for alert in current}
         for kind in Kind:
             self._metrics.alerts.labels(kind).set(sum(alert.kind is kind for alert in current))
@@ -156,6 +166,12 @@ def money_alerts(chains: Collection[ChainHost | FollowedChain]) -> Iterator[Aler
     """Yield the alerts about debts, and about limits that are near."""
     for money in map(money_of, chains):
         yield from (Alert(Kind(kind), text, subject) for kind, text, subject in money.warnings())
+
+
+def difference_alerts(differences: Collection[Difference]) -> Iterator[Alert]:
+    """Yield an alert for each lasting difference in the books of a region."""
+    for one in differences:
+        yield Alert(Kind(one.cause), one.text, f"{one.region}/{one.topic}".rstrip("/"), one.amount_micro, one.parties)
 
 
 def meter_alerts(host: ChainHost, held: Mapping[str, tuple[int, str]]) -> Iterator[Alert]:

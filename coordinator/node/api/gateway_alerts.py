@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -18,7 +17,8 @@ _FORMAT = Format("gateway-alerts")
 
 def write_gateway_alerts(folder: Path, alerts: Iterable[Alert], time_s: float, valid_s: float | None) -> None:
     """Write a gateway's alerts. It must write again within `valid_s`. None means that it stops. Raises OSError."""
-    content = {"time_s": time_s, "valid_s": valid_s, "alerts": [*map(asdict, alerts)]}
+    rows = [{"kind": alert.kind, "text": alert.text, "subject": alert.subject} for alert in alerts]
+    content = {"time_s": time_s, "valid_s": valid_s, "alerts": rows}
     replace_file(folder / ALERTS_FILE, json.dumps(_FORMAT.stamped(content)).encode())
 
 

@@ -7,6 +7,8 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from coordinator.consensus.core.guards import is_bound_by_pledge
+from coordinator.consensus.epochs import boundary_height
 from coordinator.escrow.ledger.finalized import hub_books, registered
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import OFFERS, RegionIntervals
@@ -21,6 +23,7 @@ from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.api.alerts import Alert, Kind
+from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.interval_files import missing_terms, terms_folder
 from coordinator.node.setup.members import validator_of
 
@@ -48,6 +51,45 @@ class AbsentPeers:
             for peer, since in self._since.items()
             if now - since >= _ABSENT
         ]
+
+
+class SilentSeats:
+    """Remembers since when the node has not voted on each chain, although it has a seat there."""
+
+    def __init__(self, key: bytes) -> None:
+        self._key = key
+        self._since: dict[str, datetime.datetime] = {}
+
+    def alerts(self, hosts: Collection[ChainHost], now: datetime.datetime) -> list[Alert]:
+        """Return an alert for each chain on which the node has been silent for a while."""
+        silent = {host.genesis.name: host for host in hosts if self._is_silent(host)}
+        self._since = {chain: self._since.get(chain, now) for chain in silent}
+        return [
+            Alert(Kind.SILENT, f"this node does not vote on chain {chain}, {_reason_of_silence(silent[chain])}", chain)
+            for chain, since in self._since.items()
+            if now - since >= _ABSENT
+        ]
+
+    def _is_silent(self, host: ChainHost) -> bool:
+        if host.fault or host.may_vote:
+            return False
+        return self._key in registry.committee(host.durable_state.view, registry.CURRENT).public_keys
+
+
+def _reason_of_silence(host: ChainHost) -> str:
+    state = host.core.state
+    if state.pledge is None or not is_bound_by_pledge(state):
+        remedy = "wait until it has caught up; if the chain makes no blocks, all validators run `gridaccord recover`"
+        return f"because it may have lost records of its votes: {remedy}"
+    last_height = boundary_height(state.epoch, host.genesis.epoch_length)
+    problem = (
+        f"because it has signed for a recovery from block {state.pledge.plan.header.height:,} that was not finished"
+    )
+    remedy = (
+        f"keep all other validators running until it votes again after block {last_height:,};"
+        " if the chain makes no blocks, all run `gridaccord recover`"
+    )
+    return f"{problem}: {remedy}"
 
 
 class _Refusal(NamedTuple):
@@ -108,14 +150,26 @@ def _reason_of(transaction: Transaction, receipt: Receipt) -> str:
     return ""
 
 
-def uncoupled_alerts(hub: View, own_chains: Collection[str]) -> Iterator[Alert]:
-    """Yield an alert for each region that the hub's last interval excluded. The node's own regions have their own."""
+def uncoupled_alerts(hub: View, own_chains: Collection[str], absent: Collection[bytes] = ()) -> Iterator[Alert]:
+    """Yield an alert for each region that the hub's last interval excluded. The node's own regions have their own.
+
+    `absent` has the keys of the peers without a connection. If a region is off, the others may have failed without it,
+    so only that region gets an alert.
+    """
     books = HubIntervals.of(hub)
-    for number in books.ended.excluded if books.ended else ():
-        region = books.parameters.regions[number]
+    excluded = [books.parameters.regions[number] for number in (books.ended.excluded if books.ended else ())]
+    for region in [region for region in excluded if _is_off(books, region, absent)] or excluded:
         if region not in own_chains:
             remedy = "ask its operator to check its nodes and its collateral"
             yield Alert(Kind.UNCOUPLED, f"region {region} was not coupled in the hub's last interval: {remedy}", region)
+
+
+def _is_off(books: HubIntervals, region: str, absent: Collection[bytes]) -> bool:
+    entry = books.escrow.region(region)
+    if entry is None:
+        return False
+    validators = books.escrow.chains.validators(entry.chain_id, entry.epoch)
+    return sum(key not in absent for key in validators.public_keys) < validators.quorum
 
 
 def frozen_alerts(hub: LedgerState) -> Iterator[Alert]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -31,6 +32,8 @@ from coordinator.node.setup.metrics import percentile
 from protos.gridaccord.v1 import service_pb2 as pb
 
 PEER_SERVICE, LEDGER_SERVICE = "gridaccord.v1.Peer", "gridaccord.v1.Ledger"
+_CLOCKS_S = 10
+"""Validators accept a block whose time is this far from their own."""
 
 
 class LedgerService:
@@ -48,6 +51,7 @@ class LedgerService:
         transport: Transport,
         alerts: Callable[[], list[str]],
         identify: Callable[[Mapping[str, Any]], Identity],
+        is_restoring: Callable[[bytes], bool] = lambda chain_id: False,
     ) -> None:
         """`escrow_readers` covers only the chains that have settlements. `identify` reads a caller's certificate."""
         self._settings = settings
@@ -60,6 +64,7 @@ class LedgerService:
         self._transport = transport
         self._alerts = alerts
         self._identify = identify
+        self._is_restoring = is_restoring
         self._readers_of = {chain.name: chain.readers for chain in settings.chains}
         self._recent = {chain_id: RecentResults() for chain_id, host in hosts.items() if is_hub(host.genesis)}
         for chain_id, recent in self._recent.items():
@@ -180,6 +185,7 @@ class LedgerService:
     async def _with_money(self, found: pb.ChainStatus, context: Any) -> pb.ChainStatus:
         reader = self._escrow_readers.get(found.chain_id)
         if reader is not None:
+            found.catching_up |= self._is_restoring(found.chain_id)
             chain = self._hosts.get(found.chain_id) or self._followed[found.chain_id]
             await reader.fill_status(found, chain.durable_state.header.state_root)
             money_of(chain).fill_regions(found)
@@ -281,6 +287,7 @@ def chain_status(host: ChainHost) -> pb.ChainStatus:
         final_view=status.final_view,
         may_vote=host.may_vote,
         healthy=host.is_healthy,
+        catching_up=_is_old(host) or host.core.state.final_digest != host.core.state.delivered.digest,
         waiting_transactions=len(host.mempool),
         finality_p50_us=round(percentile(finality, 0.5) * 1e6),
         finality_p99_us=round(percentile(finality, 0.99) * 1e6),
@@ -303,11 +310,18 @@ def followed_status(chain: FollowedChain) -> pb.ChainStatus:
         tip=header.digest,
         epoch=header.epoch,
         healthy=chain.is_healthy,
+        catching_up=_is_old(chain),
         transactions=chain.metrics.transactions,
         followed=True,
         sources=chain.sources,
         fault=chain.fault,
     )
+
+
+def _is_old(chain: ChainHost | FollowedChain) -> bool:
+    """Return whether a running chain would have made a later block by now."""
+    age_s = time.time() - chain.durable_state.header.time_ms / 1000
+    return age_s > chain.idleness.rest_s + chain.pace.stalled_after_s + _CLOCKS_S
 
 
 def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.GenericRpcHandler]:

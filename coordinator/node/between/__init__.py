@@ -3,6 +3,7 @@
 Each chain verifies the proofs that it receives, so a faulty relay can delay events but not forge them.
 
 escrow_index        finds the escrow events of a chain
+escrow_history      reads the settlements that a hub has committed, or a region has applied
 settlements         describes settlements in the replies to clients
 escrow_reader       reads proofs and settlements from the ledger of a chain
 followed_ledger     the ledger of a chain that this node reads but does not vote on
@@ -16,6 +17,9 @@ statement_signer    decides when a validator asks for signatures, and when it su
 mailbox             the signature messages that wait for an engine
 hub_blocks          hands the final blocks of a hub to an engine
 interval_engine     takes part in the intervals of one hub and its regions
+accepted_loss       the operator's consent to a recovery that drops blocks
+differences         finds where a region's meters, its books and the hub differ
+reconciling         looks for differences all the time, and mends those of a recovery
 paying              signs a payment from one region to another
 interregional       starts these services for the node's chains
 seats               notes in `node.yaml` that the node has gained or lost a seat

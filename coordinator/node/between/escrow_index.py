@@ -79,6 +79,12 @@ class EscrowIndex:
         row: tuple[int, int, int] | None = self._connection.execute(query, (kind.value, sid.encode())).fetchone()
         return None if row is None else EventPlace(*row)
 
+    def after(self, kind: Kind, sid: SettlementId | None, most: int) -> list[SettlementId]:
+        """Return the next ids that have an event of this kind. None stands for the beginning."""
+        query = "SELECT sid FROM events WHERE kind = ? AND sid > ? ORDER BY sid LIMIT ?"
+        rows = self._connection.execute(query, (kind.value, b"" if sid is None else sid.encode(), most))
+        return [SettlementId.decode(row) for (row,) in rows]
+
     def close(self) -> None:
         """Release the file."""
         self._connection.close()

@@ -14,6 +14,7 @@ from coordinator.interval.party.transcript import FinalBlock
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proofs import prove_event
+from coordinator.node.between.escrow_history import EscrowHistory
 from coordinator.node.between.escrow_index import EscrowIndex
 from coordinator.node.between.settlements import add_settlements, closed_reply, settlement_reply
 from coordinator.node.chain.final_chain import Ledger
@@ -35,6 +36,10 @@ class EscrowReader(StoreThread[EscrowIndex]):
         store = super()._now()
         self._index.catch_up(store)
         return store
+
+    def history(self) -> EscrowHistory:
+        """Return the settlements up to the last durable block. Only this reader's thread may use them."""
+        return EscrowHistory(self._now(), self._index)
 
     def boundary(self, epoch: int) -> bytes | None:
         """Return a proof that shows which validators take over after `epoch`, or None if that epoch is not over."""

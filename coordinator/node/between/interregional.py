@@ -22,12 +22,15 @@ from coordinator.interval.party.tree.top_duty import TopDuty
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.view import View
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.node.between.accepted_loss import accepted_loss_ms
+from coordinator.node.between.differences import Difference
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.between.hub_blocks import HubBlocks
 from coordinator.node.between.interval_engine import SIGNATURE_CHANNEL, Duty, IntervalEngine, Post, RegionSeat
 from coordinator.node.between.mailbox import Mailboxes
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions
+from coordinator.node.between.reconciling import Reconciler
 from coordinator.node.between.registering import members_of, register, register_outlined
 from coordinator.node.between.relay import Relay, Side
 from coordinator.node.between.turns import Absent
@@ -89,6 +92,7 @@ class Interregional:
         """The regions and groups of each hub. Only a tree of groups has more than one hub."""
         self._home = home
         self._engines: dict[bytes, IntervalEngine] = {}
+        self._reconcilers: dict[bytes, Reconciler] = {}
         self._grid = PublicFiles()
 
     async def open(self) -> None:
@@ -101,6 +105,11 @@ class Interregional:
         for hub in map(self._side, self._members):
             if has_intervals(hub.host.genesis):
                 self._engines[hub.host.genesis.chain_id] = self._create_engine(hub)
+            for chain_id in (member.chain_id for member in self._members[hub.host.genesis.chain_id]):
+                if host := self._hosts.get(chain_id):
+                    accepted_ms = accepted_loss_ms(self._home.chain_folder(host.genesis.name))
+                    seat = self.seats.get(host.genesis.name)
+                    self._reconcilers[chain_id] = Reconciler(hub, self._side(chain_id), seat, accepted_ms, self._log)
 
     def _create_engine(self, hub: Side) -> IntervalEngine:
         """Create the engine of a hub. Raises ConfigurationError if the grid's files are missing or do not match."""
@@ -180,7 +189,9 @@ class Interregional:
                 for member in members:
                     if member.chain_id in self._hosts:
                         relay = Relay(hub, self._side(member.chain_id), self._name, self._log, self._absent)
-                        tasks.create_task(relay.run())
+                        reconciler = self._reconcilers[member.chain_id]
+                        tasks.create_task(reconciler.run())
+                        tasks.create_task(_relay_when_current(relay, reconciler))
             for engine in self._engines.values():
                 tasks.create_task(engine.run())
             for host in self._hosts.values():
@@ -199,6 +210,15 @@ class Interregional:
         """The reason why this node cannot sign statements about intervals, or an empty string."""
         return next((engine.fault for engine in self._engines.values() if engine.fault), "")
 
+    @property
+    def differences(self) -> list[Difference]:
+        """The lasting differences in the books of the regions that this node validates."""
+        return [difference for reconciler in self._reconcilers.values() for difference in reconciler.differences]
+
+    def is_restoring(self, chain_id: bytes) -> bool:
+        """Return whether a chain may still have to apply again what its hub has settled."""
+        return chain_id in self._reconcilers and self._reconcilers[chain_id].is_restoring
+
     def show(self, metrics: NodeMetrics) -> None:
         """Set the metrics of the current coupling: attempt, round, and excluded regions."""
         for hub_id in self._engines:
@@ -216,6 +236,11 @@ class Interregional:
             await asyncio.to_thread(engine.close)
         for reader in self.readers.values():
             await asyncio.to_thread(reader.close)
+
+
+async def _relay_when_current(relay: Relay, reconciler: Reconciler) -> None:
+    await reconciler.wait_for_hub()
+    await relay.run()
 
 
 def _knowledge_under(

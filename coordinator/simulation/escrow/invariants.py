@@ -140,12 +140,30 @@ def check(observation: Observation) -> None:
     for other in observation.hubs[1:]:
         _check_same_decisions(hub, other)
     _check_decisions(hub, observation.regions)
+    check_money(observation)
+    _check_decided_in_time(hub)
+
+
+def check_money(observation: Observation) -> None:
+    """Raise InvariantViolated unless I4 to I7 and I9 hold. They hold even after a region has dropped blocks."""
     _check_conservation(observation)
     for region in observation.regions:
         _check_escrow(region)
         _check_order_of_states(region)
-    _check_positions(hub)
-    _check_decided_in_time(hub)
+    _check_positions(observation.hubs[0])
+
+
+def check_restored(observation: Observation) -> None:
+    """Raise InvariantViolated unless all chains are at rest, and all money is where it belongs."""
+    check_money(observation)
+    check_settled(observation)
+    hub = observation.hubs[0]
+    openings = dict(hub.opened)
+    committed = [item.sid for item in hub.decided if item.outcome is Outcome.COMMIT]
+    for region in observation.regions:
+        name = region.books.region
+        for sid in (sid for sid in committed if name in openings[sid].open.participants):
+            _require("I10", RegionState.COMMITTED in region.states(sid), f"{name} has not applied {sid}")
 
 
 def check_settled(observation: Observation) -> None:

@@ -85,7 +85,9 @@ def status(
     watch: Annotated[bool, typer.Option("--watch", help="Show the status every second.")] = False,
     wait: Annotated[
         bool,
-        typer.Option("--wait", help="First wait until the node can vote and its regions are registered on the hub."),
+        typer.Option(
+            "--wait", help="First wait until the node has caught up, can vote, and has its regions on the hub."
+        ),
     ] = False,
     as_json: AsJson = False,
 ) -> None:
@@ -142,6 +144,8 @@ def _reason_to_wait(reply: pb.StatusReply, home: Home) -> str:
             return f"{chain.name}: no new blocks"
         if not (chain.may_vote or chain.followed):
             return f"{chain.name}: this node does not vote yet"
+        if chain.catching_up:
+            return f"{chain.name}: catching up"
         expected = {one.region for one in regions_of(home, chain.chain_id)}
         expected |= {one.region for one in read_outlines(home.chain_folder(chain.name))}
         missing = expected.difference(chain.regions, chain.frozen_regions)

@@ -7,32 +7,38 @@ from __future__ import annotations
 
 import json
 import time
-from dataclasses import asdict, replace
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.ledger.errors import InvalidProof
+from coordinator.ledger.errors import InvalidProof, StoreError
+from coordinator.ledger.machine.genesis import Format2Genesis
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.storage.store import Store
+from coordinator.ledger.storage.database import open_database
+from coordinator.ledger.storage.store import Store, read_genesis
 from coordinator.ledger.verification.audit import AuditReport, Finding
 from coordinator.ledger.verification.audit import audit as audit_ledger
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.node.between.differences import Difference
 from coordinator.node.setup.modules import MODULES
 from gridaccord.billing.invoices.auditing import wrong_invoice
 from gridaccord.cli.audit_progress import audit_progress
+from gridaccord.ledgers.reconciliation import differences_of, hub_ledger
 from gridaccord.ledgers.run_ledgers import chain_file, is_region
 from gridaccord.terminal import echo
+from gridaccord_base.errors import ConfigurationError
 
 LEDGER_FILE = "ledger.sqlite"
 _CHAIN_ID_DIGITS = 64
 
-LedgerPath = Annotated[
-    Path, typer.Argument(metavar="PATH", help="A ledger file, or a folder with ledger.sqlite in it.")
-]
+LedgerPath = Annotated[Path, typer.Argument(metavar="PATH", help="A ledger file, its folder, or the folder of a node.")]
 ChainId = Annotated[
     str | None,
     typer.Option(metavar="HEX", help="The id that the chain must have. `gridaccord init` shows it."),
@@ -48,6 +54,15 @@ AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
+@dataclass(frozen=True, slots=True)
+class _Books:
+    """The comparison of a region's ledger with the hub's, or the reason why there was none."""
+
+    hub_height: int | None = None
+    differences: Sequence[Difference] = ()
+    unchecked: str = ""
+
+
 def audit(
     path: LedgerPath,
     chain_id: ChainId = None,
@@ -58,31 +73,74 @@ def audit(
     ] = True,
     checkpoint: CheckpointFile = None,
 ) -> None:
-    """Verify a ledger's certificates, hashes, roots and invariants, and check its bills against the readings.
+    """Verify a ledger's certificates, hashes, roots and invariants, and compare its bills, readings and hub.
 
     An error message names the table, the height and the field in which the error was found.
     """
-    file = path / LEDGER_FILE if path.is_dir() else path
+    is_node = not (path / LEDGER_FILE).exists() and (path / "chains").is_dir()
+    files = sorted(path.glob(f"chains/*/{LEDGER_FILE}")) if is_node else [path / LEDGER_FILE if path.is_dir() else path]
+    if not files:
+        raise ConfigurationError(f"{path}: has no ledger yet; start its node first")
+    if is_node and (chain_id is not None or checkpoint is not None):
+        raise ConfigurationError(f"--chain-id and --checkpoint are for one chain; give {path / 'chains' / 'NAME'}")
     trusted = None if checkpoint is None else TrustedCheckpoint.read(checkpoint)
-    started = time.monotonic()
-    progress = audit_progress(quiet=quiet)
-    report = audit_ledger(file, MODULES, Ed25519Scheme(), chain_id=read_chain_id(chain_id), progress=progress)
+    documents = {}
+    findings = []
+    for file in files:
+        started = time.monotonic()
+        report = _audit_file(file, read_chain_id(chain_id), trusted, bills=bills, quiet=quiet)
+        books = _compare_books(file) if report.valid else _Books()
+        if proven := [one for one in books.differences if one.is_proven]:
+            report = replace(report, finding=Finding("blocks", None, "settlements", proven[0].text))
+        seconds = time.monotonic() - started
+        documents[file.parent.name] = {
+            "valid": report.valid,
+            **asdict(report),
+            "seconds": round(seconds, 3),
+            "books": asdict(books),
+        }
+        if not as_json:
+            _show(report, books, seconds, trusted=chain_id is not None or trusted is not None)
+        if report.finding is not None:
+            findings.append(f"{file.parent.name}: {report.finding}" if is_node else str(report.finding))
+    if as_json:
+        document = {"valid": not findings, "chains": documents} if is_node else documents[files[0].parent.name]
+        echo(json.dumps(document, indent=2, allow_nan=False))
+    for finding in () if as_json else findings:
+        echo(f"error: {finding}", err=True)
+    if findings:
+        raise typer.Exit(1)
+
+
+def _audit_file(
+    file: Path, chain_id: bytes | None, trusted: TrustedCheckpoint | None, *, bills: bool, quiet: bool
+) -> AuditReport:
+    report = audit_ledger(file, MODULES, Ed25519Scheme(), chain_id=chain_id, progress=audit_progress(quiet=quiet))
     if trusted is not None and report.valid:
         report = replace(report, finding=_other_history(file, trusted))
     if bills and report.valid and is_region(file):
         report = replace(report, finding=_wrong_bill(file, report))
     if bills and report.valid and not (report.readings_pruned or report.base_height):
         report = replace(report, finding=wrong_invoice(chain_file(file)))
-    seconds = time.monotonic() - started
-    if as_json:
-        document = {"valid": report.valid, **asdict(report), "seconds": round(seconds, 3)}
-        echo(json.dumps(document, indent=2, allow_nan=False))
-    else:
-        _show(report, seconds, trusted=chain_id is not None or trusted is not None)
-    if report.finding is not None:
-        if not as_json:
-            echo(f"error: {report.finding}", err=True)
-        raise typer.Exit(1)
+    return report
+
+
+def _compare_books(ledger: Path) -> _Books:
+    """Compare a region's ledger with that of its hub, if the same node's folder has one."""
+    with closing(open_database(ledger, read_only=True)) as connection:
+        genesis = read_genesis(connection)
+    if isinstance(genesis, Format2Genesis):
+        return _Books(unchecked="this release does not compare the ledgers of the first one")
+    if member_section(genesis) is None:
+        return _Books(unchecked="audit the ledger of a region to compare it with the hub" if is_hub(genesis) else "")
+    try:
+        path = hub_ledger(ledger.absolute().parent.parent, genesis)
+        if path is None:
+            return _Books(unchecked="the hub's ledger is not beside this one; audit it in the folder of its node")
+        with Store.open(ledger, read_only=True) as region, Store.open(path, read_only=True) as hub:
+            return _Books(hub.state.header.height, differences_of(hub, region))
+    except StoreError as error:
+        return _Books(unchecked=str(error))
 
 
 def _other_history(ledger: Path, checkpoint: TrustedCheckpoint) -> Finding | None:
@@ -123,7 +181,7 @@ def read_chain_id(text: str | None) -> bytes | None:
     return value
 
 
-def _show(report: AuditReport, seconds: float, *, trusted: bool) -> None:
+def _show(report: AuditReport, books: _Books, seconds: float, *, trusted: bool) -> None:
     first = f"snapshot at height {report.base_height}" if report.base_height else "genesis"
     pairs = {
         "ledger": report.path,
@@ -134,13 +192,21 @@ def _show(report: AuditReport, seconds: float, *, trusted: bool) -> None:
         "certificates": f"{report.certificates:,}",
         "readings": _rate(report.readings, "readings", seconds) + f"; {report.readings_pruned:,} pruned",
         **({"scope": report.scope} if report.scope else {}),
+        **({"books": f"not compared: {books.unchecked}"} if books.unchecked else {}),
+        **({"books": _compared(books)} if books.hub_height is not None else {}),
         "result": "valid" if report.valid else "NOT valid",
     }
     for name, value in pairs.items():
         echo(f"{name:<12}  {value}")
+    for difference in books.differences:
+        echo(f"{'difference':<12}  {difference.text}")
     if report.disputed:
         echo(f"{'disputed':<12}  {report.readings_disputed:,} readings lack their device's signature:")
         echo("\n".join(f"  {line}" for line in report.disputed))
+
+
+def _compared(books: _Books) -> str:
+    return f"{'differ from' if books.differences else 'agree with'} the hub's up to its height {books.hub_height}"
 
 
 def _rate(number: int, unit: str, seconds: float) -> str:

@@ -175,7 +175,8 @@ def test_signatures_from_before_a_loss_do_not_let_a_member_vote(tmp_path):
     members = Members(tmp_path, lost="cd")
     agree(members.homes.values(), members.shared)
     lose_disk(members.homes["d"], tmp_path / "backup-d")
-    assert members.turns("d") == ("ready", "abc")
+    assert members.turns("d") == ("needs_reports", "abc")
+    assert members.turns("abcd") == ("ready", "abc")
     assert not members.has("d", PledgeRecord)
 
 

@@ -1,0 +1,103 @@
+"""Says what a recovery that drops blocks does to a chain's money. `gridaccord recover` shows this before it signs."""
+
+from __future__ import annotations
+
+import datetime
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator
+
+from coordinator.escrow.ledger.finalized import hub_books, registered
+from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.versions import Rule
+from coordinator.ledger.storage.store import Store
+from coordinator.market.offers import MICRO
+from coordinator.node.setup.home import Home
+from coordinator.treasury.balances import balances_micro
+from coordinator.treasury.bank import recorded_payments
+from gridaccord.backup.report_files import Filed
+from gridaccord.ledgers.reconciliation import compared_settlements, hub_ledger
+
+
+def settled_micro(hub: LedgerState) -> dict[str, dict[str, int]]:
+    """Return the sum that the hub's settlements have moved to each region's chain, by region and asset."""
+    books = hub_books(hub)
+    sums = Counter(books.positions())
+    for region, asset in {*sums, *books.limits()}:
+        sums[region, asset] += books.claim(region, asset)
+    for payment in (entry.payment for entry in recorded_payments(hub.view)):
+        sums[payment.payer, payment.asset] -= payment.amount
+        sums[payment.payee, payment.asset] += payment.amount
+    regions = {entry.name for entry in registered(books)}
+    found: defaultdict[str, dict[str, int]] = defaultdict(dict)
+    for (region, asset), amount in sorted(sums.items()):
+        if region in regions:
+            found[region][asset] = amount
+    return dict(found)
+
+
+def describe_loss(home: Home, store: Store, reports: Collection[Filed]) -> tuple[str, ...]:
+    """Return a line about each consequence of going on from a node's ledger. `reports` are those of all chains."""
+    header = store.state.header
+    end = datetime.datetime.fromtimestamp(header.time_ms // 1000, datetime.UTC)
+    lines = [f"this ledger ends at {end:%Y-%m-%d %H:%M:%S} UTC, with block {header.height}"]
+    if is_hub(store.genesis):
+        lines.append(
+            "not restored: the settlements and bank payments in dropped blocks; record the bank payments again,"
+            " and see the alerts of the regions' nodes for the amount of each region's settlements"
+        )
+    else:
+        lines.append(
+            "not restored: the transfers, bank payments, contracts, invoices and readings in dropped blocks;"
+            " record again each payment that the bank shows for that time"
+        )
+        lines += _balances(store.state)
+    return (*lines, *_settlements(home, store, reports))
+
+
+def _balances(state: LedgerState) -> Iterator[str]:
+    held_micro = Counter[str]()
+    owed_micro = Counter[str]()
+    for (_, asset), amount in balances_micro(state.view).items():
+        (held_micro if amount > 0 else owed_micro)[asset] += abs(amount)
+    for asset in sorted({*held_micro, *owed_micro}):
+        held = f"{held_micro[asset] / MICRO:,.2f} {asset}"
+        yield f"in this ledger, the owners hold {held} and owe {owed_micro[asset] / MICRO:,.2f} {asset}"
+
+
+def _settlements(home: Home, store: Store, reports: Collection[Filed]) -> Iterator[str]:
+    section = member_section(store.genesis)
+    if section is None:
+        return
+    if Rule.REPLAY.applies(store.state.view):
+        fate = "the nodes apply them again"
+    else:
+        fate = f"the nodes apply them again only once the chain has protocol version {Rule.REPLAY.since}"
+    unknown = (
+        f"the amount of the hub's settlements since then is unknown, but {fate};"
+        " to see it first, let a validator of the hub run this command with the same folder"
+    )
+    path = hub_ledger(home.path / "chains", store.genesis)
+    if path is None:
+        yield unknown
+        return
+    amounts_micro = Counter[str]()
+    with Store.open(path, read_only=True) as hub:
+        for settled in compared_settlements(hub, store).unapplied:
+            for leg in settled.committed.legs:
+                amounts_micro[leg.asset] += leg.amount
+        own = hub.state
+        of_hub = [one for one in reports if one.report.final.chain_id == section.hub_chain_id]
+        intact = [one for one in of_hub if one.report.loss is None and one.settled_micro is not None]
+        newest = max(intact, key=lambda one: one.report.final.height, default=None)
+        if newest is None:
+            yield unknown
+            return
+        if newest.report.final.height > own.header.height:
+            amounts_micro.update((newest.settled_micro or {}).get(section.region, {}))
+            amounts_micro.subtract(settled_micro(own).get(section.region, {}))
+    for asset in sorted({*section.limits, *amounts_micro}):
+        amount_micro = amounts_micro[asset]
+        amount = f"{abs(amount_micro) / MICRO:,.2f} {asset}"
+        direction = "received" if amount_micro > 0 else "paid"
+        yield f"since then, the region has {direction} {amount} in the hub's settlements; {fate}"
