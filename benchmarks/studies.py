@@ -7,6 +7,7 @@ RTS_GMLC is a checkout of https://github.com/GridMod/RTS-GMLC. PYTHON has `bench
 PyPSA gets the whole grid, without its one battery: PyPSA would optimize it, while a market lets it bid. ASSUME gets all
 units at one node, each at its mean cost at full power, because it clears grids by calling PyPSA. Each program reads
 its case from files, in a process of its own. Its CPU time counts from after its imports until it has all prices.
+ASSUME also gets two days in which each unit has a mark-up, under uniform pricing and pay-as-bid.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ import numpy as np
 import pandas as pd
 import typer
 
+import gridaccord as ga
 from coordinator.market.costs import offers_from_costs
 from coordinator.market.offers import MICRO
 from topology.arrays import FloatArray
@@ -35,6 +37,8 @@ from topology.series import Series
 PEERS = Path(__file__).resolve().parent / "peers"
 LEAST_RATIO = {"assume": 5, "pypsa": 3}
 MOST_MB, MOST_DIFFERENCE_PER_MWH = 1000, 0.001
+MARK_UP_HOURS = 48
+MOST_PROFIT_DIFFERENCE = 0.01
 ONE_THREAD = {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
 
 
@@ -113,6 +117,34 @@ def compared(peer: str, ours: Measured, theirs: Measured) -> bool:
     return is_met
 
 
+class MarkUp(NamedTuple):
+    per_mwh: float
+
+    def offer(self, unit: ga.Unit) -> list[tuple[float, float]]:
+        return [(power_mw, price + self.per_mwh) for power_mw, price in unit.cost]
+
+
+def agrees_on_mark_ups(case: Case, assume: Path, folder: Path) -> bool:
+    """Print how far prices and profits differ from those of ASSUME, and return whether they are equal."""
+    single, arrays = at_one_node(first_hours(case, MARK_UP_HOURS))
+    units = [unit.id for unit in single.grid.resources]
+    mark_ups = np.random.default_rng(0).uniform(0, 20, len(units)).round(4)
+    np.savez(folder / "mark_ups.npz", allow_pickle=False, mark_ups=mark_ups, **arrays)
+    strategies = dict(zip(units, map(MarkUp, mark_ups.tolist()), strict=True))
+    met = []
+    for pricing, mechanism in (("nodal", "pay_as_clear"), ("pay-as-bid", "pay_as_bid")):
+        ours = ga.Study(single).simulate(strategies, pricing)
+        prices = measured(assume, "assume", folder / "mark_ups.npz", mechanism).prices
+        with np.load(folder / "result.npz") as theirs:
+            profit = np.abs(ours.profits[units].sum().to_numpy() - theirs["profits"]).max()
+        price = np.abs(ours.prices.to_numpy() - prices).max()
+        met.append(price <= MOST_DIFFERENCE_PER_MWH and profit <= MOST_PROFIT_DIFFERENCE)
+        typer.echo(f"{mechanism}, {len(units)} units with mark-ups, who earn {ours.totals['unit_profits']:,.0f}")
+        verdict = "met" if met[-1] else "NOT MET"
+        typer.echo(f"  largest difference of a price: {price:.2g} per MWh; of a unit's profit: {profit:.2g}: {verdict}")
+    return all(met)
+
+
 def main(
     rts_gmlc: Path,
     assume: Annotated[Path | None, typer.Option(help="The Python of an environment with ASSUME.")] = None,
@@ -130,6 +162,7 @@ def main(
             np.savez(folder / "market.npz", allow_pickle=False, **arrays)
             ours = measured(sys.executable, "gridaccord", write_case(single, folder / "node"))
             met.append(compared("assume", ours, measured(assume, "assume", folder / "market.npz")))
+            met.append(agrees_on_mark_ups(case, assume, folder))
         else:
             typer.echo("ASSUME is left out; give --assume PYTHON to compare with it")
         case = first_hours(case, 24 * pypsa_days)

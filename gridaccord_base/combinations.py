@@ -33,6 +33,7 @@ class Option(StrEnum):
     MIN_MARGIN = "`min_margin`"
     WINDOW = "`market.window_per_mwh`"
     PART_DAYS = "`part_days`"
+    FIRM = "one strategy for a `firm`"
     LOAD_PROFILE = "`load_profile`"
     SERIES = "a case with series"
     CARRIERS = "several carriers"
@@ -98,6 +99,7 @@ REFUSALS = (
     Refusal(Option.MIN_MARGIN, (Option.CHAINS,), "a chain can verify only nodal prices", _IN_MEMORY),
     Refusal(Option.PLAN, (Option.CHAINS,), "chains cannot follow PyPSA's results", _IN_MEMORY),
     Refusal(Option.PART_DAYS, (Option.CHAINS,), "each block follows from the one before", _IN_MEMORY),
+    Refusal(Option.FIRM, (Option.CHAINS,), "the devices of a firm may run in different processes", _IN_MEMORY),
     Refusal(Option.WINDOW, (Option.CHAINS,), "nodes keep their own window", _IN_MEMORY),
     Refusal(
         Option.GROUPS,

@@ -534,6 +534,7 @@ NAMES = {
         "Operation": "gridaccord.simulation.operation",
         "operation": "gridaccord.simulation.operation",
     },
+    "gridaccord.simulation.day.positions": {"with_strategies": "gridaccord.scenario.day_ahead.offered"},
     "gridaccord.simulation.simulation": {"Outcome": "gridaccord.simulation.outcome"},
     "gridaccord.studies.clearing.display": dict.fromkeys(
         ("case_facts", "clear_json", "interval_json", "run_json", "scenario_json"),

@@ -2,6 +2,7 @@
 
 Bidder     a load, or a unit that offers at cost; its offers are fixed in advance in the fleet's plan
 Store      a store, whose offer follows from the value of its stored energy
+Asking     a store that may be paid no more than it asks
 Committed  a unit that has sold a day ahead, and moves within its ramps in real time
 Strategic  a unit or store whose offers come from a user-defined class (`strategies`)
 
@@ -19,8 +20,9 @@ from random import Random
 
 from actors.fleet import storage
 from actors.fleet.plan import Course, FleetPlan, Planned, PlannedStore, PlannedStrategy, Position, Target
+from actors.fleet.previews import Previews
 from actors.fleet.store_offers import HELD_MICRO_PER_MWH, USUAL_RULES, needed_power_w, offer_from_target
-from actors.fleet.strategies import StrategyOffers, idle_power_w
+from actors.fleet.strategies import Briefing, StrategyOffers, idle_power_w
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.model import MILLION, Output
 from coordinator.commitment.storage import TOLERANCE_WH, energy_after_wh
@@ -156,6 +158,26 @@ class Store(Bidder):
 
     def _lowest_level(self, number: int) -> int:
         return self._values[number].least if self._store.is_price_taker else self._target_in(number).lowest_level
+
+
+class Asking(Store):
+    """A store under a pricing rule that may pay no more than it asks. It sells only at the price that it expects."""
+
+    def offer(self, number: int) -> Curve:
+        """Return the store's offer, with no sale below the expected price."""
+        curve = super().offer(number)
+        if self._store.is_price_taker:
+            return curve
+        expected = self._target_in(number).price_micro_per_mwh
+        least = min(expected, self._rules.price_cap_micro_per_mwh) - HELD_MICRO_PER_MWH
+        steps = []
+        begin_w = curve.fixed_w
+        for width_w, price in curve.steps:
+            bought_w = min(width_w, max(-begin_w, 0))
+            steps += [Step(bought_w, price), Step(width_w - bought_w, max(price, least))]
+            begin_w += width_w
+        fixed_cost = max(curve.fixed_w, 0) * least // MILLION
+        return Curve(curve.fixed_w, tuple(step for step in steps if step.width_w), fixed_cost)
 
 
 class Committed(Bidder):
@@ -305,13 +327,29 @@ class Strategic(Bidder):
     calls to the strategy, so the strategy object need not be saved.
     """
 
-    _CHANGING = ("_honest", "_strategy", "_state")
+    _CHANGING = ("_honest", "strategy", "firm", "_state")
 
-    def __init__(self, plan: FleetPlan, name: str, honest: Bidder, strategy: PlannedStrategy) -> None:
+    def __init__(
+        self,
+        plan: FleetPlan,
+        name: str,
+        honest: Bidder,
+        strategy: PlannedStrategy | None,
+        running: Sequence[Curve] = (),
+        briefing: Briefing | None = None,
+    ) -> None:
+        """Without a `strategy`, only an agent changes the offers.
+
+        If a plan narrows the honest offers, the strategy offers for the costs `running`, and the plan narrows that.
+        """
         super().__init__(())
+        self._name = name
         self._honest = honest
         self._plan = plan
-        self._strategy = StrategyOffers(strategy, Random(plan.draw("strategy", name, 32)))
+        self._running = running
+        briefing = briefing or Briefing(plan.duration_s, plan.strategy_forecasts.get(name, ()))
+        self.strategy = StrategyOffers(strategy, Random(plan.draw("strategy", name, 32)), briefing)
+        self.firm: Sequence[Strategic] = ()
         self._offered: Curve | None = None
         self._state: list[int] = []
 
@@ -324,15 +362,38 @@ class Strategic(Bidder):
         """Return the strategy's offer. The strategy is called only once per interval. Raises FleetError."""
         if self._offered is None:
             for interval, cost in self._course.ahead.get(number, ()):
-                self.offer_ahead(interval, cost)
+                later = (interval.start_s - self._plan.intervals[0].start_s) // self._plan.duration_s
+                self.offer_ahead(interval, cost, later)
             sold = self._course.positions.get(number)
-            offered = self._strategy.offer(self._plan.intervals[number], self._honest.cost(number), sold)
+            costs = {member.strategy.name: member._whole_cost(number) for member in self.firm}
+            offered = self.strategy.offer(self._plan.intervals[number], self._whole_cost(number), sold, number, costs)
             self._offered = offered if sold is None else held(offered, sold)
-        return self._offered
+        return self._within(self._offered, self._honest.cost(number)) if self._running else self._offered
 
-    def offer_ahead(self, interval: Interval, cost: Curve) -> Curve:
-        """Return the strategy's offer for the day-ahead market, given the expected cost. Raises FleetError."""
-        return self._strategy.offer_ahead(interval, cost)
+    def offer_within(self, number: int, planned: Curve) -> Curve:
+        """Return the strategy's offer within another plan, in which the unit has this cost. Raises FleetError."""
+        self.offer(number)
+        assert self._offered is not None
+        return self._within(self._offered, planned) if self._running else planned
+
+    def offer_ahead(self, interval: Interval, cost: Curve, number: int = 0) -> Curve:
+        """Return the offer for the day-ahead market's period that begins with `number`. Raises FleetError."""
+        return self.strategy.offer_ahead(interval, cost, number)
+
+    def expected_offer(self, number: int, previews: Previews) -> Curve:
+        """Return the offer to expect in real time. The strategy itself is not asked."""
+        sold = self._course.positions.get(number)
+        offered = previews.offer(self._name, number, self._honest.cost(number), sold)
+        return offered if sold is None else held(offered, sold)
+
+    def _whole_cost(self, number: int) -> Curve:
+        return self._running[number] if self._running else self._honest.cost(number)
+
+    @staticmethod
+    def _within(offered: Curve, planned: Curve) -> Curve:
+        if not planned.highest_w:
+            return planned
+        return as_curve(within(as_output(offered), Band(planned.fixed_w, planned.highest_w)))
 
     @property
     def _course(self) -> Course:
@@ -350,7 +411,7 @@ class Strategic(Bidder):
         self.offer(number)
         cost = self._honest.cost(number)
         sold = self._course.positions.get(number)
-        self._strategy.operate(self._plan.intervals[number], cost, sold, power_w, price, extra_per_h)
+        self.strategy.operate(self._plan.intervals[number], cost, sold, power_w, price, extra_per_h)
         self._honest.operate(number, power_w, price)
         self._state += (power_w, price)
         self._offered = None
@@ -367,10 +428,11 @@ class Strategic(Bidder):
 
 def bidder_of(plan: FleetPlan, entry: Planned) -> Bidder:
     """Return the bidder of a resource in a plan. Raises FleetError if its strategy cannot be used."""
+    running = () if isinstance(entry, PlannedStore) else entry.running
     if isinstance(entry, PlannedStore):
         honest: Bidder = Store(plan, entry)
     elif entry.course is not None and entry.course.stores:
         honest = CommittedStore(entry.curves, entry.course, plan.duration_s)
     else:
         honest = Bidder(entry.curves) if entry.course is None else Committed(entry.curves, entry.course)
-    return honest if entry.strategy is None else Strategic(plan, entry.name, honest, entry.strategy)
+    return honest if entry.strategy is None else Strategic(plan, entry.name, honest, entry.strategy, running)

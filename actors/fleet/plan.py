@@ -92,6 +92,8 @@ class PlannedStrategy:
     """A user's class that makes the offers of a unit, see `strategies`.
 
     `unit` is the id of a unit or the name of a store. `code` is the module's source, or None for an installed module.
+    The units of a `firm` share one object. With `prices_minimum`, the mark-up of an offer's first step also applies to
+    the unit's fixed power. Runs before 0.6.0 offered that power at cost.
     """
 
     unit: str
@@ -99,6 +101,8 @@ class PlannedStrategy:
     class_name: str
     parameters: Mapping[str, object]
     code: str | None = None
+    firm: tuple[str, ...] = ()
+    prices_minimum: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +157,7 @@ class PlannedResource:
     households' total.
 
     A unit with a `course` has sold a day ahead. Its `curves` are its true costs before its ramps narrow them.
+    If a plan narrows the `curves` of a unit with a strategy, `running` has its true costs in its whole range.
     """
 
     name: str
@@ -162,6 +167,7 @@ class PlannedResource:
     feeder: bool = False
     strategy: PlannedStrategy | None = None
     course: Course | None = None
+    running: Sequence[Curve] = ()
 
     @property
     def meters(self) -> int:
@@ -357,6 +363,8 @@ class FleetPlan:
     """The metered tie-lines. Most runs have none."""
     identity: bytes = b""
     """The digest of the plan before it got the offers of a day, or empty bytes."""
+    strategy_forecasts: Mapping[str, Sequence[int]] = field(default_factory=dict)
+    """The prices that the strategy of a resource may read, in micro-units per MWh for each interval."""
 
     def __post_init__(self) -> None:
         count = len(self.intervals)

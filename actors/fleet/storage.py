@@ -1,4 +1,4 @@
-"""The energy in a store, and what a price taker offers: a store with a strategy, or one that does not plan ahead.
+"""The energy in a store, and what a price taker offers: a store that plans alone, as in gateways and older runs.
 
 The value of stored energy is the most that the store can earn or save with it in all later intervals. This value is a
 function of the level, that is, of the amount of stored energy. Each further MWh is worth no more than the one before,

@@ -25,10 +25,10 @@ The scenario names the class, the units, and the arguments of `__init__`:
 
 A store can have a strategy too. `unit.cost` then holds the offer that the store would make without a strategy.
 
-Each unit has its own instance of the class, which can keep anything in its attributes. For random choices, use
-`unit.random`: the offers are then the same whether the run uses one process or Ray. When an interrupted run is resumed,
-it creates new instances and repeats all earlier calls of `offer` and `operate`. Repeating the calls restores each
-instance's attributes.
+Each unit, or each firm, has its own instance of the class, which can keep anything in its attributes. For random
+choices, use `unit.random`: the offers are then the same whether the run uses one process or Ray. When an interrupted
+run is resumed, it creates new instances and repeats all earlier calls of `offer` and `operate`. Repeating the calls
+restores each instance's attributes.
 """
 
 from __future__ import annotations
@@ -36,11 +36,12 @@ from __future__ import annotations
 import inspect
 import sys
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import deepcopy
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from functools import cached_property
 from importlib import import_module
 from importlib.util import find_spec
 from itertools import accumulate, pairwise
@@ -48,12 +49,12 @@ from math import isfinite
 from pathlib import Path
 from random import Random
 from types import ModuleType
-from typing import Any, Literal, Protocol
+from typing import Any, Literal, Protocol, overload
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import FleetPlan, PlannedStrategy, Position
 from actors.fleet.production import per_mwh, profit
-from coordinator.commitment.model import SECONDS_PER_HOUR
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules, Step
@@ -64,6 +65,8 @@ Steps = Sequence[tuple[float, float]]
 """Steps of an offer: power in MW, and price in money per MWh. The power is positive to sell and negative to buy."""
 PACKED = "packed_object"
 """The name of a generated module that holds the copy of a program's class or object."""
+_FORECAST_S = 24 * SECONDS_PER_HOUR
+_USUAL_RULES = MarketRules()
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +81,8 @@ class Result:
     """Dispatch: the power that the unit injected. Negative power is withdrawal."""
     profit: float
     """Revenue of the interval in both stages, less the true cost of the unit. Starts and side payments do not count."""
+    name: str = ""
+    """The unit. The strategy of a firm gets a result for each of its units."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +110,12 @@ class Unit:
     """In real time: the power that the unit has sold a day ahead. It buys back what it does not deliver."""
     day_ahead_price: float | None = None
     """In real time: the price at which the unit has sold its position."""
+    price_forecast: Sequence[float] = field(default=(), repr=False, compare=False)
+    """The prices at the unit's bus in this interval and the next 24 hours, if all offer at cost and no store trades."""
+    firm: Mapping[str, Steps] = field(default_factory=dict, repr=False, compare=False)
+    """The `cost` of each unit for which this object offers, by its name."""
+    is_preview: bool = False
+    """Whether a plan asks a copy of the object what it would offer. Nothing that the copy learns is kept."""
 
     @property
     def available_mw(self) -> float:
@@ -129,6 +140,11 @@ class LiveStrategy(PlannedStrategy):
     """A strategy whose object exists already, in this process."""
 
     made: Any = None
+
+    @staticmethod
+    def of(unit: str, made: object, firm: tuple[str, ...] = ()) -> LiveStrategy:
+        kind = type(made)
+        return LiveStrategy(unit, kind.__module__, kind.__name__, {}, firm=firm, prices_minimum=True, made=made)
 
 
 class UserObject:
@@ -190,21 +206,84 @@ class UserStrategy(UserObject):
                 self._strategy.operate(result)
 
 
+@dataclass(frozen=True, slots=True)
+class Briefing:
+    """What a strategy knows in advance about the intervals of real time, which last for `duration_s`.
+
+    `firm_costs` takes the number of an interval, and returns the expected cost of each unit of the firm.
+    """
+
+    duration_s: int = SECONDS_PER_HOUR
+    prices_micro_per_mwh: Sequence[int] = ()
+    firm_costs: Callable[[int], Mapping[str, Curve]] | None = None
+    rules: MarketRules = _USUAL_RULES
+
+    def __deepcopy__(self, memo: object) -> Briefing:
+        return self
+
+
+_NO_BRIEFING = Briefing()
+
+
+class _PriceForecast(Sequence[float]):
+    """Some of the expected prices, per MWh. They take a clearing each, so they are found only if they are read."""
+
+    def __init__(self, prices_micro_per_mwh: Sequence[int], numbers: range) -> None:
+        self._prices_micro_per_mwh = prices_micro_per_mwh
+        self._numbers = numbers
+
+    @cached_property
+    def _prices(self) -> list[float]:
+        return [self._prices_micro_per_mwh[number] / MICRO for number in self._numbers]
+
+    def __len__(self) -> int:
+        return len(self._numbers)
+
+    @overload
+    def __getitem__(self, place: int) -> float: ...
+
+    @overload
+    def __getitem__(self, place: slice) -> Sequence[float]: ...
+
+    def __getitem__(self, place: int | slice) -> float | Sequence[float]:
+        return self._prices[place]
+
+    def __repr__(self) -> str:
+        return repr(self._prices)
+
+    def __deepcopy__(self, memo: object) -> _PriceForecast:
+        return self
+
+
 class StrategyOffers:
     """Asks a strategy for offers and tells it results, in the whole numbers of the market. Methods raise FleetError.
 
-    `cost` is the true cost of the resource, and `sold` is its day-ahead position.
+    `cost` is the true cost of the resource, and `sold` is its day-ahead position. `number` counts the intervals of the
+    briefing. An agent adds `mark_up_micro_per_mwh` to the strategy's offer, or to the cost if there is no strategy.
     """
 
-    def __init__(self, strategy: PlannedStrategy, random: Random) -> None:
-        self._name = strategy.unit
-        self._strategy = UserStrategy(strategy)
+    def __init__(self, strategy: PlannedStrategy | None, random: Random, briefing: Briefing = _NO_BRIEFING) -> None:
+        self.name = strategy.unit if strategy else ""
+        self.user = UserStrategy(strategy) if strategy else None
+        self._prices_minimum = strategy is None or strategy.prices_minimum
         self._random = random
+        self._briefing = briefing
         self.past: list[Result] = []
+        self.mark_up_micro_per_mwh = 0
+        self.is_preview = False
 
-    def offer(self, interval: Interval, cost: Curve, sold: Position | None) -> Curve:
-        """Return the offer for real time."""
-        unit = self._unit(interval, cost)
+    def offer(
+        self,
+        interval: Interval,
+        cost: Curve,
+        sold: Position | None,
+        number: int = 0,
+        firm_costs: Mapping[str, Curve] | None = None,
+    ) -> Curve:
+        """Return the offer for real time. `firm_costs` replaces the expected ones."""
+        if self.user is None:
+            return self._marked_up(cost, cost)
+        unit = self._unit(interval, cost, number, firm_costs)
         if sold is not None:
             unit = replace(
                 unit,
@@ -212,36 +291,67 @@ class StrategyOffers:
                 position_mw=sold.power_w / W_PER_MW,
                 day_ahead_price=per_mwh(sold.price),
             )
-        return self._asked(unit, cost)
+        return self._asked(self.user, unit, cost)
 
-    def offer_ahead(self, interval: Interval, cost: Curve) -> Curve:
+    def offer_ahead(self, interval: Interval, cost: Curve, number: int = 0) -> Curve:
         """Return the offer for the day-ahead market."""
-        unit = replace(self._unit(interval, cost), stage="day_ahead", forecast_mw=cost.highest_w / W_PER_MW)
-        return self._asked(unit, cost)
+        if self.user is None:
+            return self._marked_up(cost, cost)
+        unit = replace(self._unit(interval, cost, number), stage="day_ahead", forecast_mw=cost.highest_w / W_PER_MW)
+        return self._asked(self.user, unit, cost)
 
     def operate(
         self, interval: Interval, cost: Curve, sold: Position | None, power_w: int, price: int, extra_per_h: float = 0.0
     ) -> None:
         """Pass on the price, the power and the profit of an interval. `extra_per_h` is paid besides the price."""
+        if self.user is None:
+            return
         if sold is not None:
             extra_per_h += sold.power_w / W_PER_MW * per_mwh(sold.price - price) + sold.reserve_micro_per_h / MICRO
         earned = (profit(cost, power_w, per_mwh(price)) + extra_per_h) * (interval.duration_s / SECONDS_PER_HOUR)
-        result = Result(datetime.fromtimestamp(interval.start_s, UTC), per_mwh(price), power_w / W_PER_MW, earned)
-        self._strategy.operate(result)
+        start = datetime.fromtimestamp(interval.start_s, UTC)
+        result = Result(start, per_mwh(price), power_w / W_PER_MW, earned, self.name)
+        self.user.operate(result)
         self.past.append(result)
 
-    def _unit(self, interval: Interval, cost: Curve) -> Unit:
-        start = datetime.fromtimestamp(interval.start_s, UTC)
-        hours = interval.duration_s / SECONDS_PER_HOUR
-        fixed_mw = idle_power_w(cost) / W_PER_MW
-        return Unit(self._name, start, hours, _signed_steps(cost), fixed_mw, tuple(self.past), self._random)
+    def _unit(self, interval: Interval, cost: Curve, number: int, costs: Mapping[str, Curve] | None = None) -> Unit:
+        briefing = self._briefing
+        if costs is None:
+            costs = briefing.firm_costs(number) if briefing.firm_costs else {}
+        stop = min(number + max(_FORECAST_S // briefing.duration_s, 1), len(briefing.prices_micro_per_mwh))
+        numbers = range(number, stop, max(interval.duration_s // briefing.duration_s, 1))
+        steps = _signed_steps(cost)
+        return Unit(
+            self.name,
+            datetime.fromtimestamp(interval.start_s, UTC),
+            interval.duration_s / SECONDS_PER_HOUR,
+            steps,
+            idle_power_w(cost) / W_PER_MW,
+            tuple(self.past),
+            self._random,
+            price_forecast=_PriceForecast(briefing.prices_micro_per_mwh, numbers),
+            firm={name: _signed_steps(curve) for name, curve in costs.items()} | {self.name: steps},
+            is_preview=self.is_preview,
+        )
 
-    def _asked(self, unit: Unit, cost: Curve) -> Curve:
-        steps = self._strategy.offer(unit)
+    def _asked(self, user: UserStrategy, unit: Unit, cost: Curve) -> Curve:
+        steps = user.offer(unit)
         if problem := _problem(steps, unit):
-            raise FleetError(f"strategy of unit {self._name}, interval {unit.start.isoformat()}: {problem}")
+            raise FleetError(f"strategy of unit {self.name}, interval {unit.start.isoformat()}: {problem}")
         fixed_w = idle_power_w(cost) - watts(_bought_mw(steps))
-        return Curve(fixed_w, _in_whole_numbers(steps), cost.fixed_cost_micro_per_h)
+        return self._marked_up(Curve(fixed_w, _in_whole_numbers(steps), cost.fixed_cost_micro_per_h), cost)
+
+    def _marked_up(self, offer: Curve, cost: Curve) -> Curve:
+        """Add the agent's mark-up to all steps, and the whole mark-up of the first step to the fixed injection."""
+        steps = offer.steps
+        if mark_up := self.mark_up_micro_per_mwh:
+            floor = self._briefing.rules.price_floor_micro_per_mwh
+            cap = self._briefing.rules.price_cap_micro_per_mwh
+            steps = tuple(Step(width_w, min(max(price + mark_up, floor), cap)) for width_w, price in steps)
+        fixed_cost = offer.fixed_cost_micro_per_h
+        if self._prices_minimum and offer.fixed_w > 0 and steps and cost.steps:
+            fixed_cost += (steps[0].price_micro_per_mwh - cost.steps[0].price_micro_per_mwh) * offer.fixed_w // MILLION
+        return Curve(offer.fixed_w, steps, fixed_cost)
 
 
 def idle_power_w(cost: Curve) -> int:
@@ -265,7 +375,7 @@ def _bought_mw(steps: Steps) -> float:
 
 def _problem(steps: Steps, unit: Unit) -> str:
     """Return what is wrong with the steps of an offer, or an empty string."""
-    rules = MarketRules()
+    rules = _USUAL_RULES
     lowest, highest = rules.price_floor_micro_per_mwh / MICRO, rules.price_cap_micro_per_mwh / MICRO
     if len(steps) > STEPS_MAX:
         return f"the offer has {len(steps)} steps; offer at most {STEPS_MAX}"

@@ -17,8 +17,8 @@ from actors.fleet.plan import Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels, stored_after
 from actors.fleet.store_offers import daily_energy
 from actors.look_ahead.coarse import CoarsePlan, columns_of, lasts_a_day
-from actors.look_ahead.periods import Period, StoreLimits, StoreSite
-from actors.look_ahead.program import LookAhead
+from actors.look_ahead.periods import Period, Spreads, StoreLimits, StoreSite
+from actors.look_ahead.program import LookAhead, Plan
 from actors.look_ahead.targets import Trajectory, targets_of
 from actors.look_ahead.terminal import probed_values, steering_value
 from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
@@ -31,6 +31,10 @@ _SECONDS_PER_DAY = 86_400
 _PROBED_DAYS = 1.5
 _STEERING_DAYS = 14
 """A store that ends a window this many days of full power below the coarse level values its energy twice as much."""
+_MOST_PASSES = 8
+_SAME_PER_MWH = 0.005
+SpreadsOf = Callable[[range, Plan | None], Spreads]
+"""Returns the spreads of some intervals: those of a small trade, or of a plan's. NaN means that a store has none."""
 
 
 class Guide(NamedTuple):
@@ -45,6 +49,8 @@ class Outlook:
 
     What is left at the end is worth nothing. The stores named in `final_wh` are to end with that energy instead.
     If `guide_from` returns the day that begins with an interval, each window is such a day, and ends at its levels.
+    A plan that revises an `earlier` one has short windows, and keeps its coarse pass.
+    With `spreads_of`, stores plan for the prices of a pricing rule.
     """
 
     def __init__(
@@ -57,7 +63,11 @@ class Outlook:
         guide_from: Callable[[int], Guide] | None = None,
         *,
         final_wh: Mapping[str, int] = MappingProxyType({}),
+        earlier: Outlook | None = None,
+        spreads_of: SpreadsOf | None = None,
     ) -> None:
+        self._earlier = earlier
+        self._spreads_of = spreads_of
         self.numbers = numbers
         self._duration_s = duration_s
         self._period_of = period_of
@@ -157,10 +167,14 @@ class Outlook:
 
     @cached_property
     def _lowest(self) -> list[list[int]]:
+        if self._earlier:
+            return [lowest[-len(self.numbers) :] for lowest in self._earlier._lowest]
         return [lowest_levels(store, self.numbers, self._duration_s) for store in self._stores]
 
     @cached_property
     def _coarse(self) -> CoarsePlan:
+        if self._earlier:
+            return self._earlier._coarse
         return CoarsePlan(self.numbers, self._period_of, self._sites, self._final, self._rules)
 
     def _plan_window(self) -> None:
@@ -174,23 +188,41 @@ class Outlook:
         window, binding, terminal = self._guided_window(rest, levels, guide) if guide else self._free_window(rest)
         initial_wh = np.array([level / UNITS_PER_WH for level in levels])
         limits = StoreLimits.of(self._stores, window)
-        program = LookAhead([*map(self._period_of, window)], self._sites, limits, initial_wh, terminal, self._rules)
-        if guide:
-            program.prefer(np.array(guide.powers_w, dtype=np.float64).T)
-        plan = program.plan()
+        periods = [*map(self._period_of, window)]
+        spreads = self._spreads_of(window, None) if self._spreads_of else None
+        for passes in range(1, _MOST_PASSES + 1):
+            program = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules)
+            if guide:
+                program.prefer(np.array(guide.powers_w, dtype=np.float64).T)
+            if spreads:
+                program.settle_with(spreads)
+            plan = program.plan()
+            if not spreads or passes == _MOST_PASSES or not (worse := self._worse_spreads(window, plan, spreads)):
+                break
+            spreads = worse
         reserved_wh = program.reserved_wh(plan)
         for column, store in enumerate(self._stores):
             trajectory = Trajectory.of(plan, reserved_wh, column)
             if guide:
                 trajectory = trajectory._replace(last_value_per_mwh=guide.values_micro_per_mwh[column] / MICRO)
+            if spreads:
+                trajectory = trajectory._replace(spreads_per_mwh=np.array(spreads)[:, :, column].T.tolist())
             lowest = self._lowest[column][done : done + len(window)]
             targets = targets_of(store, window.start, levels[column], trajectory, lowest, self._duration_s)
             self._targets[column] += targets[:binding]
+
+    def _worse_spreads(self, window: range, plan: Plan, assumed: Spreads) -> Spreads | None:
+        """Return the spreads with which to plan again if the plan's own trades get worse prices than it assumes."""
+        assert self._spreads_of is not None
+        real = self._spreads_of(window, plan)
+        worse = Spreads(np.fmax(assumed.buying, real.buying), np.fmin(assumed.selling, real.selling))
+        return worse if np.abs(np.subtract(worse, assumed)).max() > _SAME_PER_MWH else None
 
     def _free_window(self, rest: range) -> tuple[range, int, list[Worth]]:
         """Return the intervals of the next window, how many of them are final, and its terminal values."""
         per_day = ceil(_SECONDS_PER_DAY / self._duration_s)
         length = max(_COLUMNS // columns_of(self._period_of(rest.start), self._sites), 2 * per_day)
+        length = 2 * per_day if self._earlier else length
         overlap = max(length // 4, per_day)
         if len(rest) <= length + overlap:
             return rest, len(rest), self._final

@@ -31,6 +31,13 @@ class Period(NamedTuple):
     weight_h: float
 
 
+class Spreads(NamedTuple):
+    """How much more than the LMP a pricing rule charges or pays per MWh, by period and store."""
+
+    buying: FloatArray
+    selling: FloatArray
+
+
 class StoreLimits(NamedTuple):
     """Arrays with a row for each period and a column for each store. Levels are those at the end of the period."""
 

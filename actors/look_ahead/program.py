@@ -19,7 +19,7 @@ import numpy as np
 import scipy.sparse as sp
 
 from actors.look_ahead.grid_rows import GridRows, Rows
-from actors.look_ahead.periods import Period, StoreLimits, StoreSite
+from actors.look_ahead.periods import Period, Spreads, StoreLimits, StoreSite
 from coordinator.commitment.model import Worth
 from coordinator.market.central import MAXIMUM_ROUNDS
 from coordinator.market.linear_program import LinearProgram, Solution
@@ -143,6 +143,12 @@ class LookAhead:
         period = self._columns.period[self._charge[: len(rows)]].ravel()
         penalty = _LEAVING_PER_MWH * self._weight[period, 0]
         self._soft_rows.append(_SoftRows(matrix, power_w.ravel(), power_w.ravel(), penalty, period))
+
+    def settle_with(self, spreads: Spreads) -> None:
+        """Let the stores plan for prices that differ from the LMPs."""
+        charging = np.where(self._direction > 0, -spreads.selling, spreads.buying)
+        for (columns, _), cost in zip(self._power_terms, (charging, -spreads.selling, -spreads.selling), strict=True):
+            self._columns.cost[columns] += cost * self._weight
 
     def trade_initial_energy(self, least_wh: FloatArray, most_wh: FloatArray, price_per_mwh: FloatArray) -> None:
         """Let the stores begin at any level in a range, and pay a price for the difference."""

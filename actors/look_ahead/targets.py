@@ -14,12 +14,16 @@ from topology.arrays import FloatArray
 
 
 class Trajectory(NamedTuple):
-    """The plan of one store in each interval, and the value of its energy in the last."""
+    """The plan of one store in each interval, and the value of its energy in the last.
+
+    `spreads_per_mwh` has what a pricing rule adds to each price: for buying, and for selling.
+    """
 
     power_w: Sequence[float]
     price_per_mwh: Sequence[float]
     reserved_wh: Sequence[float]
     last_value_per_mwh: float
+    spreads_per_mwh: Sequence[Sequence[float]] = ()
 
     @staticmethod
     def of(plan: Plan, reserved_wh: FloatArray, column: int) -> Trajectory:
@@ -48,7 +52,9 @@ def targets_of(
         physics = store.physics_in(number)
         power_w = round(trajectory.power_w[place])
         price = round(trajectory.price_per_mwh[place] * MICRO)
-        value = 0 if spilled > rounding else _nearest_value(store, number, power_w, price, value)
+        spreads = trajectory.spreads_per_mwh[place] if trajectory.spreads_per_mwh else (0, 0)
+        buying, selling = (price + round(spread * MICRO) for spread in spreads)
+        value = 0 if spilled > rounding else _nearest_value(store, number, power_w, buying, selling, value)
         is_empty = level <= store.limits_in(number).least_wh * UNITS_PER_WH + rounding
         highest = value if is_empty else max(highest, value)
         if is_empty and not targets:
@@ -66,14 +72,16 @@ def targets_of(
     return targets[::-1]
 
 
-def _nearest_value(store: PlannedStore, number: int, power_w: int, price_micro: int, later_micro: float) -> float:
-    """Return the water value nearest to the later one at which this power is the best answer to the price."""
+def _nearest_value(
+    store: PlannedStore, number: int, power_w: int, buying: int, selling: int, later_micro: float
+) -> float:
+    """Return the water value nearest to the later one at which this power is the best answer to these prices."""
     limits = store.limits_in(number)
     physics = store.physics_in(number)
     charged_w = charging_w(store, number, power_w)
-    cost = (store.fuel_micro_per_mwh or 0) - store.direction * price_micro
+    cost = buying if store.fuel_micro_per_mwh is None else store.fuel_micro_per_mwh - selling
     bought = cost * MILLION / physics.charge_ppm
-    sold = cost * physics.discharge_ppm / MILLION
+    sold = (selling if store.fuel_micro_per_mwh is None else cost) * physics.discharge_ppm / MILLION
     value = later_micro
     if charged_w < limits.charge_w:
         value = min(value, bought if charged_w >= 0 else sold)

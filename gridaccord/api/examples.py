@@ -39,7 +39,7 @@ EXAMPLES = {
     "wind": Example("a wrong forecast: day-ahead prices, reserve and real time", "run", "morning.yaml"),
     "strategies": Example("units that learn to bid", "run", "market.yaml"),
     "flexibility": Example("batteries, vehicles and heat pumps", "run", "week.yaml", needs=("strategies",)),
-    "notebooks": Example("a notebook on the value of storage", "sweep", "../rts_gmlc/sweep.yaml", needs=("rts_gmlc",)),
+    "notebooks": Example("notebooks on storage and bids", "sweep", "../rts_gmlc/sweep.yaml", needs=("rts_gmlc",)),
     "consortium": Example(
         "nodes of five organizations", "init", "consortium.yaml", ("-o", "northern"), ("five_buses",)
     ),

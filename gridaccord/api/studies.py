@@ -32,7 +32,7 @@ from gridaccord.scenario.stores import OwnStore, Store
 from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
 from gridaccord.simulation.result import StudyResult, finished
 from gridaccord.simulation.setting import Setting
-from gridaccord.simulation.simulation import Simulation, named_strategies
+from gridaccord.simulation.simulation import Owner, Simulation, named_strategies, units_of
 from gridaccord.studies.adequacy.inputs import WeatherSource
 from gridaccord.studies.adequacy.result import Adequacy
 from gridaccord.studies.parts.inputs import Inputs, SentScenario
@@ -47,7 +47,7 @@ from topology.grid import Case
 from topology.series import Actual
 
 if TYPE_CHECKING:
-    from gridaccord.simulation.environment import MarketEnv
+    from gridaccord.simulation.environment import Agents, MarketEnv
 
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
 
@@ -94,7 +94,7 @@ class Study:
         self.case = scenario.completed(case, hours)
         self.scenario = _for_hours(scenario, self.case, hours)
         self._files_as_read = scenario.file_states
-        self._latest: Mapping[str, object] = {}
+        self._latest: Mapping[Owner, object] = {}
 
     def __repr__(self) -> str:
         grid = self.case.grid
@@ -102,7 +102,7 @@ class Study:
 
     def simulate(
         self,
-        strategies: Mapping[str, object] | None = None,
+        strategies: Mapping[Any, object] | None = None,
         pricing: str | PricingRule | None = None,
         *,
         coupled: bool = False,
@@ -116,6 +116,7 @@ class Study:
         """Simulate the market without chains, and return data frames. Raises GridAccordError.
 
         `strategies` maps the ids of units and the names of stores to objects or classes. Each one gets its own copy.
+        A tuple of ids is a firm, whose units share one copy.
         `pricing` is `nodal`, `zonal`, `flow-based`, `pay-as-bid`, or a function from an `Auction` to a `Settlement`.
         By default, it is the scenario's key `pricing`.
         With `coupled`, the regions clear each interval as in a run. This is slower, and decides ties as a run does.
@@ -137,7 +138,8 @@ class Study:
             self._warn(texts)
             self._latest = given
             return result
-        setting = Setting(self.scenario, self.case, given, groups, rule=self._rule(pricing), say=_say_in_terminal)
+        units = units_of(given)
+        setting = Setting(self.scenario, self.case, units, groups, rule=self._rule(pricing), say=_say_in_terminal)
         simulation = Simulation(setting, given, coupled=coupled, say=setting.say)
         try:
             result = finished(simulation, ac=ac)
@@ -184,31 +186,34 @@ class Study:
 
     def environment(
         self,
-        agents: Sequence[str] | None = None,
+        agents: Agents | None = None,
         pricing: str | PricingRule | None = None,
         *,
-        strategies: Mapping[str, object] | None = None,
+        strategies: Mapping[Any, object] | None = None,
         max_mark_up: float = 100.0,
     ) -> MarketEnv:
         """Return a PettingZoo `ParallelEnv` whose `agents` are units, stores or regions. Raises GridAccordError.
 
         By default, each unit and store is an agent. An action is a mark-up per MWh, up to `max_mark_up` either way.
+        A dictionary names firms, each with a list of what it owns.
         """
         if self.scenario.part_days:
             raise ConfigurationError("`part_days` does not work with an environment, whose agents learn; leave it out")
         try:
-            from gridaccord.simulation.environment import MarketEnv
+            from gridaccord.simulation.environment import MarketEnv, holdings
         except ModuleNotFoundError as error:
             remedy = "install it with `pip install 'gridaccord[learning]'`"
             raise ConfigurationError(f"an environment needs the library {error.name}; {remedy}") from None
         given, rule = named_strategies(strategies or {}), self._rule(pricing)
-        environment = MarketEnv(partial(self._steered, given, rule), agents, given, rule, max_mark_up, self._warn)
+        owned = None if agents is None else [part for parts in holdings(agents).values() for part in parts]
+        setting_of = partial(self._steered, units_of(given), owned, rule)
+        environment = MarketEnv(setting_of, agents, given, rule, max_mark_up, self._warn)
         self._warn(environment.setting.warnings)
         return environment
 
     def run(
         self,
-        strategies: Mapping[str, object] | None = None,
+        strategies: Mapping[Any, object] | None = None,
         pricing: str | PricingRule | None = None,
         *,
         output: AnyPath | None = None,
@@ -235,12 +240,15 @@ class Study:
         with _stored_beside(held, folder) if self.scenario.held_case else nullcontext(scenario.case) as case:
             return run(scenario.model_copy(update={"case": case}), folder, in_process=in_process, listener=listener)
 
-    def _document_with(self, strategies: Mapping[str, object]) -> dict[str, Any]:
+    def _document_with(self, strategies: Mapping[Owner, object]) -> dict[str, Any]:
         """Return the keys of the scenario, in which these strategies replace those of the same units."""
         document = self.scenario.model_dump(mode="json")
         for entry in document["strategies"]:
-            entry["units"] = [unit for unit in entry["units"] if unit not in strategies]
-        added = [{"units": [unit], "class": made} for unit, made in strategies.items()]
+            entry["units"] = [unit for unit in entry["units"] if unit not in units_of(strategies)]
+        added = [
+            {"units": units_of([owner]), "class": made, "firm": not isinstance(owner, str)}
+            for owner, made in strategies.items()
+        ]
         return document | {"strategies": [*(entry for entry in document["strategies"] if entry["units"]), *added]}
 
     def _as_tasks(
@@ -283,9 +291,11 @@ class Study:
     def _rule(self, pricing: str | PricingRule | None) -> PricingRule:
         return pricing_rule(self.scenario.pricing if pricing is None else pricing, self.scenario.min_margin)
 
-    def _steered(self, strategies: Mapping[str, object], rule: PricingRule, seed: int | None) -> Setting:
+    def _steered(
+        self, strategic: Sequence[str], agents: Sequence[str] | None, rule: PricingRule, seed: int | None
+    ) -> Setting:
         scenario = self.scenario if seed is None else self.scenario.model_copy(update={"seed": seed})
-        return Setting(scenario, self.case, strategies, rule=rule, is_steered=True)
+        return Setting(scenario, self.case, strategic, rule=rule, is_steered=True, agents=agents)
 
     def _warn(self, texts: Sequence[str]) -> None:
         for text in texts:

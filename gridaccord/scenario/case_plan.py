@@ -63,7 +63,8 @@ class FleetParameters:
     `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`
     has an entry for each unit whose offers come from a user-defined class. `planned` has the offers that a day-ahead
     plan sets, by the start of the interval and the name of the resource. `forecast` has the prices that stores expect.
-    `courses` has what resources have sold a day ahead, by their names.
+    `courses` has what resources have sold a day ahead, by their names. Strategies may read `strategy_forecast`. Those
+    of committed units offer for the costs in `running`.
     """
 
     seed: int = 0
@@ -85,6 +86,13 @@ class FleetParameters:
     segments: int | None = None
     on_chains: bool = True
     courses: Mapping[str, Course] = field(default_factory=dict)
+    strategy_forecast: Forecast = field(default_factory=dict)
+    running: Mapping[str, Sequence[Curve]] = field(default_factory=dict)
+
+    def strategies_by_resource(self, case: Case) -> dict[str, PlannedStrategy]:
+        """Return the strategies of all units, loads and stores."""
+        of_stores = {site.store.name: site.store.strategy for site in self.stores if site.store.strategy}
+        return {case.grid.resource_names.get(one.unit, one.unit): one for one in self.strategies} | of_stores
 
     def unit_offers(self, case: Case, market: MarketInterval) -> list[Offer]:
         """Return the offers of all units in an interval, under the names of their resources."""
@@ -149,6 +157,8 @@ def plans_of_case(
     found = {**units, **_loads(case, markets, parameters, parameters.meters - single), **homes}
     prices = prices_of_stores(case, parameters, [entry for entry, _ in found.values()])
     forecasts = {one: forecast_of(one, markets, parameters) for one in set(prices.values()) if one}
+    bus_of = {name: bus for name, (_, bus) in found.items()} | {at.store.name: at.bus for at in parameters.stores}
+    told = {name: bus_of[name] for name in parameters.strategies_by_resource(case)}
     plans = {}
     for region in dict.fromkeys(region_of_site.values()):
         own = tuple(site.store for site in parameters.stores if region_of_site[site.bus] == region)
@@ -162,6 +172,11 @@ def plans_of_case(
             {store.name: forecasts[prices[store.name]] for store in own if store.is_price_taker},
             parameters.lying,
             parameters.late,
+            strategy_forecasts={
+                name: parameters.strategy_forecast[bus]
+                for name, bus in told.items()
+                if region_of_site[bus] == region and bus in parameters.strategy_forecast
+            },
         )
     return plans
 
@@ -212,7 +227,7 @@ Placed = dict[str, tuple[PlannedResource, str]]
 
 
 def _units(case: Case, markets: Sequence[MarketInterval], parameters: FleetParameters) -> Placed:
-    strategy_of = {case.grid.resource_names[strategy.unit]: strategy for strategy in parameters.strategies}
+    strategy_of = parameters.strategies_by_resource(case)
     curves, withdrawing = defaultdict[str, Curves](Curves), set[str]()
     bus_of: dict[str, str] = {}
     for market in markets:
@@ -224,7 +239,7 @@ def _units(case: Case, markets: Sequence[MarketInterval], parameters: FleetParam
             bus_of[name] = offer.bus
     found = {}
     for name, offered in curves.items():
-        own = strategy_of.get(name), parameters.courses.get(name)
+        own = strategy_of.get(name), parameters.courses.get(name), parameters.running.get(name, ())
         found[name] = PlannedResource(name, offered, True, int(name in withdrawing), False, *own), bus_of[name]
     return found
 
@@ -242,14 +257,14 @@ def _loads(case: Case, markets: Sequence[MarketInterval], parameters: FleetParam
         raise FleetError(
             f"fleet: {parameters.meters} meters are too few; units, stores and loads need at least {least}"
         )
+    strategy_of = parameters.strategies_by_resource(case)
     found = {}
     for number, (bus, offered) in enumerate(curves.items()):
         meters = households // len(curves) + (number < households % len(curves))
         feeder = meters > _METERS_WITHOUT_FEEDER
-        found[load_name(bus)] = (
-            PlannedResource(load_name(bus), offered, bus in injecting, meters - feeder, feeder),
-            bus,
-        )
+        name = load_name(bus)
+        own = strategy_of.get(name), parameters.courses.get(name)
+        found[name] = PlannedResource(name, offered, bus in injecting, meters - feeder, feeder, *own), bus
     return found
 
 

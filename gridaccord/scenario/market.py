@@ -80,7 +80,9 @@ class Choices:
     is_before_0_5: bool = True
     """Whether a release before 0.5.0 began the run. Those did not write this field."""
     is_before_0_6: bool = True
-    """Whether a release before 0.6.0 began the run. Its devices did not follow the clock of the case."""
+    """Whether a release before 0.6.0 began the run. Its devices did not follow the clock of the case, its
+    stores with strategies planned alone, and its strategies offered within the plan and had no forecast."""
+    strategy_forecast: Forecast | None = None
 
 
 def market_of(
@@ -120,8 +122,14 @@ def market_of(
     else:
         market = of_intervals(scenario, case, intervals)
     stores = (site.store for site in market.parameters.stores)
-    market = market.with_price_takers({store.name for store in stores if store.strategy or market.is_before_0_5})
-    return (market if choices else market.focused()).with_fleets(market.parameters.stores) if with_plans else market
+    is_before_0_6 = bool(choices and choices.is_before_0_6)
+    alone = {store.name for store in stores if (store.strategy and is_before_0_6) or market.is_before_0_5}
+    market = market.with_price_takers(alone)
+    if not with_plans:
+        return market
+    market = market if choices else market.focused()
+    market = market if is_before_0_6 else market.briefed(choices.strategy_forecast if choices else None)
+    return market.with_fleets(market.parameters.stores)
 
 
 def _expected_stores(real: ScenarioMarket, ahead: ScenarioMarket) -> tuple[StoreSite, ...]:
@@ -170,9 +178,10 @@ def _market(
             scenario.shown_case,
         )
     outages = announced_outages(case.grid, region_of_site, intervals, scenario.shown_case) if on_chains else ()
-    clock = _clock(scenario, case, intervals, is_plain=bool(choices and choices.is_before_0_6))
+    is_before_0_6 = bool(choices and choices.is_before_0_6)
+    clock = _clock(scenario, case, intervals, is_plain=is_before_0_6)
     parameters = replace(
-        fleet_parameters(scenario, case, intervals, network, clock),
+        fleet_parameters(scenario, case, intervals, network, clock, prices_minimum=not is_before_0_6),
         rules=MarketRules() if on_chains or scenario.cap_offers else rules_for(case),
         focus_w=choices.focus_w if choices else {},
         forecast=choices.forecast if choices else None,
@@ -267,16 +276,27 @@ def relaxes_minimums(scenario: Scenario, case: Case) -> bool:
 
 
 def fleet_parameters(
-    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], network: DcNetwork, clock: Clock | None = None
+    scenario: Scenario,
+    case: Case,
+    intervals: Sequence[MarketInterval],
+    network: DcNetwork,
+    clock: Clock | None = None,
+    *,
+    prices_minimum: bool = True,
 ) -> FleetParameters:
     """Return the scenario's settings for devices, converted to whole numbers such as per mille and Wh."""
     lying, slow, late = (
         _timed(scenario, kind, intervals)
         for kind in (FaultKind.LYING_METERS, FaultKind.SLOW_METERS, FaultKind.LATE_READINGS)
     )
-    strategies = {unit: given.class_for(unit) for given in scenario.strategies for unit in given.units}
+    strategies = {
+        unit: replace(given.class_for(unit), firm=given.units if given.firm else (), prices_minimum=prices_minimum)
+        for given in scenario.strategies
+        for unit in given.units
+    }
     strategies |= {name: strategies[store] for store, name in stores_known_by_id(case).items() if store in strategies}
     of_units = {unit.id: strategies.pop(unit.id) for unit in case.grid.resources if unit.id in strategies}
+    of_units |= {name: strategies.pop(name) for name in map(load_name, case.load_buses) if name in strategies}
     devices = stores_of(scenario, case, intervals)
     clock = clock or _clock(scenario, case, intervals)
     stores = [(one.bus, planned_at(network, one, clock)) for one in devices]

@@ -30,7 +30,7 @@ from gridaccord_base.text import suggestion
 from topology.ac.feeders import feeder_warnings
 from topology.csv_folder.layout import BORDERS
 from topology.dc import DcNetwork
-from topology.grid import Case
+from topology.grid import Case, load_name
 from topology.plausibility import convention_warnings, outage_warnings, voltage_warnings, warnings_with_stores
 from topology.validation import counted
 
@@ -52,6 +52,7 @@ def check_keys(scenario: Scenario, on_chains: bool) -> None:
         Option.OTHER_PRICING: on_chains and scenario.pricing != "nodal",
         Option.MIN_MARGIN: scenario.min_margin != DEFAULT_MIN_MARGIN,
         Option.PLAN: scenario.plan,
+        Option.FIRM: any(strategy.firm for strategy in scenario.strategies),
         Option.PART_DAYS: scenario.part_days,
         Option.WINDOW: scenario.market.window_per_mwh != DEFAULT_WINDOW_PER_MWH,
     }
@@ -126,6 +127,7 @@ def _check_strategies(scenario: Scenario, case: Case, stores: Sequence[Store]) -
     known, seen = [unit.id for unit in case.grid.resources if unit.in_service], set[str]()
     known += [store.resource for store in stores]
     known += stores_known_by_id(case)
+    known += map(load_name, case.load_buses)
     for number, strategy in enumerate(scenario.strategies):
         for unit in strategy.units:
             key = f"strategies[{number}].units"

@@ -7,14 +7,19 @@ from dataclasses import dataclass, field, replace
 from statistics import fmean
 from typing import Any, NamedTuple
 
+from actors.fleet.bidders import as_curve
 from actors.fleet.plan import Course, FleetPlan, PlannedStore, Target
+from actors.fleet.previews import Previews
 from actors.fleet.roles import Identity
+from actors.look_ahead.outlook import SpreadsOf
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import USUAL_EFFORT, Effort
+from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Offer, OfferBook, build_book
 from gridaccord.scenario.case_plan import (
     FleetParameters,
     StoreSite,
+    buses_of_resources,
     expected_dispatch,
     plans_of_case,
     prices_of_stores,
@@ -26,13 +31,15 @@ from gridaccord.scenario.cases import (
 from gridaccord.scenario.day_ahead.inputs import (
     days,
     region_days,
+    running_costs,
     store_name,
 )
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
-from gridaccord.scenario.day_ahead.store_outlook import Levels, Powers, StoreOutlook
-from gridaccord.scenario.forecast import Forecast
+from gridaccord.scenario.day_ahead.store_outlook import Levels, Powers, Revision, StoreOutlook
+from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import (
     check_store_series,
+    networks_of,
 )
 from gridaccord.scenario.market_checks import pricing_warnings
 from gridaccord.scenario.scenario import (
@@ -59,6 +66,15 @@ class Planning(NamedTuple):
     is_priced: bool = False
     warm_up_until_s: int | None = None
     """In a part of a study: the time at which its results begin."""
+
+
+class Expectation(NamedTuple):
+    """What the plans of a market know besides true costs and LMPs. `StoreOutlook` explains the parts."""
+
+    previews: Previews | None = None
+    revision: Revision | None = None
+    leader: StoreOutlook | None = None
+    spreads_in: Callable[[ScenarioMarket], SpreadsOf] | None = None
 
 
 class NewerForecast(NamedTuple):
@@ -102,6 +118,7 @@ class ScenarioMarket:
     """In a part of a study: the levels of all stores at its seams."""
     identities: Mapping[str, Identity] = field(default_factory=dict, repr=False)
     """What each resource is, by its name."""
+    expectation: Expectation = field(default_factory=Expectation, compare=False, repr=False)
     _outlook: list[StoreOutlook] = field(default_factory=list, init=False, compare=False, repr=False)
     _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
@@ -162,9 +179,34 @@ class ScenarioMarket:
         """Return the honest offers of an interval, without those of stores."""
         return self.parameters.offers(self.case, self.intervals[number], number)
 
+    def expected_offer(self, name: str, number: int, honest: Curve) -> Curve:
+        """Return what plans expect a resource to offer, given its honest offer."""
+        previews = self.expectation.previews
+        if previews is None or name not in previews:
+            return honest
+        if isinstance(plans := self.parameters.planned, DayPlans):
+            day, place = plans.place(self.intervals[number].start_s)
+            if name in day.outputs:
+                return as_curve(day.outputs[name][place])
+        return previews.offer(name, number, honest)
+
+    def expected_offers(self, number: int) -> list[Offer]:
+        """Return the `offers` of an interval as plans expect them."""
+        previews = self.expectation.previews or ()
+        return [
+            self.expected_offer(one.id, number, Curve.of(one)).offer(one.id, one.bus) if one.id in previews else one
+            for one in self.offers(number)
+        ]
+
     def book(self, number: int) -> OfferBook:
-        """Return the `offers` of an interval as arrays."""
-        return build_book(self.offers(number), {}, self.case.grid.site_position, self.parameters.rules)
+        """Return the `expected_offers` of an interval as arrays."""
+        return build_book(self.expected_offers(number), {}, self.case.grid.site_position, self.parameters.rules)
+
+    def honest_prices(self, buses: Collection[str], numbers: range) -> Forecast:
+        """Return the prices that strategies are told: those of a market without plans, stores and strategies."""
+        networks = networks_of(self.case.grid, self.intervals[numbers.start : numbers.stop], self.network_of)
+        books = (build_book(self.offers(at), {}, self.case.grid.site_position, self.parameters.rules) for at in numbers)
+        return local_prices(networks, books, buses, self.parameters.rules)
 
     def outlook(self, book_of: Callable[[int], OfferBook] | None = None) -> StoreOutlook:
         """Return the look-ahead of the stores. The first caller may give a quicker way to the same `book`."""
@@ -172,9 +214,9 @@ class ScenarioMarket:
             parameters = self.parameters
             plans = parameters.planned if isinstance(parameters.planned, DayPlans) else None
             inputs = self.case.grid, self.intervals, parameters.stores, book_of or self.book, self.network_of
-            self._outlook.append(
-                StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned, self.levels_wh)
-            )
+            previews, revision, leader, spreads_in = self.expectation
+            known = self.levels_wh, previews, revision, leader, spreads_in(self) if spreads_in else None
+            self._outlook.append(StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned, *known))
         return self._outlook[0]
 
     def region_days(
@@ -199,9 +241,32 @@ class ScenarioMarket:
             effort=effort or self.planning.effort,
         )
 
+    def expecting(self, **parts: Any) -> ScenarioMarket:
+        """Return the market with these parts of its `Expectation`."""
+        return replace(self, expectation=self.expectation._replace(**parts))
+
+    def running_costs(self, names: Collection[str]) -> dict[str, tuple[Curve, ...]]:
+        """Return the cost of those of these resources that plans commit, in each interval if they run."""
+        names = names if self.planning.is_committed else ()
+        return running_costs(self.case, self.intervals, self.parameters.rules, self.parameters.segments, names)
+
     def with_plans(self, days: Iterable[PlannedDay] | DayPlans) -> ScenarioMarket:
         """Return the market in which units offer what these plans allow, and stores keep near them."""
         return self.with_offers(days if isinstance(days, DayPlans) else DayPlans(days))
+
+    def briefed(self, forecast: Forecast | None = None) -> ScenarioMarket:
+        """Return the market whose fleets tell their strategies the costs of running and a forecast of prices."""
+        parameters = self.parameters
+        names = parameters.strategies_by_resource(self.case).keys()
+        if not names:
+            return self
+        if forecast is None:
+            site_of = buses_of_resources(self.case, parameters)
+            buses = dict.fromkeys(site_of[name] for name in names if site_of[name] in self.case.grid.bus_position)
+            expected = self.ahead or self
+            prices = expected.honest_prices(buses, range(len(expected.intervals)))
+            forecast = {bus: tuple(price for price in own for _ in range(self.parts)) for bus, own in prices.items()}
+        return self._with(strategy_forecast=forecast, running={} if self.ahead else self.running_costs(names))
 
     def with_offers(
         self, planned: Mapping[int, Mapping[str, Offer]], courses: Mapping[str, Course] | None = None

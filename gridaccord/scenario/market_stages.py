@@ -10,6 +10,7 @@ import numpy as np
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import LARGE_FROM, USUAL_EFFORT, Effort
 from coordinator.commitment.stage import Say, quiet
+from coordinator.interval.statements.schedules import Curve
 from gridaccord.scenario.cases import (
     MarketInterval,
 )
@@ -19,6 +20,7 @@ from gridaccord.scenario.day_ahead.inputs import (
     committed_units,
 )
 from gridaccord.scenario.day_ahead.look_ahead import hours_after, look_ahead_hours, looking_ahead
+from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.outages import with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.market_model import NewerForecast, ScenarioMarket
@@ -35,7 +37,7 @@ Update = Callable[[MarketInterval], MarketInterval]
 
 @dataclass(frozen=True, slots=True)
 class DayPlanner:
-    """Plans the days of a market from the true costs. Raises the errors of `planning.planned_days`."""
+    """Plans the days of a market from the offers that it expects. Raises the errors of `planning.planned_days`."""
 
     market: ScenarioMarket
 
@@ -47,8 +49,11 @@ class DayPlanner:
 
     def planned_days(self, say: Say = quiet, done: tuple[PlannedDay, ...] = ()) -> Iterator[PlannedDay]:
         market = self.market
-        rules = market.parameters.rules
-        return planning.planned_days(market.intervals, self._inputs, self._cut_with, rules, say, market.levels_wh, done)
+        revision = market.expectation.revision
+        seams_s = {*market.levels_wh, *([market.intervals[revision.first].start_s] if revision else ())}
+        as_offered = self.as_offered if market.expectation.previews else None
+        inputs = market.intervals, self._inputs, self._cut_with, market.parameters.rules
+        return planning.planned_days(*inputs, say, seams_s, done, as_offered)
 
     def planned_day(
         self,
@@ -96,7 +101,21 @@ class DayPlanner:
         later = self._look_ahead(range(first, first + count))
         ahead = market.region_days(later.start, len(later), newer, self._effort_in(later.start)) if later else {}
         worth_of = market.outlook().recorded_values(later.stop, later.start if market.planning.is_priced else None)
+        ahead = {region: self.as_offered(day, later.start) for region, day in ahead.items()}
         return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}
+
+    def as_offered(self, day: RegionDay, first: int) -> RegionDay:
+        """Return the day that begins with this interval, with the previews of its strategies."""
+        if (previews := self.market.expectation.previews) is None:
+            return day
+        units = {unit.name for unit in day.assets.units}
+        stores = {site.store.name for site in self.market.parameters.stores}
+        names = (*units, *(offer.id for offer in day.offers[0] if offer.id not in stores))
+
+        def ask(name: str, period: int, cost: Curve) -> Curve:
+            return previews.offer(name, first + period, cost, is_running=name in units)
+
+        return with_strategies(day, {name for name in names if name in previews}, ask)
 
     def _cut_with(self, values: Values) -> RegionCut:
         """Return the regions. The ends of an open tie-line stay on the boundary, because it may close in real time."""

@@ -125,7 +125,9 @@ class Strategy(OwnClass):
     """A class of your own that decides what some units offer."""
 
     units: Annotated[tuple[str, ...], Field(min_length=1)]
-    """Ids of units in the case, or stores such as `vehicle-depot`. Each one gets its own instance of the class."""
+    """Ids of units in the case, stores such as `vehicle-depot`, or the loads of buses, such as `load-town`."""
+    firm: bool = False
+    """Whether one instance of the class offers for all these units. Otherwise, each gets its own."""
 
 
 class FaultKind(StrEnum):

@@ -7,12 +7,14 @@ market       the coupling of all regions in one process
 book         the offers of an interval, as arrays
 operation    the costs and energies that follow from offers and their dispatch
 offers       the offers of all intervals: from tables, or from stores and strategies
+briefing     what strategies know in advance: a forecast of prices, and the costs of their firm
 clearing     the optimal dispatch and its LMPs
 flow_based   the margins of lines, and how the exports of zones use them
 zones        the market of price zones, within capacities or margins
 pricing      the rules that turn a dispatch into payments
+spreads      the prices that a user's rule would give to stores
 commitment   the costs of starts and the side payments of each planned day
-setting      all that a scenario fixes before the first interval
+setting      all that a scenario fixes before the first interval, and the plans that follow from it
 day/         plans each day, runs its units in real time, and closes it
 incidents/   warns of shed energy, broken limits and extreme prices, with their causes
 connections  the export and import limits of connections

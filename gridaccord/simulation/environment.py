@@ -1,6 +1,7 @@
-"""The simulation as a PettingZoo environment. Agents are units, stores or whole regions, and a step is an interval.
+"""The simulation as a PettingZoo environment. Agents are units, stores, firms or regions, and a step is an interval.
 
 An agent's action is a mark-up per MWh for each of its units and stores, which is added to all prices of their offers.
+The action in a day's first interval also counts for that day's plans, and for its day-ahead market.
 A store with a positive mark-up buys more and sells less. The reward is the profit of the interval under the pricing
 rule. For a region, it also counts what its loads pay, and the value of their flexible demand.
 """
@@ -36,6 +37,8 @@ RESOURCE_FEATURES = ("available_mw", "cost_per_mwh", "stored_mwh", "last_price",
 _SECONDS_PER_HOUR, _HOURS_PER_DAY = 3600, 24
 _Vector = NDArray[np.float32]
 _Infos = dict[str, dict[str, Any]]
+Agents = Sequence[str] | Mapping[str, Sequence[str]]
+"""The names of units, stores, loads and regions, or those of firms with what each owns."""
 
 
 class MarketEnv(ParallelEnv):  # type: ignore[misc]
@@ -47,8 +50,8 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
     def __init__(
         self,
         setting_of: Callable[[int | None], Setting],
-        agents: Sequence[str] | None,
-        strategies: Mapping[str, object],
+        agents: Agents | None,
+        strategies: Mapping[Any, object],
         rule: PricingRule,
         max_mark_up: float,
         warn: Callable[[Sequence[str]], None] | None = None,
@@ -64,7 +67,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         self._setting_of, self._strategies, self._rule = setting_of, strategies, rule
         self.setting = setting = setting_of(None)
         self._owned = _owned(setting, agents)
-        bids = setting.is_unit | setting.is_store
+        bids = np.isin(setting.tables.names, [setting.steerable[unit] for unit in setting.steered])
         self._steered = {agent: places[bids[places]] for agent, places in self._owned.items()}
         self.resources = {agent: [setting.resources[one] for one in own] for agent, own in self._steered.items()}
         self.possible_agents = list(self._owned)
@@ -179,25 +182,34 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         }
 
 
-def _owned(setting: Setting, agents: Sequence[str] | None) -> dict[str, IntArray]:
+def holdings(agents: Agents) -> dict[str, list[str]]:
+    """Return the units, stores, loads and regions of each agent."""
+    if isinstance(agents, Mapping):
+        return {str(firm): [own] if isinstance(own, str) else [*map(str, own)] for firm, own in agents.items()}
+    return {str(agent): [str(agent)] for agent in ([agents] if isinstance(agents, str) else agents)}
+
+
+def _owned(setting: Setting, agents: Agents | None) -> dict[str, IntArray]:
     """Return the places of each agent's resources. By default, every unit and store is an agent."""
     place = {name: number for number, name in enumerate(setting.tables.names)}
-    single = {unit: np.array([place[name]]) for unit, name in setting.bidding.items()}
+    single = {unit: np.array([place[name]]) for unit, name in setting.steerable.items()}
     region_of = np.array([setting.market.region_of_site[site] for site in setting.tables.sites])
     regions = {name: np.flatnonzero(region_of == name) for name in setting.market.owners}
     known = regions | {f"region {name}": places for name, places in regions.items()} | single
-    chosen = list(single) if agents is None else [agents] if isinstance(agents, str) else [*map(str, agents)]
-    if not chosen:
+    chosen = holdings(list(setting.bidding) if agents is None else agents)
+    if not (chosen and all(chosen.values())):
         raise ConfigurationError("agents: the list is empty; name units, stores or regions")
+    if isinstance(agents, list | tuple) and len(chosen) < len(agents):
+        raise ConfigurationError("agents: one is listed twice; leave it out once")
     holder: dict[int, str] = {}
-    for agent in chosen:
-        if agent not in known:
-            raise ConfigurationError(f"agents: there is no unit, store or region {agent}{suggestion(agent, known)}")
-        if not (setting.is_unit | setting.is_store)[known[agent]].any():
-            raise ConfigurationError(f"agents: region {agent} has no unit or store to control; leave it out")
-        for number in known[agent].tolist():
+    for agent, part in ((agent, part) for agent, parts in chosen.items() for part in parts):
+        if part not in known:
+            raise ConfigurationError(f"agents: there is no unit, store or region {part}{suggestion(part, known)}")
+        if part not in single and not (setting.is_unit | setting.is_store)[known[part]].any():
+            raise ConfigurationError(f"agents: region {part} has no unit or store to control; leave it out")
+        for number in known[part].tolist():
             if number in holder:
                 problem = f"{setting.resources[number]} belongs to both {holder[number]} and {agent}"
                 raise ConfigurationError(f"agents: {problem}; leave one out")
             holder[number] = agent
-    return {agent: known[agent] for agent in chosen}
+    return {agent: np.concatenate([known[part] for part in parts]) for agent, parts in chosen.items()}

@@ -6,7 +6,8 @@ single price are therefore rows of tables. Only stores, strategies, households a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from copy import copy
 from dataclasses import replace
 from functools import partial
 from itertools import chain, pairwise
@@ -18,6 +19,8 @@ import numpy as np
 
 from actors.fleet.bidders import Bidder, Store, Strategic
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedStrategy, Target
+from actors.fleet.previews import Previews
+from actors.fleet.strategies import Briefing, LiveStrategy, UserStrategy
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Offer, OfferBook, Step, check_offer
 from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, forecast_of
@@ -65,8 +68,8 @@ class OfferTables:
     `names` has the resources: first those in tables, then those with `curves`, then stores. `sites` has their buses.
     """
 
-    def __init__(self, market: ScenarioMarket, strategic: Sequence[str], *, is_repeated: bool = False) -> None:
-        """`strategic` has the ids of the units with a strategy. Raises OfferError.
+    def __init__(self, market: ScenarioMarket, strategic: Collection[str], *, is_repeated: bool = False) -> None:
+        """`strategic` has the ids of the units and loads with a strategy or an agent. Raises OfferError.
 
         If the market `is_repeated`, the offers that fit no table stay in memory.
         """
@@ -86,8 +89,9 @@ class OfferTables:
         units = [one for one in case.grid.resources if one.in_service and names[one.id] not in planned]
         found = {one.id: self._unit_row(one, costs.get(one.id), Curve.of(at_first[names[one.id]])) for one in units}
         rows = {names[unit]: row for unit, row in found.items() if row and unit not in strategic}
+        count = len(market.intervals)
         self.curves: dict[str, Sequence[Curve]] = {
-            names[unit]: self._curves_of(row) for unit, row in found.items() if row and unit in strategic
+            names[unit]: _RowCurves(row, count) for unit, row in found.items() if row and unit in strategic
         }
         others = [name for name in at_first if name not in rows and name not in self.curves]
         # Planned units need no offers of their own, but they count when quadratic costs share their steps.
@@ -99,7 +103,9 @@ class OfferTables:
         self.curves |= {name: _OtherCurves(self, name) for name in others}
         self.curves |= {home.resource.name: home.resource.curves for home in parameters.homes}
         loads = {load_name(bus): bus for bus in (*case.load_buses, *self._demand_mw)}
-        rows |= {name: self._load_row(name, bus) for name, bus in loads.items()}
+        load_rows = {name: self._load_row(name, bus) for name, bus in loads.items()}
+        rows |= {name: row for name, row in load_rows.items() if name not in strategic}
+        self.curves |= {name: _RowCurves(row, count) for name, row in load_rows.items() if name in strategic}
         self.names = (*rows, *self.curves, *(site.store.name for site in parameters.stores))
         self.sites = tuple(map((buses_of_resources(case, parameters) | loads).__getitem__, self.names))
         self.site = np.array([case.grid.site_position[site] for site in self.sites], dtype=np.int64)
@@ -110,6 +116,23 @@ class OfferTables:
         self._width_w, self._price = (_Table([step[part] for step in steps]) for part in (0, 1))
         del self._demand_mw, self._available_mw, self._must_take_mw
         self.outlook = market.outlook(self._without_stores)
+        self._expect_prices()
+
+    def planned_anew(self, market: ScenarioMarket) -> OfferTables:
+        """Return the tables of a market that differs only in its plans."""
+        tables = copy(self)
+        tables.market = market
+        tables._others = {}
+        tables._known = {}
+        others = (name for name, curves in self.curves.items() if isinstance(curves, _OtherCurves))
+        tables.curves = self.curves | {name: _OtherCurves(tables, name) for name in others}
+        tables.outlook = market.outlook(tables._without_stores)
+        tables._expect_prices()
+        return tables
+
+    def _expect_prices(self) -> None:
+        market = self.market
+        parameters = market.parameters
         at_bus = market.forecast()
         self.expected_prices = {site.store.name: at_bus.get(site.bus, ()) for site in parameters.stores}
         forecasts = {one: forecast_of(one, market.intervals, parameters) for one in set(at_bus.values())}
@@ -168,18 +191,6 @@ class OfferTables:
         low_w = _rounded(low * W_PER_MW)
         return _Row(low_w, _rounded(price * low * MICRO), [(_rounded(high * W_PER_MW) - low_w, price_micro)])
 
-    def _curves_of(self, row: _Row) -> tuple[Curve, ...]:
-        def each(values: _Whole) -> list[int]:
-            return list(np.broadcast_to(values, len(self.market.intervals)).tolist())
-
-        steps = [map(Step, each(width_w), each(price)) for width_w, price in row.steps]
-        return tuple(
-            Curve(fixed_w, tuple(step for step in own if step.width_w), fixed_cost)
-            for fixed_w, fixed_cost, *own in zip(
-                each(row.fixed_w), each(row.fixed_cost_micro_per_h), *steps, strict=True
-            )
-        )
-
     def _load_row(self, name: str, at: str) -> _Row:
         """Return the offers of `case_plan.load_curve`, for all intervals at once."""
         grid, parameters = self.market.case.grid, self.market.parameters
@@ -193,10 +204,28 @@ class OfferTables:
         return _Row(-demand_w, 0, list(zip(widths, prices, strict=True)))
 
     def _without_stores(self, number: int) -> OfferBook:
-        curves = [own[number] for own in self.curves.values()]
+        curves = [self.market.expected_offer(name, number, own[number]) for name, own in self.curves.items()]
         book = self.book(number, curves, [len(curve.steps) for curve in curves])
         count = len(book.fixed_w)
         return book.at_sites(self.names[:count], self.site[:count], len(self.market.case.grid.site_position))
+
+
+class _RowCurves(Sequence[Curve]):
+    """The curves of a row. They are made when they are needed."""
+
+    def __init__(self, row: _Row, count: int) -> None:
+        self._count = count
+        parts = (row.fixed_w, row.fixed_cost_micro_per_h, *chain.from_iterable(row.steps))
+        self._table = _Table(parts)
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __getitem__(self, number: int) -> Curve:  # type: ignore[override]
+        if number >= self._count:
+            raise IndexError(number)
+        fixed_w, fixed_cost, *parts = self._table.at(number).tolist()
+        return Curve(fixed_w, tuple(step for step in map(Step, parts[::2], parts[1::2]) if step.width_w), fixed_cost)
 
 
 class _OtherCurves(Sequence[Curve]):
@@ -224,22 +253,44 @@ def _single_price(cost: CostRow | None) -> float | None:
     return None if cost.points or constant else linear
 
 
+class Strategies(NamedTuple):
+    """Who changes the offers of which resources, and what they know. A resource with None has only an agent."""
+
+    classes: Mapping[str, PlannedStrategy | None]
+    briefings: Mapping[str, Briefing] = MappingProxyType({})
+    running: Mapping[str, Sequence[Curve]] = MappingProxyType({})
+
+
+def _with_shared_objects(classes: Mapping[str, PlannedStrategy | None]) -> dict[str, PlannedStrategy | None]:
+    """Return the strategies with one object for each firm. Raises FleetError."""
+    shared = dict(classes)
+    objects: dict[tuple[str, ...], object] = {}
+    for name, one in classes.items():
+        if one and one.firm:
+            if one.firm not in objects:
+                objects[one.firm] = UserStrategy(one).made
+            shared[name] = LiveStrategy.of(one.unit, objects[one.firm], one.firm)
+    return shared
+
+
 class Bidders:
     """The resources that make their own offers, with their state in one simulation."""
 
     def __init__(
         self,
         tables: OfferTables,
-        strategies: Mapping[str, PlannedStrategy],
+        strategies: Strategies,
         committed: Mapping[str, Bidder] = MappingProxyType({}),
         target_of: Callable[[str, int], Target] | None = None,
+        store_class: type[Store] = Store,
     ) -> None:
-        """`strategies` and the bidders that have sold a day ahead are keyed by resource. Raises FleetError.
+        """The bidders that have sold a day ahead are keyed by resource. Raises FleetError.
 
         `target_of` returns the target of a store in an interval, if it is not that of the tables' outlook.
         """
         market, site_of = tables.market, dict(zip(tables.names, tables.sites, strict=True))
-        has_state = bool(strategies or market.parameters.stores)
+        classes = _with_shared_objects(strategies.classes)
+        has_state = bool(classes or market.parameters.stores)
         intervals, seed = case_intervals(without_gaps(market.intervals)) if has_state else (), market.parameters.seed
         plans = {
             region: FleetPlan(region, owner, seed, intervals, (), (), tables.forecasts)
@@ -251,39 +302,58 @@ class Bidders:
             {name: plans[market.region_of_site[at]] for name, at in site_of.items() if plans},
         )
         target_of = target_of or tables.outlook.target
+        rules = market.parameters.rules
         self.stores = {
-            store.name: Store(plan_of[store.name], store, partial(target_of, store.name), market.parameters.rules)
+            store.name: store_class(plan_of[store.name], store, partial(target_of, store.name), rules)
             for store in (site.store for site in market.parameters.stores)
         }
         self._honest = {name: Bidder(curves) for name, curves in tables.curves.items()} | {**self.stores, **committed}
+        self._in_tables = [name for name in tables.curves if name not in committed]
+        _, briefings, running = strategies
         self.strategic = {
-            name: Strategic(plan_of[name], name, one, strategies[name])
+            name: Strategic(plan_of[name], name, one, classes[name], running.get(name, ()), briefings.get(name))
             for name, one in self._honest.items()
-            if name in strategies
+            if name in classes
         }
+        firm_of = {name: strategy.firm for name, strategy in classes.items() if strategy and strategy.firm}
+        for name, firm in firm_of.items():
+            self.strategic[name].firm = [self.strategic[other] for other in firm_of if firm_of[other] == firm]
         self._bidders = [*(self._honest | self.strategic).values()]
-        self._offer_at_cost = not (strategies or committed)
+        self._offer_at_cost = not (classes or committed)
         self._slots = [0] * len(self._bidders)
+
+    def follow(self, tables: OfferTables) -> None:
+        """Take the offers of new plans."""
+        self._tables = tables
+        for name in self._in_tables:
+            self._honest[name].curves = tables.curves[name]
 
     def books(self, number: int, instead: Mapping[str, Offer] = MappingProxyType({})) -> tuple[Book, Book]:
         """Return the offers of the next interval, and the true costs of the same resources.
 
-        The resources in `instead` make these offers in both books. They must not be in tables.
+        The resources in `instead` have these honest offers. They must not be in tables.
         """
+        given = {name: Curve.of(offer) for name, offer in instead.items()}
 
-        def of(curves: Iterable[Callable[[int], Curve]]) -> list[Curve]:
-            named = zip(self._honest, curves, strict=True)
-            return [Curve.of(instead[name]) if name in instead else curve(number) for name, curve in named]
+        def offer(name: str, bidder: Bidder) -> Curve:
+            if name not in given:
+                return bidder.offer(number)
+            return bidder.offer_within(number, given[name]) if isinstance(bidder, Strategic) else given[name]
 
-        offered = self._book(number, of(one.offer for one in self._bidders))
-        if self._offer_at_cost:
-            return offered, offered
-        honest = of(one.cost for one in self._honest.values())
-        return offered, self._tables.book(number, honest, [len(curve.steps) for curve in honest])
+        offered = self._book(number, [*map(offer, self._honest, self._bidders)])
+        return offered, offered if self._offer_at_cost else self.costs(number, given)
 
-    def without_strategies(self, number: int) -> Book:
-        """Return the offers that the resources would make without strategies. No strategy is asked."""
-        return self._book(number, [one.offer(number) for one in self._honest.values()])
+    def costs(self, number: int, instead: Mapping[str, Curve] = MappingProxyType({})) -> Book:
+        """Return the true costs in the next interval, or those given `instead`. No strategy is asked."""
+        honest = [instead[name] if name in instead else one.cost(number) for name, one in self._honest.items()]
+        return self._tables.book(number, honest, [len(curve.steps) for curve in honest])
+
+    def expected(self, number: int, previews: Previews | None) -> Book:
+        """Return the offers to expect in the next interval. No strategy is asked."""
+        curves = {name: one.offer(number) for name, one in self._honest.items()}
+        if previews:
+            curves |= {name: one.expected_offer(number, previews) for name, one in self.strategic.items()}
+        return self._book(number, [*curves.values()])
 
     def _book(self, number: int, curves: Sequence[Curve]) -> Book:
         # The steps keep their places from one interval to the next, so that the solver can keep its program.

@@ -2,7 +2,7 @@
 
 A rule is a function from an `Auction` to a `Settlement`. It cannot change the dispatch, which is always the cheapest
 one that the grid allows, given the offers. Strategies see the rule's prices and profits, and may change their offers.
-Under `Zonal` and `FlowBased`, stores expect the zonal prices, and the day-ahead stage first plans the zonal market.
+Stores plan for the rule's prices. Under `Zonal` and `FlowBased`, the day-ahead stage first plans the zonal market.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.commitment import Sold
 from gridaccord.simulation.outcome import ClearedOutcome
-from gridaccord.simulation.simulation import Simulation
+from gridaccord.simulation.simulation import Owner, Simulation
 from gridaccord.simulation.tally import shadow_prices_of_links
 from gridaccord.simulation.zones import ZonalResult
 from gridaccord_base.errors import GridAccordError
@@ -82,8 +82,8 @@ class StudyResult:
     """The payments of each unit and store, less its true cost."""
     stored: pd.DataFrame = field(repr=False)
     """The energy in each store at the end of the interval, in MWh."""
-    strategies: Mapping[str, object] = field(repr=False)
-    """Each unit's copy of its strategy, with all that it has learned."""
+    strategies: Mapping[Owner, object] = field(repr=False)
+    """Each unit's or firm's copy of its strategy, with all that it has learned."""
     shadow_prices: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
     """The saving per MWh if a limit were wider: for each of `flows`, then for each other limit that ever binds."""
     overloads: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)

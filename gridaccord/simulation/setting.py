@@ -1,32 +1,55 @@
-"""The part of a simulation that never changes: the market of a scenario, its offers, and its resources."""
+"""The part of a simulation that never changes: the market of a scenario, its offers, its plans, and its resources.
+
+Plans depend on what strategies are expected to offer. If that changes, the simulation takes a new setting.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import replace
+from functools import cached_property
+from itertools import chain, islice
 
 import numpy as np
 
+from actors.fleet.plan import Target
+from actors.fleet.previews import Previews
 from actors.fleet.roles import Role
 from coordinator.commitment.stage import Say, quiet
+from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, Offer
 from coordinator.market.tree.layout import Tree, check_supported
+from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, Row
 from gridaccord.scenario.day_ahead.inputs import committed_units, stores_known_by_id
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
+from gridaccord.scenario.day_ahead.store_outlook import Revision, StoreOutlook
+from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.market_checks import pricing_warnings
 from gridaccord.scenario.market_model import Reshape, ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario, tree_of
 from gridaccord.scenario.units import has_quadratic_costs
+from gridaccord.simulation.briefing import Foreknowledge
 from gridaccord.simulation.offers import OfferTables
-from gridaccord.simulation.pricing import FlowBased, PricingRule, Zonal, nodal, pricing_rule, rule_name, unused_inputs
+from gridaccord.simulation.pricing import (
+    FlowBased,
+    PricingRule,
+    Zonal,
+    nodal,
+    pay_as_bid,
+    pricing_rule,
+    rule_name,
+    unused_inputs,
+)
+from gridaccord.simulation.spreads import TrialAuctions
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray
-from topology.grid import LINK_LOSSES, Case
+from topology.grid import LINK_LOSSES, Case, load_name
 from topology.varying import Emissions
 
 
@@ -46,10 +69,23 @@ def _idle_offers(case: Case) -> dict[str, Offer]:
     return {name: Offer(name, site, 0, ()) for name, site in sites.items()}
 
 
+def _with_idle_units(market: ScenarioMarket) -> ScenarioMarket:
+    """Return a market that has places for the offers of plans, if it is to get any."""
+    if not market.planning.is_committed:
+        return market
+    return market.with_offers(dict.fromkeys((one.start_s for one in market.intervals), _idle_offers(market.case)))
+
+
+def _plans_of(market: ScenarioMarket) -> DayPlans:
+    planned = market.parameters.planned
+    return planned if isinstance(planned, DayPlans) else DayPlans(())
+
+
 class Setting:
     """`resources` has the names that users know: a unit has its id.
 
     Resources offer in `tables.market`, and `market` decides their dispatch. The two differ only under zonal pricing.
+    A setting that `awaits_previews` has no plans yet; `expecting` returns one that has.
     """
 
     def __init__(
@@ -61,6 +97,7 @@ class Setting:
         *,
         rule: PricingRule | None = None,
         is_steered: bool = False,
+        agents: Collection[str] | None = None,
         intervals: Sequence[MarketInterval] = (),
         reshapes: Iterable[Reshape] = (),
         say: Say = quiet,
@@ -69,7 +106,8 @@ class Setting:
         """`strategic` names the units and stores that get a strategy besides those of the scenario.
 
         `groups`, `rule` and `intervals` replace those of the scenario. `reshapes` change its grid. The market
-        `is_steered` if agents repeat it with mark-ups. `say` gets the progress of plans that may take long.
+        `is_steered` if agents repeat it with mark-ups: for the units, stores, loads and regions in `agents`, or for all
+        units and stores. `say` gets the progress of plans that may take long.
         `cut` returns the part of the market to simulate.
         Raises ConfigurationError, GridError, OfferError, FleetError.
         """
@@ -79,7 +117,7 @@ class Setting:
         market = cut(market) if cut else market
         self.say = say if DayPlanner(market).takes_long else quiet
         by_id = stores_known_by_id(market.case)
-        market = market.reshaped(tuple(reshapes)).with_price_takers([by_id.get(name, name) for name in strategic])
+        market = market.reshaped(tuple(reshapes))
         used = {Option.DAY_AHEAD: scenario.day_ahead, Option.OTHER_PRICING: self.rule is not nodal}
         check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {rule_name(self.rule)}`"})
         if self.groups is not None:
@@ -90,9 +128,10 @@ class Setting:
         self.units = {unit.id: grid.resource_names[unit.id] for unit in grid.resources if unit.in_service}
         id_of = {name: store for store, name in by_id.items()}
         self.bidding = self.units | {id_of.get(store.name, store.name): store.name for store in stores}
+        self.steerable = {load_name(bus): load_name(bus) for bus in market.case.load_buses} | self.bidding
         for unit in strategic:
-            if unit not in self.bidding:
-                problem = f"there is no unit in service or store {unit}{suggestion(unit, self.bidding)}"
+            if unit not in self.steerable:
+                problem = f"there is no unit in service or store {unit}{suggestion(unit, self.steerable)}"
                 raise ConfigurationError(f"strategies: {problem}")
         planned = (*market.parameters.strategies, *(store.strategy for store in stores if store.strategy))
         self.strategies = {id_of.get(one.unit, one.unit): one for one in planned}
@@ -100,21 +139,147 @@ class Setting:
         # Strategies, forecasts and plans see quadratic costs before any clearing has refined their steps.
         if self._strategic or stores or is_steered or scenario.commitment:
             market = market.focused()
-        # With two stages, a plan depends on how the day before went, so each simulation makes its own.
-        is_planned = scenario.commitment and not scenario.day_ahead
-        self.plans = DayPlans(DayPlanner(market).planned_days(self.say) if is_planned else ())
-        if scenario.day_ahead:
-            market = market.with_offers(
-                dict.fromkeys((one.start_s for one in market.intervals), _idle_offers(market.case))
-            )
-        self.market = first = market.with_plans(self.plans) if scenario.commitment and not market.ahead else market
+        self.steered = self._steered(market, agents) if is_steered else []
+        changed = dict.fromkeys((*self._strategic, *self.steered))
+        self._changed = [self.steerable[unit] for unit in changed]
+        self._unplanned = self._zonal = market
         if isinstance(self.rule, Zonal):
-            first = replace(market, reshapes=(*market.reshapes, self.rule.grid))
+            self._zonal = replace(market, reshapes=(*market.reshapes, self.rule.grid))
             if isinstance(self.rule, FlowBased) and (stores or scenario.commitment or has_quadratic_costs(market.case)):
-                first = replace(first, intervals=_with_demand(first.intervals))
-            first = first.with_plans(DayPlanner(first).planned_days(self.say)) if scenario.commitment else first
-        self.tables = OfferTables(first, self._strategic, is_repeated=is_steered)
+                self._zonal = replace(self._zonal, intervals=_with_demand(market.intervals))
+        has_followers = not all(store.is_price_taker for store in stores)
+        self.awaits_previews = bool(changed) and (scenario.commitment or has_followers)
+        self.pays_lmps = self.rule is nodal or isinstance(self.rule, Zonal)
+        tries_rule = has_followers and not self.pays_lmps and self.rule is not pay_as_bid
+        self.previews: Previews | None = None
+        # With two stages, a plan depends on how the day before went, so each simulation makes its own.
+        if scenario.day_ahead or self.awaits_previews or tries_rule:
+            self.market = _with_idle_units(market)
+            first = self.market if self._zonal is market else _with_idle_units(self._zonal)
+        else:
+            self.market, first = self._planned({})
+        self.tables = OfferTables(first, changed, is_repeated=is_steered)
         self._name_resources(first)
+        self.foreknowledge = Foreknowledge(self._zonal, self.tables, self._changed)
+        self._expectation: dict[str, object] = {}
+        if tries_rule:
+            trials = TrialAuctions(self.rule, self.tables.names, self.resources, self.site, self.is_load)
+            self._expectation["spreads_in"] = trials.spreads_in
+            if not self.awaits_previews:
+                self.market, first = self._planned(self._expectation)
+                self.tables = self.tables.planned_anew(first)
+
+    def _steered(self, market: ScenarioMarket, agents: Collection[str] | None) -> list[str]:
+        """Return the units, stores and loads that agents control."""
+        if agents is None:
+            return list(self.bidding)
+        site_of = {self.units[unit.id]: unit.bus for unit in market.case.grid.resources if unit.in_service}
+        site_of |= {site.store.name: site.bus for site in market.parameters.stores}
+        regions = {agent.removeprefix("region ") for agent in agents if agent not in self.steerable}
+        in_regions = (unit for unit, name in self.bidding.items() if market.region_of_site[site_of[name]] in regions)
+        return [*(agent for agent in agents if agent in self.steerable), *in_regions]
+
+    def _planned(
+        self, expectation: Mapping[str, object], first: int = 0, levels: Mapping[str, int] | None = None
+    ) -> tuple[ScenarioMarket, ScenarioMarket]:
+        """Return the real market and the one in which resources offer, each with its plans.
+
+        Given the `levels` of the stores, the plans before the period `first` stay as they are.
+        """
+
+        def expecting(market: ScenarioMarket, earlier: StoreOutlook | None, **parts: object) -> ScenarioMarket:
+            revision: Revision | None = earlier.revised(first, levels) if earlier and levels is not None else None
+            return market.expecting(**expectation, **parts, revision=revision) if expectation or parts else market
+
+        def planned(market: ScenarioMarket, old: ScenarioMarket | None, **parts: object) -> ScenarioMarket:
+            if not self.scenario.commitment:
+                return expecting(market, old.outlook() if old else None)
+            market = expecting(market, old.unplanned if old else None, **parts)
+            kept = tuple(islice(_plans_of(old).days(), self.day_starts.index(first))) if old else ()
+            market = market.with_plans(chain(kept, DayPlanner(market).planned_days(self.say, kept)))
+            return expecting(market, old.outlook() if old else None, **dict.fromkeys(parts))
+
+        real, zonal = (None, None) if levels is None else (self.market, self.tables.market)
+        if ahead := self._unplanned.ahead:
+            earlier = real.ahead.outlook() if real and real.ahead else None
+            market = replace(self.market, ahead=expecting(ahead, earlier))
+            return market, market
+        offering = planned(self._zonal, zonal)
+        if self._zonal is self._unplanned:
+            return offering, offering
+        if not self.scenario.commitment:
+            return self._unplanned, offering
+        # Stores have planned in the zonal market, so the plan for the real grid takes their powers as given.
+        return planned(self._unplanned, real, leader=offering.outlook()), offering
+
+    def expecting(self, previews: Previews, first: int = 0, levels: Mapping[str, int] | None = None) -> Setting:
+        """Return the setting whose plans expect these offers.
+
+        If this setting has plans, they stay before the period `first`. The stores then have these `levels`.
+        """
+        if self.previews and self._expects(self.previews, previews, first):
+            return self
+        setting = copy(self)
+        setting.awaits_previews = False
+        setting.previews = previews
+        expectation = {**self._expectation, "previews": previews}
+        setting.market, offering = self._planned(expectation, first, levels if self.previews else None)
+        setting.tables = self.tables.planned_anew(offering)
+        return setting
+
+    def _expects(self, expected: Previews, previews: Previews, first: int) -> bool:
+        """Return whether the plans already expect these offers, in the day that begins with a period and the next."""
+        market = self.tables.market
+        later_days = self.day_starts[self.day_starts.index(first) + 2 :]
+        for period in range(first, later_days[0] if later_days else len((market.ahead or market).intervals)):
+            for name, cost in self.foreknowledge.costs(period).items():
+                question = name, period, cost
+                is_running = name in self.foreknowledge.running
+                if previews.offer(*question, is_running=is_running) != expected.offer(*question, is_running=is_running):
+                    return False
+        outlook = market.ahead.outlook() if market.ahead else market.unplanned
+        return outlook is None or outlook.expects(previews, first)
+
+    @cached_property
+    def day_starts(self) -> list[int]:
+        """The first period of each day."""
+        return [day.start for day in (self._unplanned.ahead or self._unplanned).days]
+
+    @cached_property
+    def told_intervals(self) -> tuple[Interval, ...]:
+        """The intervals of real time, as strategies get them."""
+        return case_intervals(without_gaps(self.market.intervals))
+
+    @cached_property
+    def told_periods(self) -> tuple[Interval, ...]:
+        """The periods of the day-ahead market, as strategies get them."""
+        return case_intervals((self.market.ahead or self.market).intervals)
+
+    @property
+    def committed_units(self) -> Collection[str]:
+        """The resources that a plan switches on and off."""
+        return _idle_offers(self.market.case).keys()
+
+    @property
+    def honest_outlook(self) -> StoreOutlook:
+        """What stores expect before any plan, if all offer at cost. It counts the periods of the plans."""
+        return (self._zonal.ahead or self._zonal).outlook()
+
+    def target(self, name: str, number: int) -> Target:
+        """Return the target of a store in a market of one stage. Raises SolverError."""
+        if self.awaits_previews:
+            return self.honest_outlook.target(name, number)
+        target = self.tables.outlook.target(name, number)
+        if self.scenario.commitment and self.market is not self.tables.market:
+            # The store also keeps the energy on which the units' plan for the real grid relies.
+            needed = self.market.outlook().target(name, number).reserved_level
+            return target._replace(reserved_level=max(target.reserved_level, needed))
+        return target
+
+    @property
+    def plans(self) -> DayPlans:
+        """The plans for the real grid. With two stages, there are none."""
+        return _plans_of(self.market)
 
     def _name_resources(self, market: ScenarioMarket) -> None:
         names, stores = self.tables.names, [site.store for site in market.parameters.stores]

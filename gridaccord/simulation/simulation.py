@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from copy import copy, deepcopy
 from datetime import UTC, datetime
 from functools import cached_property
-from itertools import compress
+from typing import Any
 
 import numpy as np
 
+from actors.fleet.bidders import Asking, Store
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import PlannedStrategy
+from actors.fleet.plan import PlannedStrategy, Target
+from actors.fleet.previews import Previews
 from actors.fleet.storage import UNITS_PER_WH
+from actors.fleet.store_offers import offer_from_target
 from actors.fleet.strategies import LiveStrategy
 from actors.look_ahead.inventory import Inventory
 from coordinator.commitment.stage import Say, quiet
+from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.direct.refinement import Refiner
 from coordinator.market.errors import (
@@ -38,7 +43,7 @@ from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import IncidentLog
 from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
-from gridaccord.simulation.offers import Bidders
+from gridaccord.simulation.offers import Bidders, Strategies
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, nodal, settled
 from gridaccord.simulation.setting import Setting
@@ -49,17 +54,31 @@ from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.units import W_PER_MW
+from topology.validation import counted
 from topology.varying import Values, of_network, varied_grid
 
+Owner = str | tuple[str, ...]
+"""The id of a unit, store or load, or the ids of those that belong to a firm."""
 
-def named_strategies(strategies: Mapping[str, object]) -> dict[str, object]:
+
+def named_strategies(strategies: Mapping[Any, object]) -> dict[Owner, object]:
     """Return the strategies with ids as text. Raises ConfigurationError for one that cannot make offers."""
     if not isinstance(strategies, Mapping):
         raise ConfigurationError("strategies: give a dictionary from the ids of units or stores to their strategies")
     for unit, given in strategies.items():
         if not callable(getattr(given, "offer", None)):
             raise ConfigurationError(f"strategies[{unit!r}]: {given!r} has no method `offer`; give a Strategy")
-    return {str(unit): given for unit, given in strategies.items()}
+    if () in strategies:
+        raise ConfigurationError("strategies: a firm has no unit; name its units")
+    named = {tuple(map(str, key)) if isinstance(key, tuple) else str(key): given for key, given in strategies.items()}
+    for unit, count in Counter(units_of(named)).items():
+        if count > 1:
+            raise ConfigurationError(f"strategies: unit {unit} is listed twice; give it only one strategy")
+    return named
+
+
+def units_of(owners: Iterable[Owner]) -> list[str]:
+    return [unit for owner in owners for unit in ((owner,) if isinstance(owner, str) else owner)]
 
 
 class _Network:
@@ -98,7 +117,7 @@ class Simulation:
     def __init__(
         self,
         setting: Setting,
-        strategies: Mapping[str, object] | None = None,
+        strategies: Mapping[Any, object] | None = None,
         rule: PricingRule | None = None,
         *,
         coupled: bool = False,
@@ -107,21 +126,20 @@ class Simulation:
         """With `coupled`, or with groups, the regions couple every interval. Raises FleetError, GridError."""
         self.setting, self.number = setting, 0
         self.strategies = {unit: _own_object(unit, given) for unit, given in (strategies or {}).items()}
-        live: dict[str, PlannedStrategy] = {
-            unit: LiveStrategy(unit, type(made).__module__, type(made).__name__, {}, made=made)
-            for unit, made in self.strategies.items()
-        }
-        self._strategic = {setting.bidding[unit]: one for unit, one in (setting.strategies | live).items()}
+        strategic = self._strategies()
         self.days = (
-            MarketDays(setting, self._strategic, say) if setting.scenario.commitment or setting.market.ahead else None
+            MarketDays(setting, strategic.classes, say) if setting.scenario.commitment or setting.market.ahead else None
         )
+        committed = self.stages.bidders if self.stages else {}
+        target_of = self.stages.stores.target if self.stages else self._target
+        store_class = Store if setting.pays_lmps else Asking
+        self._bidders = Bidders(setting.tables, strategic, committed, target_of, store_class)
         if self.stages:
-            self._bidders = Bidders(setting.tables, self._strategic, self.stages.bidders, self.stages.stores.target)
             self.stages.stores.bidders = self._bidders.stores
-        else:
-            # Under zonal pricing too, planned stores must fit the units' plan for the real grid.
-            target_of = setting.market.outlook().target if self.days else None
-            self._bidders = Bidders(setting.tables, self._strategic, target_of=target_of)
+        self._previewed = -1
+        # Agents have to act before anything can be expected of them.
+        if setting.awaits_previews and not setting.steered:
+            self._preview()
         self._rule, self._opened = rule or setting.rule, -1
         self._is_coupled = coupled or setting.groups is not None
         self.tally = Tally(setting)
@@ -133,6 +151,47 @@ class Simulation:
         self._connections = Connections(setting)
         self._network: _Network | None = None
         self._zonal: tuple[Values, Refiner] | None = None
+
+    def _strategies(self) -> Strategies:
+        setting = self.setting
+        planned: dict[str, PlannedStrategy] = dict(setting.strategies)
+        for owner, made in self.strategies.items():
+            firm = () if isinstance(owner, str) else owner
+            planned |= {unit: LiveStrategy.of(unit, made, firm) for unit in units_of([owner])}
+        classes = {setting.steerable[unit]: planned.get(unit) for unit in (*planned, *setting.steered)}
+        briefings = {}
+        for name, own in classes.items():
+            members = (unit for unit, other in planned.items() if own and own.firm and other.firm == own.firm)
+            briefings[name] = setting.foreknowledge.briefing(name, {unit: setting.steerable[unit] for unit in members})
+        return Strategies(classes, briefings, {} if setting.market.ahead else setting.foreknowledge.running)
+
+    def _target(self, name: str, number: int) -> Target:
+        return self.setting.target(name, number)
+
+    @property
+    def _needs_previews(self) -> bool:
+        """Whether plans have yet to ask the strategies about the day of the next interval."""
+        setting = self.setting
+        if setting.previews is None:
+            return setting.awaits_previews
+        period, part = divmod(self.number, setting.market.parts)
+        return self.number > self._previewed and not part and period in setting.day_starts
+
+    def _preview(self) -> None:
+        """Let the plans from the next interval on expect what the strategies would offer now."""
+        market = self.setting.market
+        self._previewed = self.number
+        strategies = {name: bidder.strategy for name, bidder in self._bidders.strategic.items()}
+        previews = Previews(strategies, self.setting.told_intervals)
+        if market.ahead:
+            assert self.days is not None
+            self.days.previews = previews
+            previews = Previews(strategies, self.setting.told_periods, market.parts)
+        levels = {name: store.level for name, store in self._bidders.stores.items()}
+        self.setting = self.setting.expecting(previews, self.number // market.parts, levels)
+        self._bidders.follow(self.setting.tables)
+        if self.days:
+            self.days.follow(self.setting)
 
     def __deepcopy__(self, memo: dict[int, object]) -> Simulation:
         """A solver cannot be copied. Both simulations get new ones, so that both choose alike among equal offers."""
@@ -213,11 +272,32 @@ class Simulation:
 
     def honest_offers(self) -> Book:
         """Return the offers for the next interval that the resources would make without strategies."""
-        self._open()
-        return self._bidders.books(self.number)[1]
+        if self._awaits_actions:
+            return self._bidders.costs(self.number, self._unplanned_costs())
+        if self.days:
+            self._open()
+        return self._bidders.costs(self.number)
+
+    @property
+    def _awaits_actions(self) -> bool:
+        """Whether the units' plan for the next interval depends on actions that agents have yet to take."""
+        return bool(self.days and self.setting.steered) and self._needs_previews
+
+    def _unplanned_costs(self) -> dict[str, Curve]:
+        """Return the costs of committed units if they run, and the offers of stores if all others offer at cost."""
+        setting = self.setting
+        market = setting.market
+        period = self.number // market.parts
+        costs = {name: Curve(0, ()) for name in setting.committed_units}
+        costs |= {name: curves[period] for name, curves in setting.foreknowledge.running.items()}
+        for store in (site.store for site in market.parameters.stores if not site.store.is_price_taker):
+            target = setting.honest_outlook.target(store.name, period)
+            level = self._bidders.stores[store.name].level
+            costs[store.name] = offer_from_target(store, self.number, target, level, market.intervals[0].duration_s)
+        return costs
 
     def step(self, mark_up_per_mwh: FloatArray | None = None) -> ClearedOutcome:
-        """Run the next interval. Each resource adds its mark-up to the prices of its offer.
+        """Run the next interval. Each resource that an agent controls adds its mark-up to the prices of its offer.
 
         Raises FleetError, ConfigurationError, GridError, OfferError, SolverError, RoundLimitError, CertificateError.
         """
@@ -230,14 +310,16 @@ class Simulation:
             raise
 
     def _step(self, mark_up_per_mwh: FloatArray | None) -> ClearedOutcome:
-        setting, timed = self.setting, self.setting.market.intervals[self.number]
+        self._mark_up(mark_up_per_mwh)
         network = self._open()
+        setting, timed = self.setting, self.setting.market.intervals[self.number]
+        if self.days and (strategic := self._bidders.strategic):
+            self.days.balance(lambda: self._trial(network, self._bidders.books(self.number)[0]), strategic)
         # Under zonal pricing, units offer within the zonal plan. Redispatch then follows the plan for the real grid.
         is_zonal = setting.tables.market is not setting.market
-        # Stores keep to both plans, because redispatch must compare offers of the same kind.
-        plan = setting.market.parameters.planned.get(timed.start_s, {}) if is_zonal else {}
-        book, honest = self._books(network.refiner, plan, mark_up_per_mwh)
-        zonal_book = self._books(self._zonal_refiner(), self._zonal_stores(), mark_up_per_mwh)[0] if is_zonal else None
+        plan = setting.market.parameters.planned_in(timed) if is_zonal else {}
+        book, honest = self._books(network.refiner, plan)
+        zonal_book = self._books(self._zonal_refiner(), {})[0] if is_zonal else None
         cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
         start = datetime.fromtimestamp(timed.start_s, UTC)
@@ -248,7 +330,7 @@ class Simulation:
             redispatch_mw = np.nan_to_num(power_mw - setting.saved_mw).round(6)
         price_paid, (cost_per_h, value_per_h, forgone_per_h) = auction.at_resources(prices), honest.money_per_h(power_w)
         # A strategy knows only its costs within the zonal plan.
-        unknown_per_h = cost_per_h - self.honest_offers().cost_per_h(power_w) if plan else 0.0
+        unknown_per_h = cost_per_h - self._bidders.costs(self.number).cost_per_h(power_w) if plan else 0.0
         self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
         self.number += 1
         flow_mw = np.zeros(len(network.in_service))
@@ -300,6 +382,17 @@ class Simulation:
         self.tally.add(outcome, timed, self.monitor.lacking_mwh)
         return outcome
 
+    def _mark_up(self, per_mwh: FloatArray | None) -> None:
+        if per_mwh is None and not self.setting.steered:
+            return
+        strategic = self._bidders.strategic
+        names = self.setting.tables.names
+        for name, amount in zip(names, [0.0] * len(names) if per_mwh is None else per_mwh.tolist(), strict=True):
+            if name in strategic:
+                strategic[name].strategy.mark_up_micro_per_mwh = round(amount * MICRO)
+            elif amount:
+                raise ConfigurationError(f"no agent controls {name}, so it cannot have a mark-up; name it as an agent")
+
     def _watch(self, number: int, network: DcNetwork, outcome: ClearedOutcome) -> None:
         """Let the monitor check an interval."""
         timed = self.setting.market.intervals[number]
@@ -316,6 +409,8 @@ class Simulation:
 
     def _open(self) -> _Network:
         """Return the network of the next interval. With planned days, also decide once which units run in it."""
+        if self._needs_previews:
+            self._preview()
         timed = self.setting.market.intervals[self.number]
         values, network = of_network(timed.changes), self._network
         if network is None or values != network.values:
@@ -326,11 +421,10 @@ class Simulation:
             if self.number and self.setting.market.intervals[self.number - 1].end_s != timed.start_s:
                 for store in bidders.stores.values():
                     store.begin_anew()
+            previews = self.days.previews
             self.days.open(
-                self.number, bidders.strategic, lambda: self._trial(network, bidders.without_strategies(self.number))
+                self.number, bidders.strategic, lambda: self._trial(network, bidders.expected(self.number, previews))
             )
-            if bidders.strategic:
-                self.days.balance(lambda: self._trial(network, bidders.books(self.number)[0]), bidders.strategic)
         return network
 
     def _trial(self, network: _Network, book: Book) -> Trial:
@@ -338,12 +432,6 @@ class Simulation:
         cleared = network.direct.clear(book, any_prices=True)
         cleared = cleared or self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         return Trial.of(book, cleared, network.venue.network, network.venue.rules)
-
-    def _zonal_stores(self) -> dict[str, Offer]:
-        """Return the powers that the zonal plan, if there is one, expects of stores."""
-        market = self.setting.tables.market
-        planned = market.parameters.planned.get(market.intervals[self.number].start_s, {})
-        return {name: offer for name, offer in planned.items() if name in self._bidders.stores}
 
     def _zonal_refiner(self) -> Refiner:
         market = self.setting.tables.market
@@ -353,25 +441,21 @@ class Simulation:
             self._zonal = values, Refiner(network, market.parameters.rules)
         return self._zonal[1]
 
-    def _books(self, refiner: Refiner, plan: Mapping[str, Offer], mark_up: FloatArray | None) -> tuple[Book, Book]:
+    def _books(self, refiner: Refiner, plan: Mapping[str, Offer]) -> tuple[Book, Book]:
         """Return the offers and the true costs. The steps of honest quadratic costs are narrowest at the optimum."""
         tables, parameters = self.setting.tables, self.setting.market.parameters
-
-        def books(instead: Mapping[str, Offer]) -> tuple[Book, Book]:
-            book, honest = self._bidders.books(self.number, instead)
-            return book if mark_up is None else book.marked_up(mark_up, parameters.rules), honest
-
-        book, honest = books(plan)
+        book, honest = self._bidders.books(self.number, plan)
         curved = {name: one for name, one in tables.other_offers(self.number).items() if one.true_cost}
-        for name in (*self._strategic, *compress(tables.names, () if mark_up is None else mark_up)) if curved else ():
-            curved.pop(name, None)
+        for name, bidder in self._bidders.strategic.items() if curved else ():
+            if bidder.strategy.user or bidder.strategy.mark_up_micro_per_mwh:
+                curved.pop(name, None)
         if parameters.segments or not curved:
             return book, honest
         named = zip(tables.names, tables.sites, book.curves(), strict=True)
         offers = [curved.get(name) or curve.offer(name, site) for name, site, curve in named]
         focus_w = (parameters.focus_w or {}).get(self.setting.market.intervals[self.number].start_s)
         found = refiner.refined(offers, {}, focus_w).offers
-        return books({**plan, **{one.id: one for one in found if one.id in curved}})
+        return self._bidders.books(self.number, {**plan, **{one.id: one for one in found if one.id in curved}})
 
     def _clear(self, network: _Network, interval: Interval, book: Book) -> Dispatch:
         if not self._is_coupled and (found := network.direct.clear(book)):
@@ -425,6 +509,9 @@ class Simulation:
         """The warnings of the setting, and those about the intervals so far."""
         planned = self.days.warnings if self.days else ()
         own = (*planned, *self._connections.warnings)
+        if self.setting.previews and (uncopied := self.setting.previews.uncopied):
+            problem = "units that plans expect to offer at cost, because `copy.deepcopy` cannot copy their strategy"
+            own += (counted(problem, uncopied),)
         return (*self.setting.warnings, *own, *self.monitor.warnings)
 
 
@@ -432,7 +519,7 @@ def _since(before: Mapping[str, float], now: Mapping[str, float]) -> dict[str, f
     return {name: float(total - before.get(name, 0.0)) + 0.0 for name, total in now.items()}
 
 
-def _own_object(unit: str, given: object) -> object:
+def _own_object(unit: Owner, given: object) -> object:
     try:
         return given() if isinstance(given, type) else deepcopy(given)
     except Exception as error:

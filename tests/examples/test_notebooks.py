@@ -28,7 +28,7 @@ def code_cells(path: Path) -> tuple[Any, list[Any]]:
 
 
 def test_there_are_notebooks() -> None:
-    assert [path.name for path in NOTEBOOKS] == ["sweep.ipynb"]
+    assert [path.name for path in NOTEBOOKS] == ["strategies.ipynb", "sweep.ipynb"]
 
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
@@ -38,10 +38,27 @@ def test_it_has_no_outputs(path: Path) -> None:
     assert [(cell.outputs, cell.execution_count) for cell in cells] == [([], None)] * len(cells)
 
 
+@pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning", "ignore:.*a limited number of steps")
+@proves("notebooks/strategies.ipynb")
+def test_strategies_reproduce_three_known_results() -> None:
+    names: dict[str, Any] = {}
+    for cell in code_cells(NOTEBOOKS[0])[1]:
+        assert len(cell.source.splitlines()) < 40
+        exec(cell.source, names)
+    theory = {
+        "cournot": [44, 24, 14, 18],
+        "inc_dec": [49, 60, 10.5, 15.5, 20 + 240 + 980, 1350],
+        "storage": [100, 50, 1000, 4 / 3],
+    }
+    for table, values in theory.items():
+        assert names[table]["theory"].tolist() == pytest.approx(values)
+        assert names[table]["simulated"].tolist() == pytest.approx(values, rel=0.01)
+
+
 @pytest.mark.processes(half=0)
 @proves("notebooks/sweep.ipynb", "rts_gmlc/storage.yaml")
 def test_the_batteries_save_against_an_independent_optimum_without_them(tmp_path: Path) -> None:
-    (path,) = NOTEBOOKS
+    path = NOTEBOOKS[1]
     notebook, cells = code_cells(path)
     notebook.cells.append(nbformat.v4.new_code_cell(f"frame.to_parquet({str(tmp_path / 'frame.parquet')!r})"))
     NotebookClient(notebook, timeout=_CELL_S, resources={"metadata": {"path": str(path.parent)}}).execute()

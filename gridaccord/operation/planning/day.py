@@ -33,9 +33,9 @@ from gridaccord.operation.planning.forecast import Forecast, RegionForecast, res
 from gridaccord.operation.planning.states import FirstStates, Reports
 from gridaccord.operation.planning.trade import expected_trades
 from gridaccord.scenario.day_ahead.look_ahead import with_refilled_stores
+from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.planning import PlanCost, gap_warning
 from gridaccord.scenario.day_ahead.reserves import counted_for
-from gridaccord.simulation.day.positions import with_strategies
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.ac.demand_parts import with_parts_apart

@@ -81,7 +81,8 @@ def stored_plans(folder: RunFolder, market: ScenarioMarket, *, may_lack_days: bo
         planned = {
             region: Planned(own.plan, day.turn, day.reserve_w, day.is_settled, own.priced) for region, own in day.plans
         }
-        found.append(PlannedDay(market.intervals[numbers.start : numbers.stop], inputs, Stage(planned, 0)))
+        made = PlannedDay(market.intervals[numbers.start : numbers.stop], inputs, Stage(planned, 0))
+        found.append(made.at_true_costs(given) if market.parameters.running else made)
     return found
 
 

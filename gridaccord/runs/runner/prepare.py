@@ -29,7 +29,13 @@ from gridaccord.runs.runner.driver import Run
 from gridaccord.runs.runner.grid_changes import feeder_changes, grid_changes
 from gridaccord.runs.runner.groups import can_begin, check_fits, groups_of, runs_as_tree
 from gridaccord.runs.runner.network import check_network_faults, network_warnings
-from gridaccord.runs.runner.real_time import anchor_ratings_w, rehearse, store_real_time, stored_real_time
+from gridaccord.runs.runner.real_time import (
+    anchor_ratings_w,
+    rehearse,
+    rehearse_strategies,
+    store_real_time,
+    stored_real_time,
+)
 from gridaccord.runs.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runs.runner.run_market import store_case, store_market, stored_market, with_stored_targets
 from gridaccord.scenario.case_plan import case_intervals
@@ -86,6 +92,9 @@ def prepare(
         days, real_time, targets = rehearse(scenario, case, begin_planning())
         store_real_time(folder, real_time)
         market = as_planned(folder, market).with_targets(targets)
+    elif scenario.strategies and (scenario.commitment or market.parameters.stores) and case is not None:
+        days, targets = rehearse_strategies(scenario, case, begin_planning())
+        market = (market.with_plans(days) if days else market).with_targets(targets)
     elif scenario.commitment and not is_daily:
         market = market.with_plans(days := make_plans(market, begin_planning()))
     if has_begun and not is_daily:

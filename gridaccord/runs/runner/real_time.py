@@ -1,6 +1,7 @@
 """The real time of a run with two stages. The run is rehearsed in memory, because each plan needs the day before.
 
 The rehearsal decides when units run, also the quick ones. On the chains, each unit then moves from its own last output.
+A run in one stage is rehearsed too if it has strategies, because its plans depend on what these have learned.
 """
 
 from __future__ import annotations
@@ -57,9 +58,7 @@ _REAL_TIME = TypeAdapter(RealTime)
 
 def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay], RealTime, dict[str, list[Target]]]:
     """Simulate all days, and return the plans, real time and the stores' targets. Raises as `Simulation.step`."""
-    simulation = Simulation(Setting(scenario, case), coupled=True, say=say)
-    simulation.go_to(len(simulation.setting.market.intervals))
-    stages = simulation.stages
+    stages = _simulated(scenario, case, say).stages
     assert stages is not None
     offers = list(stages.offers().values())
     real_time = RealTime(
@@ -70,6 +69,19 @@ def rehearse(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay]
         tuple(instruction for day in stages.accounts.passed for instruction in day.instructions),
     )
     return list(stages.planned), real_time, stages.stores.targets
+
+
+def rehearse_strategies(scenario: Scenario, case: Case, say: Say) -> tuple[list[PlannedDay], dict[str, list[Target]]]:
+    """Return the plans and the stores' targets of a run in one stage. Raises as `Simulation.step`."""
+    setting = _simulated(scenario, case, say).setting
+    return setting.days, setting.tables.outlook.targets()
+
+
+def _simulated(scenario: Scenario, case: Case, say: Say) -> Simulation:
+    simulation = Simulation(Setting(scenario, case, say=say), coupled=True, say=say)
+    while not simulation.is_over:
+        simulation.step()
+    return simulation
 
 
 def anchor_ratings_w(market: ScenarioMarket) -> dict[str, int]:

@@ -37,6 +37,7 @@ def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
         market.parameters.forecast,
         market.is_before_0_5,
         is_before_0_6=False,
+        strategy_forecast=market.parameters.strategy_forecast,
     )
     replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())
 

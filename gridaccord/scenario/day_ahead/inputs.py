@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 
@@ -22,6 +22,7 @@ from coordinator.commitment.model import (
     Store,
     Unit,
 )
+from coordinator.interval.statements.schedules import Curve
 from coordinator.market.costs import DEFAULT_SEGMENTS, offer_from_cost
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.case_plan import StoreSite, case_intervals
@@ -152,6 +153,17 @@ def region_days(
         )
         for region in regions
     }
+
+
+def running_costs(
+    case: Case, intervals: Sequence[MarketInterval], rules: MarketRules, segments: int | None, names: Collection[str]
+) -> dict[str, tuple[Curve, ...]]:
+    """Return the cost of those of these resources that are planned units, in each interval if they run."""
+    planned = (case.grid.resource_names[unit] for unit in committed_units(case))
+    if not (wanted := [name for name in planned if name in names]):
+        return {}
+    offers = _running_offers(case, intervals, rules, segments or DEFAULT_SEGMENTS)
+    return {name: tuple(Curve.of(offer) if offer else Curve(0, ()) for offer in offers[name]) for name in wanted}
 
 
 def _by_name(offers: Sequence[Sequence[Offer]]) -> dict[str, list[Offer | None]]:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from statistics import fmean
 from typing import NamedTuple
 
-from coordinator.commitment.bands import continued, state_after
+from coordinator.commitment.bands import Band, continued, state_after, within
 from coordinator.commitment.costs import day_cost_micro, switching_costs_micro
 from coordinator.commitment.disclosure import RegionDay, Turn
 from coordinator.commitment.model import (
@@ -16,7 +16,9 @@ from coordinator.commitment.model import (
     LARGE_FROM,
     LARGE_GAP,
     MILLION,
+    Assets,
     Output,
+    Plan,
     Unit,
     UnitPlan,
     gap_between,
@@ -104,13 +106,21 @@ def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) ->
 class PlannedDay:
     """The inputs and plans of all regions for the intervals of one day.
 
-    `cut_off` names the units whose series force them to break a rule as the day begins.
+    `cut_off` names the units whose series force them to break a rule as the day begins. If real time follows
+    the bands of this plan, `true_outputs` has the costs of the units for which `inputs` has a strategy's offers.
     """
 
     intervals: Sequence[MarketInterval]
     inputs: Mapping[str, RegionDay]
     stage: Stage
     cut_off: tuple[str, ...] = ()
+    true_outputs: Mapping[str, tuple[Output | None, ...]] = field(default_factory=dict)
+
+    def at_true_costs(self, true: Mapping[str, RegionDay]) -> PlannedDay:
+        """Return the day that knows these costs, which differ from its offers."""
+        offered = {unit.name: unit.outputs for _, unit, _ in self.units}
+        units = (unit for day in true.values() for unit in day.assets.units)
+        return replace(self, true_outputs={one.name: one.outputs for one in units if one.outputs != offered[one.name]})
 
     @cached_property
     def outputs(self) -> dict[str, list[Output]]:
@@ -118,10 +128,26 @@ class PlannedDay:
         plans = ((day, self.stage.planned[region].plan) for region, day in self.inputs.items())
         return {name: own for day, plan in plans for name, own in planned_outputs(day, plan).items()}
 
+    @cached_property
+    def _honest_outputs(self) -> dict[str, list[Output]]:
+        """The `outputs` at true costs."""
+        honest = dict(self.outputs)
+        for _, unit, plan in self.units:
+            if unit.name in self.true_outputs:
+                true = self._true_unit(unit)
+                honest[unit.name] = [
+                    within(cost, Band(offer.min_w, offer.max_w)) if is_on and (cost := true.output(number)) else offer
+                    for number, (offer, is_on) in enumerate(zip(self.outputs[unit.name], plan.on, strict=True))
+                ]
+        return honest
+
+    def _true_unit(self, unit: Unit) -> Unit:
+        return replace(unit, outputs=self.true_outputs.get(unit.name, unit.outputs))
+
     def offers(self, number: int) -> dict[str, Offer]:
-        """Return the offers of planned units and stores in an interval, by the names of their resources."""
+        """Return the honest offers of planned units and stores in an interval, by the names of their resources."""
         site_of = {name: site for day in self.inputs.values() for name, site in day.site_of.items()}
-        return {name: own[number].offer(name, site_of[name]) for name, own in self.outputs.items()}
+        return {name: own[number].offer(name, site_of[name]) for name, own in self._honest_outputs.items()}
 
     @property
     def units(self) -> Iterator[tuple[str, Unit, UnitPlan]]:
@@ -174,7 +200,7 @@ class PlannedDay:
     def account(self, region: str, unit: Unit, real: UnitPlan, credit: SidePayment) -> Account:
         """Return a unit's money, with the true costs of how it has run."""
         duration_s = (self.intervals[-1].end_s - self.intervals[0].start_s) // len(real.on)
-        cost = day_cost_micro(unit, real.on, real.power_w, duration_s)
+        cost = day_cost_micro(self._true_unit(unit), real.on, real.power_w, duration_s)
         money = (cost, sum(switching_costs_micro(unit, real.on)), credit.revenue, credit.amount)
         return Account(unit.name, region, *(amount * self.scale for amount in money))
 
@@ -274,24 +300,30 @@ def planned_days(
     say: Say = quiet,
     seams_s: Container[int] = (),
     done: Sequence[PlannedDay] = (),
+    as_offered: Callable[[RegionDay, int], RegionDay] | None = None,
 ) -> Iterator[PlannedDay]:
     """Yield the plans of each day after those that are `done`.
 
     `inputs_of` takes the number of the day's first interval, and the count of its intervals. The days that it returns
     may have a look-ahead. `cut_with` returns the regions of the network with these values of its series.
     At the times `seams_s`, stores begin as these days say, and not as the day before leaves them.
+    `as_offered` takes a day and its first interval, and puts offers in place of costs.
 
     Raises CommitmentError, OfferError, InfeasibleError, SolverError, RoundLimitError.
     """
     last = done[-1] if done else None
     all_days = days(intervals)
     for count, numbers in enumerate(all_days[len(done) :], start=len(done) + 1):
-        inputs, cut_off = dict(inputs_of(numbers.start, len(numbers))), list[str]()
+        true = inputs_of(numbers.start, len(numbers))
+        inputs = {region: as_offered(day, numbers.start) if as_offered else day for region, day in true.items()}
+        cut_off = list[str]()
         if last is not None and last.intervals[-1].end_s == intervals[numbers.start].start_s:
             for region, day in inputs.items():
-                assets = continued(day.assets, last.inputs[region].assets, last.stage.planned[region].plan)
+                before = last.inputs[region].assets, last.stage.planned[region].plan
                 if intervals[numbers.start].start_s in seams_s:
-                    assets = replace(assets, stores=day.assets.stores)
+                    assets = _with_continued_units(day.assets, *before)
+                else:
+                    assets = continued(day.assets, *before)
                 inputs[region] = replace(day, assets=assets)
             states = {unit.name: state_after(unit, plan) for _, unit, plan in last.units}
             cut_off = [
@@ -299,7 +331,13 @@ def planned_days(
             ]
         day_say = headed(f"day {count} of {len(all_days)}: ", say)
         last = replace(planned_day(intervals[numbers.start :], inputs, cut_with, rules, day_say), cut_off=(*cut_off,))
+        last = last.at_true_costs(true) if as_offered else last
         yield last
+
+
+def _with_continued_units(assets: Assets, earlier: Assets, plan: Plan) -> Assets:
+    units = continued(replace(assets, stores=()), replace(earlier, stores=()), replace(plan, stores=())).units
+    return replace(assets, units=units)
 
 
 def planned_day(

@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise, product
+from typing import NamedTuple
 
 import numpy as np
 
 from actors.fleet.plan import MILLION, PlannedStore, Target
+from actors.fleet.previews import Previews
 from actors.fleet.storage import UNITS_PER_WH, expected_powers_w, stored_after
-from actors.look_ahead.outlook import Guide, Outlook
+from actors.fleet.store_offers import offer_from_target
+from actors.look_ahead.outlook import Guide, Outlook, SpreadsOf
 from actors.look_ahead.periods import Period, StoreLimits, StoreSite, followers
 from actors.look_ahead.program import OUTAGE_DOUBT, LookAhead
 from coordinator.commitment.model import Store, Worth
+from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MarketRules, Offer, OfferBook, Step, tabulate
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
-from gridaccord.scenario.day_ahead.inputs import days
+from gridaccord.scenario.day_ahead.inputs import SECONDS_PER_DAY, days
 from gridaccord.scenario.day_ahead.planning import DayPlans
 from gridaccord.scenario.day_ahead.stores import ending_at, is_recordable, record_of, recorded_worth
 from gridaccord.scenario.forecast import Forecast, local_prices
@@ -35,6 +40,24 @@ _LARGE_WH = MILLION
 """A plan must fit into a transaction. So it has small stores, such as those of homes, only among the largest few."""
 
 
+def _is_same(offer: Curve, other: Curve) -> bool:
+    """Return whether two offers have the same power at each price, in whatever steps."""
+    widths_w = Counter[int]()
+    for sign, curve in ((1, offer), (-1, other)):
+        for width_w, price in curve.steps:
+            widths_w[price] += sign * width_w
+    return offer.fixed_w == other.fixed_w and not any(widths_w.values())
+
+
+class Revision(NamedTuple):
+    """From the interval `first` on, stores plan anew from their real levels. They keep their earlier `targets`."""
+
+    first: int
+    levels_wh: Mapping[str, int]
+    targets: Mapping[str, Sequence[Target]]
+    original: StoreOutlook
+
+
 @dataclass(frozen=True)
 class StoreOutlook:
     """What the stores at `sites` expect in some intervals. `book_of` returns the offers of all other resources.
@@ -42,6 +65,9 @@ class StoreOutlook:
     The stores named in `refilled` are to end with their first energy. If the intervals have gaps, all are.
     With `plans`, stores keep near these, and `unplanned` is the outlook from which the plans were made.
     Stores are to reach `levels_wh`, and go on from exactly these levels.
+
+    The day-ahead stage takes the power of a store as given if its strategy changes its offers in the `previews`, if it
+    plans for the prices of a rule (`spreads_of`), or if it has planned in another market, that of the `leader`.
     """
 
     grid: Grid
@@ -54,6 +80,11 @@ class StoreOutlook:
     plans: DayPlans | None = None
     unplanned: StoreOutlook | None = None
     levels_wh: Levels = field(default_factory=dict)
+    previews: Previews | None = None
+    revision: Revision | None = None
+    leader: StoreOutlook | None = None
+    spreads_of: SpreadsOf | None = None
+    _steered_paths: dict[str, list[tuple[int, int]]] = field(default_factory=dict, init=False)
     _last_network: list[tuple[Values, DcNetwork]] = field(default_factory=list, init=False)
 
     def __deepcopy__(self, memo: object) -> StoreOutlook:
@@ -65,7 +96,80 @@ class StoreOutlook:
 
     def target(self, name: str, number: int) -> Target:
         """Return what is planned for a store in an interval. Raises SolverError."""
+        if self.leader:
+            return self.leader.target(name, number)
+        if self.revision and number < self.revision.first:
+            return self.revision.targets[name][number]
         return self._outlook_at(number).target(self._columns[name], number)
+
+    def revised(self, first: int, levels: Mapping[str, int]) -> Revision:
+        """Return what a new plan from an interval on keeps of this one. `levels` has the real energy in each store."""
+        targets = {}
+        for name in () if self.leader else self._columns:
+            kept = self.revision.targets[name][:first] if self.revision else ()
+            targets[name] = [*kept, *(self.target(name, number) for number in range(len(kept), first))]
+        stores = (site.store for site in self.followers)
+        levels_wh = {one.name: min(max(levels[one.name], 0) // UNITS_PER_WH, one.capacity_wh) for one in stores}
+        return Revision(first, levels_wh, targets, self.revision.original if self.revision else self)
+
+    def expects(self, previews: Previews, first: int) -> bool:
+        """Return whether the stores' strategies make the offers that this plan expects, from an interval on."""
+        return all(
+            _is_same(previews.offer(*question), self._expected_offer(*question))
+            for site in self.followers
+            if site.store.name in previews
+            for question in self._questions(site.store, first)
+        )
+
+    def _expected_offer(self, name: str, number: int, honest: Curve) -> Curve:
+        return self.previews.offer(name, number, honest) if self.previews and name in self._steered else honest
+
+    def _questions(self, store: PlannedStore, first: int) -> Iterator[tuple[str, int, Curve]]:
+        """Yield a store's honest offers in the two days from an interval on, if it keeps to its plan."""
+        level = 0
+        for number in range(first, len(self.intervals))[: 2 * SECONDS_PER_DAY // self.intervals[0].duration_s or 1]:
+            level = self._level_before(store, number, self.target(store.name, max(number - 1, 0)).level)
+            yield store.name, number, self._honest_offer(store, number, level)
+
+    def _honest_offer(self, store: PlannedStore, number: int, level: int) -> Curve:
+        target = self.target(store.name, number)
+        return offer_from_target(store, number, target, level, self.intervals[0].duration_s, self.rules)
+
+    def _level_before(self, store: PlannedStore, number: int, reached: int) -> int:
+        """Return the level with which an interval begins: the one that the store has reached, unless it is fixed."""
+        is_fixed = number == self._first or number in self._ends
+        return self._begun(store, number).stored_wh * UNITS_PER_WH if is_fixed else reached
+
+    @property
+    def _first(self) -> int:
+        return self.revision.first if self.revision else 0
+
+    @cached_property
+    def _steered(self) -> set[str]:
+        """The stores whose strategies change their offers."""
+        previews = self.previews
+        return {
+            site.store.name
+            for site in self.followers
+            if previews and site.store.name in previews
+            if not all(_is_same(previews.offer(*asked), asked[2]) for asked in self._questions(site.store, self._first))
+        }
+
+    @property
+    def is_steered(self) -> bool:
+        """Whether the positions of some stores follow from their strategies, and not from their plans."""
+        return bool(self._steered)
+
+    def _steered_w(self, store: PlannedStore, number: int) -> int:
+        """Return the power that a store's strategy sells at the planned prices."""
+        path = self._steered_paths.setdefault(store.name, [])
+        for step in range(self._first + len(path), number + 1):
+            level = self._level_before(store, step, path[-1][1] if path else 0)
+            offer = self._expected_offer(store.name, step, self._honest_offer(store, step, level))
+            price = self.target(store.name, step).price_micro_per_mwh
+            power_w = offer.fixed_w + sum(width_w for width_w, asked in offer.steps if asked < price)
+            path.append((power_w, stored_after(store, step, level, power_w, self.intervals[0].duration_s)))
+        return path[number - self._first][0]
 
     def targets(self) -> dict[str, list[Target]]:
         """Return the targets of each store in all intervals. Raises SolverError."""
@@ -98,7 +202,9 @@ class StoreOutlook:
 
     def recorded_values(self, stop: int, day_stop: int | None = None) -> dict[str, Worth]:
         """Return the `terminal_values` for the day-ahead stage, with the water values before `day_stop`."""
-        values = {}
+        values: dict[str, Worth] = {}
+        if not self._recordable:
+            return values
         for site, (name, worth) in zip(self.followers, self.terminal_values(stop).items(), strict=True):
             price = self.target(name, day_stop - 1).value_micro_per_mwh if day_stop else 0
             values[name] = recorded_worth(site.store, worth, price)
@@ -122,6 +228,8 @@ class StoreOutlook:
 
     def _begun(self, store: PlannedStore, number: int) -> PlannedStore:
         """Return the store with the level that is fixed before an interval, if there is one."""
+        if self.revision and number == self.revision.first and store.name in self.revision.levels_wh:
+            return replace(store, stored_wh=self.revision.levels_wh[store.name])
         levels_wh = self.levels_wh.get(self.intervals[number].start_s)
         return replace(store, stored_wh=levels_wh[store.name]) if levels_wh else store
 
@@ -141,7 +249,7 @@ class StoreOutlook:
         return dict(zip(product(numbers, self._columns), map(round, power_w.ravel().tolist()), strict=True))
 
     def bids(self, number: int, revised_w: Powers) -> list[Offer]:
-        """Return what the stage expects of the other stores. It cannot know what a strategy will do."""
+        """Return what the stage expects of the other stores."""
         others = (site for site in self.sites if site.store.name not in self._recordable)
         return [
             self._bid(at, number, revised_w)
@@ -151,8 +259,11 @@ class StoreOutlook:
 
     @cached_property
     def _recordable(self) -> set[str]:
+        if self.leader or self.spreads_of:
+            return set()
         market_days = days(self.intervals)
-        stores = (site.store for site in self.followers if is_recordable(site.store, market_days))
+        free = (site.store for site in self.followers if site.store.name not in self._steered)
+        stores = (store for store in free if is_recordable(store, market_days))
         ranked = sorted(stores, key=lambda store: -store.capacity_wh)
         return {store.name for rank, store in enumerate(ranked) if rank < _FEW or store.capacity_wh >= _LARGE_WH}
 
@@ -161,6 +272,8 @@ class StoreOutlook:
         store = site.store
         if store.is_price_taker:
             power_w = self._price_takers_w[store.name][number]
+        elif store.name in self._steered:
+            power_w = self._steered_w(store, number)
         elif (number, store.name) in revised_w:
             power_w = revised_w[number, store.name]
         else:
@@ -176,7 +289,7 @@ class StoreOutlook:
         if self._price_takers:
             buses = [self.grid.site_position[site.bus] for site in self._price_takers]
             power_w = np.zeros_like(book.injection_w)
-            np.add.at(power_w, buses, [powers_w[number] for powers_w in self._price_takers_w.values()])
+            np.add.at(power_w, buses, [*self.price_takers_w(number).values()])
             taken_w = np.maximum(-power_w, 0)
             book = replace(
                 book,
@@ -190,9 +303,15 @@ class StoreOutlook:
     @cached_property
     def forecast(self) -> Forecast:
         """The prices that price takers expect at their buses: those of a market without stores."""
+        if self.revision:
+            return self.revision.original.forecast
         buses = dict.fromkeys(site.bus for site in self._price_takers)
         books = map(self.book_of, range(len(self.intervals)))
         return local_prices(map(self._network, self.intervals), books, buses, self.rules)
+
+    def price_takers_w(self, number: int) -> dict[str, int]:
+        """Return the expected power of each store that plans alone."""
+        return {name: powers_w[number] for name, powers_w in self._price_takers_w.items()}
 
     @cached_property
     def _price_takers(self) -> list[StoreSite]:
@@ -200,6 +319,8 @@ class StoreOutlook:
 
     @cached_property
     def _price_takers_w(self) -> Mapping[str, Sequence[int]]:
+        if self.revision:
+            return self.revision.original._price_takers_w
         duration_s = self.intervals[0].duration_s
         return {
             site.store.name: expected_powers_w(self._begun(site.store, 0), self.forecast[site.bus], duration_s)
@@ -227,9 +348,14 @@ class StoreOutlook:
         refilled = self._columns if len(self._ends) > 1 and not self.levels_wh else self.refilled
         first_wh = {site.store.name: site.store.stored_wh for site in self.followers if site.store.name in refilled}
         final_wh = self.levels_wh.get(self.intervals[numbers[-1]].end_s, first_wh)
+        earlier = None
+        if self.revision and self.revision.first in numbers:
+            earlier = self.revision.original._outlook_at(self.revision.first)
+            numbers = range(self.revision.first, numbers.stop)
         sites = [replace(site, store=self._begun(site.store, numbers.start)) for site in self.followers]
         guide = None if self.plans is None else self._guide
-        return Outlook(numbers, self.intervals[0].duration_s, self.period, sites, self.rules, guide, final_wh=final_wh)
+        inputs = numbers, self.intervals[0].duration_s, self.period, sites, self.rules, guide
+        return Outlook(*inputs, final_wh=final_wh, earlier=earlier, spreads_of=self.spreads_of)
 
     def _outlook_at(self, number: int) -> Outlook:
         return self._outlooks[bisect_right(self._ends, number)]

@@ -8,7 +8,7 @@ A `period` is an interval of the plans, and `number` counts the intervals of rea
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
@@ -16,6 +16,7 @@ import numpy as np
 
 from actors.fleet.bidders import Committed, Strategic, as_curve, held
 from actors.fleet.plan import Course
+from actors.fleet.previews import Previews
 from coordinator.commitment.bands import begun
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import CommitmentError, Unit
@@ -29,13 +30,14 @@ from coordinator.market.offers import Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.actual import differs
 from gridaccord.scenario.day_ahead.inputs import committed_units, region_days
+from gridaccord.scenario.day_ahead.offered import with_strategies
 from gridaccord.scenario.day_ahead.outages import has_returned, with_outages
 from gridaccord.scenario.day_ahead.planning import PlannedDay, plan_warnings
 from gridaccord.scenario.market_stages import DayPlanner, forecast_and_actual, outages_before
 from gridaccord.simulation.commitment import DayAccounts, Due
 from gridaccord.simulation.day.instructions import instructions
 from gridaccord.simulation.day.operating import RunningUnit, is_fast_start
-from gridaccord.simulation.day.positions import anchoring_units, planned_costs, positions, with_strategies
+from gridaccord.simulation.day.positions import anchoring_units, planned_costs, positions
 from gridaccord.simulation.day.schedules import Expected, Schedule, schedules
 from gridaccord.simulation.day.stores import RunningStores
 from gridaccord.simulation.day.switching import (
@@ -82,10 +84,10 @@ class MarketDays:
 
     `planned` has the days so far. `asked` has the costs for which strategies have offered a day ahead, by their
     resource and by the number of the day's first interval. `has_deviated` tells whether any series has differed from
-    its forecast in this day, up to the open interval.
+    its forecast in this day, up to the open interval. `previews` has the strategies' expected offers in real time.
     """
 
-    def __init__(self, setting: Setting, strategic: Iterable[str], say: Say = quiet) -> None:
+    def __init__(self, setting: Setting, strategic: Collection[str], say: Say = quiet) -> None:
         market = setting.market
         tables = setting.tables
         self._setting = setting
@@ -94,6 +96,7 @@ class MarketDays:
         self._parts = market.parts
         self._place = {name: place for place, name in enumerate(tables.names)}
         self.has_positions = market.ahead is not None
+        self.previews: Previews | None = None
         self.units: dict[str, RunningUnit] = {}
         self.bidders: dict[str, Committed] = {}
         if self.has_positions:
@@ -111,7 +114,7 @@ class MarketDays:
         self._failures: list[str] = []
         self._forgotten_days = 0
 
-    def _add_bidders(self, strategic: Iterable[str]) -> None:
+    def _add_bidders(self, strategic: Collection[str]) -> None:
         market = self._setting.market
         tables = self._setting.tables
         duration_s = market.intervals[0].duration_s
@@ -119,6 +122,8 @@ class MarketDays:
             name = market.case.grid.resource_names[rules.id]
             site = tables.site.item(self._place[name])
             self.units[name] = RunningUnit(site, duration_s, self._parts, is_fast_start=is_fast_start(rules))
+            if name in strategic:
+                self.units[name].as_offered = partial(self._previewed, name)
         self.stores = RunningStores(market)
         self.bidders = {name: Committed(tables.curves[name], Course()) for name in strategic if name in tables.curves}
         self.bidders |= {name: unit.bidder for name, unit in self.units.items()}
@@ -129,6 +134,18 @@ class MarketDays:
             error_mw = abs(actual_mw[name] - expected_mw)
             error_mw[[number for number, outages in market.forced_outages.items() if key in outages]] = 0
             self._error_mw += error_mw
+
+    def follow(self, setting: Setting) -> None:
+        """Take the setting from which the next days are planned."""
+        self._setting = setting
+        if self.has_positions:
+            self.stores.follow(setting.market)
+
+    def _previewed(self, name: str, cost: Curve) -> Curve:
+        """Return what a resource is expected to offer in the open interval."""
+        if self.previews is None or name not in self.previews:
+            return cost
+        return self.previews.offer(name, self._opened, cost, self.bidders[name].course.positions[self._opened])
 
     @property
     def day(self) -> PlannedDay:
@@ -239,7 +256,7 @@ class MarketDays:
             interval = Interval(forecast[period].start_s, forecast[period].duration_s)
             asked = self.asked.setdefault(name, {})
             asked[numbers.start] = (*asked.get(numbers.start, ()), (interval, cost))
-            return strategies[name].offer_ahead(interval, cost)
+            return strategies[name].offer_ahead(interval, cost, numbers[period * self._parts])
 
         def begin(day: RegionDay) -> RegionDay:
             true[day.region] = self._in_real_state(day) if is_continued else day
@@ -303,6 +320,7 @@ class MarketDays:
         now = market.intervals[self._opened]
         periods = range(self._opened // self._parts, self._numbers.stop // self._parts)
         passed = periods.start - self._day_ahead.first
+        planner = DayPlanner(market.ahead)
 
         def known(forecast: MarketInterval) -> MarketInterval:
             if forecast.start_s <= now.start_s:
@@ -313,6 +331,7 @@ class MarketDays:
 
         def begin(day: RegionDay) -> RegionDay:
             sold = self.day.stage.planned[day.region].plan
+            day = planner.as_offered(day, periods.start)
             assets = self._in_real_state(day).assets
             if not may_decommit:
                 pairs = zip(assets.units, sold.units, strict=True)
@@ -322,14 +341,17 @@ class MarketDays:
             return replace(day, assets=assets, reserve_w=reserve_w, reserves=None)
 
         self._say(f"day {len(self.planned)} of {len(self._days)}: committing units again at {now.time}")
-        return DayPlanner(market.ahead).planned_day(periods, begin, known, self.stores.levels)
+        return planner.planned_day(periods, begin, known, self.stores.levels)
 
     def _expected(self) -> list[Expected]:
         """Return the open interval, and the later periods up to the end of the plan's look-ahead."""
         number = self._opened
         real = self._setting.market
         curves = {name: unit.expected_offer(real.parameters.rules) for name, unit in self.units.items()}
-        now = [curves[at.id].offer(at.id, at.bus) if at.id in curves else at for at in real.offers(number)]
+        offers = real.offers(number)
+        others = (at for at in offers if at.id in self.bidders and at.id not in curves)
+        curves |= {at.id: self._previewed(at.id, Curve.of(at)) for at in others}
+        now = [curves[at.id].offer(at.id, at.bus) if at.id in curves else at for at in offers]
         latest = self._latest
         market = real.ahead or real
         periods = range(number // self._parts + 1, latest.first + next(iter(latest.day.inputs.values())).horizon)

@@ -5,10 +5,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from actors.fleet.bidders import ANCHOR_W, Committed, as_curve
+from actors.fleet.bidders import ANCHOR_W, Committed, as_curve, as_output, held
 from actors.fleet.plan import Course, Position
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import start_cost_micro
@@ -35,6 +35,7 @@ class RunningUnit:
     """A unit that starts and stops as scheduled, as far as its real state allows, unless it is told to `switch`.
 
     `model` has the actual limits of the whole day. Decisions use only those of the next interval.
+    If the unit has a strategy, `as_offered` turns its cost in that interval into the offer to expect.
     """
 
     def __init__(self, site: int, duration_s: int, parts: int, *, is_fast_start: bool) -> None:
@@ -46,6 +47,7 @@ class RunningUnit:
         self._curves: dict[int, Curve] = {}
         self._on: list[bool] = []
         self.bidder = Committed(self._curves, Course())
+        self.as_offered: Callable[[Curve], Curve] | None = None
         self.is_on = False
         self._transition = 0
         """1 if the unit is on its way up to its minimum in the next interval, and -1 if on its way down from it."""
@@ -219,20 +221,22 @@ class RunningUnit:
 
     def expected_offer(self, rules: MarketRules) -> Curve:
         """Return the offer for the next interval. An idle unit that may start counts with its average cost."""
-        if self.is_on or not self.may_switch or not (most_w := self._output().max_w):
+        if self.is_on or not self.may_switch or not (most_w := self._offered().max_w):
+            if self.as_offered:
+                return held(self.as_offered(self.bidder.cost(self._first + self._place)), self.position)
             return self.bidder.offer(self._first + self._place)
         price = max(round(self.cost_per_mwh * MILLION), rules.price_floor_micro_per_mwh)
         return Curve(0, (Step(most_w, min(price, rules.price_cap_micro_per_mwh)),))
 
     def gains_by_running(self, price_per_mwh: float) -> bool:
         """Return whether running at a price earns more than the `start_cost_per_h`."""
-        margin_per_h = _best_margin_micro_per_h(self._output(), price_per_mwh * MILLION) / MILLION
+        margin_per_h = _best_margin_micro_per_h(self._offered(), price_per_mwh * MILLION) / MILLION
         return margin_per_h > 0 and margin_per_h > self.start_cost_per_h
 
     @property
     def cost_per_mwh(self) -> float:
         """The average cost at full power, with the `start_cost_per_h`."""
-        output = self._output()
+        output = self._offered()
         cost_micro_per_h = output.min_cost_micro_per_h + sum(width * price for width, price in output.steps) / MILLION
         return (cost_micro_per_h + self.start_cost_per_h * MILLION) / max(output.max_w, 1)
 
@@ -265,6 +269,10 @@ class RunningUnit:
         self._power_w.append(power_w)
         lasted, last_w = self.state.intervals if self.is_on == self.state.on else 0, self.bidder.last_w or 0
         self.state = State(self.is_on, lasted + 1, (last_w, last_w) if self.is_on else None)
+
+    def _offered(self) -> Output:
+        output = self._output()
+        return as_output(self.as_offered(as_curve(output))) if self.as_offered else output
 
     def _output(self, *, is_released: bool = False) -> Output:
         """Return the power of the running unit. Unless it is released, it can make its next stop from there."""

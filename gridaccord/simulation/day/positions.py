@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from actors.fleet.bidders import ANCHOR_W, as_curve, as_output
+from actors.fleet.bidders import ANCHOR_W
 from actors.fleet.plan import Position
 from actors.fleet.production import costs_per_h
 from actors.fleet.roles import Identity
@@ -18,31 +18,11 @@ from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.offers import MarketRules, Offer
+from coordinator.market.offers import MarketRules
 from gridaccord.scenario.day_ahead.actual import RAMP_TOLERANCE_W
 from gridaccord.scenario.day_ahead.planning import PlannedDay
 
 _SAME_MICRO_PER_MWH = 2 * HELD_MICRO_PER_MWH
-
-
-def with_strategies(day: RegionDay, strategic: Collection[str], ask: Callable[[str, int, Curve], Curve]) -> RegionDay:
-    """Return a day with the offers of strategies. Its look-ahead keeps the true costs.
-
-    `ask` takes a resource, a period and the true cost, and returns the offer.
-    """
-
-    def offered_unit(unit: Unit) -> Unit:
-        costs = enumerate(map(unit.output, range(day.assets.count)))
-        outputs = (cost and as_output(ask(unit.name, period, as_curve(cost))) for period, cost in costs)
-        return replace(unit, outputs=tuple(outputs))
-
-    def offered(period: int, cost: Offer) -> Offer:
-        return ask(cost.id, period, Curve.of(cost)).offer(cost.id, cost.bus) if cost.id in strategic else cost
-
-    units = tuple(offered_unit(unit) if unit.name in strategic else unit for unit in day.assets.units)
-    offers = [[offered(period, cost) for cost in costs] for period, costs in enumerate(day.offers)]
-    curved = {name: costs for name, costs in day.curved.items() if name not in strategic}
-    return replace(day, assets=replace(day.assets, units=units), offers=offers, curved=curved)
 
 
 def planned_costs(

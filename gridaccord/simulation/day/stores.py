@@ -53,6 +53,11 @@ class RunningStores:
         twin.bidders = deepcopy(self.bidders, memo)
         return twin
 
+    def follow(self, market: ScenarioMarket) -> None:
+        """Take the water values of a market that differs only in its plans."""
+        assert market.ahead is not None
+        self._outlook = market.ahead.outlook()
+
     @property
     def levels(self) -> dict[str, int]:
         return {name: bidder.level for name, bidder in self.bidders.items()}
@@ -83,7 +88,9 @@ class RunningStores:
             return
         begins_day = number == self._numbers.start
         if begins_day or is_urgent or (number >= self._next_plan and (has_deviated or self._has_left_plan(number))):
-            self._plan(number, expect(), keeps_positions=begins_day and not has_deviated)
+            # A strategy would change a position once more, so its store needs the target of an honest one.
+            is_exact = not (has_deviated or self._outlook.is_steered)
+            self._plan(number, expect(), keeps_positions=begins_day and is_exact)
 
     def _has_left_plan(self, number: int) -> bool:
         drifts = (abs(self.bidders[name].level - targets[number - 1].level) for name, targets in self.targets.items())

@@ -50,7 +50,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
     with inputs.scenario.opened() as scenario:
         setting = Setting(scenario, case, (), inputs.groups, rule=inputs.rule, reshapes=inputs.reshapes, cut=span.cut)
     planned = setting.strategies if scenario.part_days else {}
-    strategies = {unit: without_memory(strategy, scenario.seed) for unit, strategy in planned.items()}
+    strategies = {one.firm or unit: without_memory(one, scenario.seed) for unit, one in planned.items()}
     simulation = Simulation(setting, strategies, coupled=inputs.coupled)
     simulation.warm_up(span.start_s)
     first = state_of(simulation)

@@ -29,10 +29,10 @@ def unit_of(figure):
     return ENERGY if unit == "t" else unit
 
 
-def simulated(market):
+def simulated(market, pricing=None):
     """Return the figures of a study."""
     with warnings.catch_warnings(action="ignore"):
-        result = market.study().simulate(market.strategies)
+        result = market.study().simulate(market.strategies, pricing)
     figures = {(name, ""): total for name, total in result.totals.items()}
     for name in (field.name for field in fields(result)):
         frame = getattr(result, name)

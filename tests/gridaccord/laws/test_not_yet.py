@@ -1,14 +1,11 @@
 """Laws that GridAccord still breaks, each on a market where it surely does. Once one holds, it joins the drawn laws."""
 
-from dataclasses import replace
-
 import pytest
 
 from tests.gridaccord.laws.figures import assert_same, simulated
 from tests.gridaccord.laws.markets import MODES, market_of
 
 pytestmark = pytest.mark.slow
-DAY_MW = [110, 110, 110, 190, 190, 190, 110, 60]
 
 
 def broken(reason):
@@ -23,14 +20,6 @@ def only(figures, *names, owners=None):
     return {key: values for key, values in figures.items() if key[0] in names and (owners is None or key[1] in owners)}
 
 
-class MarkUp:
-    def __init__(self, per_mwh):
-        self.per_mwh = per_mwh
-
-    def offer(self, unit):
-        return [(power_mw, price + self.per_mwh) for power_mw, price in unit.cost]
-
-
 @broken("the consumers of all carriers share the side payments of power plants")
 @pytest.mark.parametrize("mode", ["commitment", "day_ahead"])
 def test_gas_customers_without_a_converter_leave_electric_bills_alone(mode):
@@ -43,41 +32,6 @@ def test_gas_customers_without_a_converter_leave_electric_bills_alone(mode):
     assert_same(
         *(only(simulated(one.with_keys(**MODES[mode])), "payments", owners=["load-a"]) for one in (both, alone))
     )
-
-
-def with_battery(market):
-    return market.with_keys(batteries=[{"name": "b", "bus": "a", "power_mw": 20, "energy_mwh": 80}])
-
-
-@pytest.mark.parametrize(
-    "resource",
-    ["mid", pytest.param("battery-b", marks=broken("a store with any strategy plans alone, as a price taker"))],
-)
-def test_a_strategy_that_returns_its_input_changes_nothing(resource):
-    units = {"base": unit("a", 0, 100, 20), "mid": unit("a", 0, 60, 45), "peak": unit("a", 0, 100, 90)}
-    market = with_battery(market_of({"a": "A"}, units, {"demand:a": DAY_MW}))
-    assert_same(simulated(replace(market, strategies={resource: MarkUp(0)})), simulated(market))
-
-
-@pytest.mark.parametrize(
-    "variant",
-    [
-        pytest.param(lambda market: market, id="plain"),
-        pytest.param(with_battery, id="store", marks=broken("stores plan with true costs, and not with the offers")),
-        pytest.param(
-            lambda market: market.with_keys(commitment=True),
-            id="commitment",
-            marks=broken("the plan commits units by their true costs, and not by their offers"),
-        ),
-    ],
-)
-def test_a_mark_up_gives_the_dispatch_and_prices_of_the_same_cost(variant):
-    def market(cost):
-        units = {"base": unit("a", 0, 170, 40), "mid": unit("a", 10, 100, cost), "peak": unit("a", 10, 100, 90)}
-        return variant(market_of({"a": "A"}, units, {"demand:a": DAY_MW}, starts={"mid": 10, "peak": 10}))
-
-    marked_up = replace(market(42), strategies={"mid": MarkUp(200)})
-    assert_same(*(only(simulated(one), "dispatch", "prices") for one in (marked_up, market(242))))
 
 
 @broken("of two regions that lack as much, the order of their names decides which one gets help")

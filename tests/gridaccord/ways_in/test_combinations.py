@@ -40,6 +40,7 @@ KEYS = {
     Option.WINDOW: {"market": {"window_per_mwh": 9}},
     Option.LOAD_PROFILE: {"load_profile": {"start": hour(0), "factors": [1]}},
     Option.PART_DAYS: {"part_days": 1},
+    Option.FIRM: {"strategies": [{"units": ["any"], "class": "gridaccord:Strategy", "firm": True}]},
     Option.SERIES: {},
     Option.CARRIERS: {"case": CARRIERS},
     Option.MESHED_VOLTAGE: {"voltage": True},

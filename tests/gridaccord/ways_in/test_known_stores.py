@@ -280,8 +280,9 @@ def test_more_home_batteries_than_a_plan_can_hold_still_shave_the_peak():
 
 
 @pytest.mark.slow
-def test_a_planned_battery_may_be_redispatched_after_a_zonal_market():
-    """The zone sees no reason to store. Behind the full line, the battery replaces 10 MWh of gas."""
+@pytest.mark.parametrize("commitment", [False, True])
+def test_a_battery_plans_in_the_zonal_market_and_not_for_its_redispatch(commitment):
+    """The zone sees no reason to store. Behind the full line, gas makes 10 MWh, although the battery could."""
     tables = one_bus({"coal": (200, 20), "gas": (100, 50)}, {"demand:x": [40, 70]})
     del tables["stores"]
     tables["buses"] = pd.DataFrame(index=["x", "y"])
@@ -289,9 +290,9 @@ def test_a_planned_battery_may_be_redispatched_after_a_zonal_market():
     line = {"from_bus": "y", "to_bus": "x", "resistance_pu": 0, "reactance_pu": 0.1, "rating_a_mw": 60}
     tables["branches"] = pd.DataFrame(line, ["yx"])
     battery = ga.Battery(name="b", bus="x", power_mw=10, energy_mwh=10, efficiency=1, initial=0)
-    result = served(tables, stores=[battery], commitment=True, pricing="zonal")
-    assert result.redispatch["battery-b"].tolist() == pytest.approx([-10, 10], abs=0.01)
-    assert result.totals[["production_cost", "store_profits"]].tolist() == pytest.approx([110 * 20, 0], abs=0.5)
+    result = served(tables, stores=[battery], commitment=commitment, pricing="zonal")
+    assert result.redispatch["battery-b"].tolist() == pytest.approx([0, 0], abs=0.01)
+    assert result.totals[["production_cost", "store_profits"]].tolist() == pytest.approx([2500, 0], abs=0.5)
 
 
 @pytest.mark.slow

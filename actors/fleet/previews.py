@@ -1,0 +1,79 @@
+"""Previews: what strategies would offer in later intervals. Plans ask for them, because they must expect these offers.
+
+Copies answer, so that a strategy learns nothing from the questions, and never sees the costs of later intervals.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from copy import deepcopy
+
+from actors.fleet.plan import Position
+from actors.fleet.strategies import StrategyOffers
+from coordinator.interval.statements.schedules import Curve
+from coordinator.interval.statements.topics import Interval
+
+_Copies = dict[str, StrategyOffers]
+
+
+class Previews:
+    """The offers of some strategies as these are now, by the names of their resources. An answer never changes.
+
+    `uncopied` has the units whose strategy cannot be copied. They are expected to offer at cost.
+    """
+
+    def __init__(
+        self, strategies: Mapping[str, StrategyOffers], intervals: Sequence[Interval], parts: int | None = None
+    ) -> None:
+        """With `parts`, the `intervals` are those of a day-ahead market, and each has so many in real time."""
+        self._intervals = intervals
+        self._parts = parts
+        self._originals = _copied(strategies)
+        self.uncopied = [strategy.name for name, strategy in strategies.items() if name not in self._originals]
+        # A plan asks about a running unit, and stores about one without a minimum. Each question has its own copies,
+        # so that a strategy that counts its calls gets one for each interval.
+        self._copies: dict[bool, _Copies] = {}
+        self._answers: dict[tuple[str, int, Curve, Position | None, bool], Curve] = {}
+
+    def __deepcopy__(self, memo: object) -> Previews:
+        return self
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._originals
+
+    def offer(
+        self, name: str, number: int, cost: Curve, sold: Position | None = None, *, is_running: bool = False
+    ) -> Curve:
+        """Return the offer of any resource, given its true cost. Raises FleetError."""
+        if (original := self._originals.get(name)) is None:
+            return cost
+        if original.user is None:
+            return self._ask(original, number, cost, sold)
+        question = name, number, cost, sold, is_running
+        if question not in self._answers:
+            if is_running not in self._copies:
+                self._copies[is_running] = _copied(self._originals)
+            self._answers[question] = self._ask(self._copies[is_running][name], number, cost, sold)
+        return self._answers[question]
+
+    def _ask(self, strategy: StrategyOffers, number: int, cost: Curve, sold: Position | None) -> Curve:
+        if self._parts is None:
+            return strategy.offer(self._intervals[number], cost, sold, number)
+        return strategy.offer_ahead(self._intervals[number], cost, number * self._parts)
+
+
+def _copied(strategies: Mapping[str, StrategyOffers]) -> _Copies:
+    """Return the copies that can be made. The units of a firm still share their object."""
+    firms: dict[int, _Copies] = {}
+    for name, strategy in strategies.items():
+        firms.setdefault(id(strategy.user and strategy.user.made), {})[name] = strategy
+    copies: _Copies = {}
+    for members in firms.values():
+        try:
+            # Results never change, so the copies share them.
+            copies |= deepcopy(members, {id(strategy.past): list(strategy.past) for strategy in members.values()})
+        except Exception:  # An object with an open file, for example, has no copy.
+            continue
+    for strategy in copies.values():
+        strategy.is_preview = True
+    return copies
