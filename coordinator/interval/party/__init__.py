@@ -11,6 +11,7 @@ changed_grid    a region's grid after its operator's changes
 suspension_terms  the suspension prices, and the room on the tie-lines
 suspended_market  dispatch and prices on these terms
 absence         the intervals that a region has missed, and those that it sits out
+resumption      what a restored region must change to agree with the hub again
 region_party    a region's messages and schedule
 sold_flows      the flows of the day-ahead market at the prices of real time
 hub_party       a hub validator's proposals, and its checks of other proposals

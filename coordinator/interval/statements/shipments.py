@@ -204,5 +204,14 @@ class Channel:
         self.records.put(self.prefix + _COUNTS, after.encode())
         return batch.shipments
 
+    def skip(self, their_received: int, their_confirmed: int) -> None:
+        """Go on after the shipments that this chain had sent and received in blocks that it has dropped."""
+        counts = replace(self.counts, received=max(self.counts.received, their_confirmed))
+        if their_received > counts.sent:
+            for number in range(counts.confirmed, counts.sent):
+                self.records.delete(self._key(number))
+            counts = replace(counts, sent=their_received, confirmed=their_received)
+        self.records.put(self.prefix + _COUNTS, counts.encode())
+
     def _key(self, number: int) -> bytes:
         return self.prefix + _QUEUE + number.to_bytes(8, "big")

@@ -81,6 +81,8 @@ class RegionSeat:
     search: SuspectSearch = field(init=False)
     skipped: tuple[str, ...] = ()
     """The skipped changes of the grid that the log has reported."""
+    is_held: bool = False
+    """True while a restored region must first compare its sums with the hub's. It then makes no statements."""
     state: LedgerState = field(init=False)
     """The state after the last block that `billing` has processed. Bills use no readings from later blocks."""
     _recent: RecentRegisters = field(init=False)
@@ -248,7 +250,7 @@ class IntervalEngine:
         # An empty block of the hub changes nothing for a region, and there can be many regions.
         seen_root, self._seen_root = self._seen_root, self._hub.state.header.state_root
         for seat in self.seats:
-            if self._seen_root != seen_root or seat.blocks:
+            if not seat.is_held and (self._seen_root != seen_root or seat.blocks):
                 self._follow_region(seat)
         self._log_fault()
         for peer, message in received:

@@ -17,6 +17,10 @@ from coordinator.escrow.ledger.handlers import REPLAY, REPLAYED_MAX, Replay
 from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.region_record import Moment, replay
 from coordinator.escrow.protocol.types import Committed
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.resuming import RESUME, resumed
+from coordinator.interval.party.resumption import next_resumption
 from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.machine.state import SIGNAL, Change, LedgerState
 from coordinator.ledger.machine.versions import Rule
@@ -40,6 +44,8 @@ _LOOK_S = 10
 _HURRY_S = 0.2
 """The pause between two steps while the comparison catches up, or mends the books."""
 _SLEEP_S = 1.0
+_HELD_S = 120
+"""A restored region trades again if its resumption has made no progress for this long, for example without a hub."""
 _T = TypeVar("_T")
 
 
@@ -55,11 +61,15 @@ class Reconciler:
         name = region_books(region.host.durable_state).region
         self._settlements = Settlements(name, partial(_read, hub.reader), partial(_read, region.reader))
         self._since_s: dict[tuple[Cause, str], float] = {}
-        self._signalled: Change | None = None
+        self._signalled: dict[str, Change] = {}
         self.differences: list[Difference] = []
         """The differences that have lasted."""
         self.is_restoring = self._may_restore
         """True while the node may still have to apply settlements again."""
+        self._progress_s = time.monotonic()
+        self._hub_height = 0
+        if seat is not None:
+            seat.is_held = self._must_resume(region.host.durable_state)
 
     @property
     def _may_restore(self) -> bool:
@@ -69,6 +79,26 @@ class Reconciler:
     def _is_hub_behind(self) -> bool:
         """True while the node's ledger of the hub is older than the accepted loss."""
         return self._hub.host.durable_state.header.time_ms < self._accepted_ms
+
+    def _must_resume(self, region: LedgerState) -> bool:
+        if self._seat is None or not self._may_restore:
+            return False
+        return resumed(RegionIntervals.of(region.view)).time_ms < self._accepted_ms
+
+    def _update_hold(self) -> None:
+        """Let a held region trade once it has resumed, or has waited in vain."""
+        if self._seat is None or not self._seat.is_held:
+            return
+        hub_height = self._hub.host.durable_state.header.height
+        if self._is_hub_behind and hub_height != self._hub_height:
+            self._progress_s = time.monotonic()
+        self._hub_height = hub_height
+        is_patient = time.monotonic() - self._progress_s < _HELD_S
+        self._seat.is_held = is_patient and self._must_resume(self._region.host.durable_state)
+
+    @property
+    def _is_held(self) -> bool:
+        return self._seat is not None and self._seat.is_held
 
     async def wait_for_hub(self) -> None:
         """Wait until a restored ledger of the hub has caught up. Its old states would make the region vote again."""
@@ -83,6 +113,7 @@ class Reconciler:
             is_hub_behind = self._is_hub_behind
             has_more = await self._settlements.step(self._hub.host.durable_state.header.time_ms)
             has_signalled = self._may_restore and not is_hub_behind and await self._restore(region, has_more)
+            self._update_hold()
             self._note(list(self._find()))
             if has_more or has_signalled or self.is_restoring:
                 await asyncio.sleep(_HURRY_S)
@@ -107,20 +138,37 @@ class Reconciler:
         self.differences = [one for one in found if now_s - self._since_s[one.cause, one.topic] >= LASTING_S]
 
     async def _restore(self, region: LedgerState, is_comparing: bool) -> bool:
-        """Signal the next change that restores the books. Return whether there was a new one."""
-        change = self._next_replay(region)
-        self.is_restoring &= is_comparing or change is not None
-        if change is None or change == self._signalled:
-            return False
+        """Signal the next changes that restore the books. Return whether there was a new one."""
+        # A resumption needs all lost nettings, so it comes before their replay.
+        resumption = None if is_comparing else self._next_resumption(region)
+        replaying = None if self._is_held else self._next_replay(region)
+        self.is_restoring &= is_comparing or self._is_held or replaying is not None
+        new = [one for one in (resumption, replaying) if one is not None and one != self._signalled.get(one.kind)]
+        for change in new:
+            await self._signal(change)
+        if is_comparing:
+            self._progress_s = time.monotonic()
+        return bool(new)
+
+    async def _signal(self, change: Change) -> None:
         try:
             outcome = await self._region.own.submit(SIGNAL, change.encode())
         except (InvalidTransaction, ServiceError) as error:
-            self._log.warning("books not restored", kind=change.kind, reason=str(error))
+            self._log.warning("restoring not signalled", kind=change.kind, reason=str(error))
             await asyncio.sleep(_LOOK_S)
-            return False
-        self._signalled = change
-        self._log.info("books restored", kind=change.kind, height=outcome.height, code=outcome.receipt.code)
-        return True
+            return
+        self._signalled[change.kind] = change
+        self._progress_s = time.monotonic()
+        self._log.info("restoring signalled", kind=change.kind, height=outcome.height, code=outcome.receipt.code)
+
+    def _next_resumption(self, region: LedgerState) -> Change | None:
+        hub = self._hub.host.durable_state
+        if not (self._must_resume(region) and has_market(hub, region)):
+            return None
+        lost = (one.committed for one in self._settlements.unapplied)
+        lost_micro = {one.nonce: sum(leg.amount for leg in one.legs) for one in lost}
+        resumption = next_resumption(HubIntervals.of(hub.view), RegionIntervals.of(region.view), lost_micro)
+        return None if resumption is None else Change(RESUME, resumption.encode())
 
     def _next_replay(self, state: LedgerState) -> Change | None:
         lost = [one.committed for one in self._settlements.unapplied if one.opened_ms <= self._accepted_ms + CLOCKS_MS]

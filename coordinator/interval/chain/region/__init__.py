@@ -12,6 +12,7 @@ loss_surplus  returns the surplus of marginal loss prices to consumers
 silence      the resources that have stopped making offers
 deviation    the net electric energy beyond the schedule, and its worth
 suspension   the sums for energy that flowed between regions beyond what a coupling paid for
+resuming     brings these sums back in step with the hub after a recovery
 scheduling   positions and dispatch instructions
 bills        applies bills and pays them
 statements   what the region's validators have signed

@@ -26,6 +26,7 @@ interval_rules  `IntervalChange`, such as a new time of gate closure, a new grid
 connection_limits  `LimitRules`: from now on, schedules give limits to the connections in feeders
 resource        `NamedResource`: a new resource, or changed data of an existing one
 ties            `NewEnds`: the region's ends of the tie-lines and links that new terms add
+resume          `Resumption`: what the hub knows of the intervals in blocks that a recovery has dropped
 
 Agreement
 connection      like `resource`, but approved by the grid operator and the old and new owners, not by the validators
@@ -78,6 +79,7 @@ from coordinator.interval.chain.region.gates import (
 )
 from coordinator.interval.chain.region.meters import guard_device
 from coordinator.interval.chain.region.offers import on_offers
+from coordinator.interval.chain.region.resuming import RESUME, resume
 from coordinator.interval.chain.region.statements import on_statement
 from coordinator.interval.chain.region.suspension import EXCHANGED_KEY, UNSETTLED_KEY
 from coordinator.interval.chain.region_records import (
@@ -237,6 +239,7 @@ INTERVAL_REGION = Module(
         RESOURCE: change_resource,
         CONNECTION_LIMITS: _change_limit_rules,
         NEW_ENDS: _add_ends,
+        RESUME: resume,
     },
     agreements={CONNECTION: connect},
     genesis=_genesis,
@@ -245,6 +248,7 @@ INTERVAL_REGION = Module(
         GRID_CHANGE: Rule.GRID_CHANGES.since,
         CONNECTION_LIMITS: Rule.CONNECTION_LIMITS.since,
         NEW_ENDS: Rule.NEW_TERMS.since,
+        RESUME: Rule.REPLAY.since,
     },
     dated=(SCHEDULE_KEY, LIMITS_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, *_BETWEEN_REGIONS),
 )

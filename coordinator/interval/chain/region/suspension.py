@@ -111,7 +111,7 @@ def note_suspension(books: RegionIntervals, topic: Topic, schedule: Schedule) ->
     if topic.attempt == ALONE:
         books.records.put(_LAST, schedule.suspension.encode())
         books.records.put(SUSPENDED_KEY + topic.interval.encode(), b"\x01")
-    if books.ties.owners() and (schedule.rows or schedule.unoffered):
+    if books.ties.owners() and (schedule.rows or schedule.unoffered) and not unsettled(books, topic.interval):
         books.records.put(UNSETTLED_KEY + topic.interval.encode(), Unsettled(schedule.transfer).encode())
 
 

@@ -11,7 +11,8 @@ from coordinator.economy.origin import Certificates
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
-from coordinator.interval.chain.region.suspension import open_micro
+from coordinator.interval.chain.region.resuming import resumed
+from coordinator.interval.chain.region.suspension import open_micro, unsettled
 from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
@@ -79,6 +80,10 @@ class SuspensionPayments:
         """Check that each adjustment has reached the owners, by the energy of the latest bills."""
         books = RegionIntervals.of(region.view)
         delivered = _totals(shipment for shipment in region.delivered if shipment.cargo is Cargo.ADJUSTMENT)
+        if resumed(books).time_ms:  # The dropped blocks had some of the deliveries.
+            for interval in charged_intervals(books, Reason.ADJUSTMENT):
+                if entry := unsettled(books, interval):
+                    delivered[Cargo.ADJUSTMENT, interval] = entry.adjustment
         for interval in sorted({*charged_intervals(books, Reason.ADJUSTMENT), *(at for _, at in delivered)}):
             positions = books.positions(interval).values()
             is_gap = region.schedules[interval].schedule.suspension is None

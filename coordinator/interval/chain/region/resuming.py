@@ -1,0 +1,107 @@
+"""Brings a region that has dropped blocks back in step with the hub's accounts of its intervals.
+
+The region bills the lost intervals again, at the suspension price. Its owners bear the difference from what the hub has
+settled, as after a gap in the readings. It also takes back the sums that it had shipped in the dropped blocks, and
+books the results that it had received there. The escrow's `replay` moves the money itself.
+
+Change: `resume`, with a `Resumption`
+
+Key        entry
+resumed    Resumed
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from coordinator.interval.chain.region.books import STATED_KEY, RegionIntervals
+from coordinator.interval.chain.region.suspension import (
+    UNSETTLED_KEY,
+    Unsettled,
+    book_exchange,
+    take_results,
+    unsettled,
+)
+from coordinator.interval.statements.shipments import Cargo, Counts, Shipment
+from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import Height, Int64, Record, Size
+from coordinator.ledger.machine.view import Context
+
+RESUME = "resume"
+INTERVALS_MAX = 64
+_RESUMED = b"resumed"
+
+
+@dataclass(frozen=True, slots=True)
+class Resumed(Record):
+    """The time of the block that finished the last resumption, and the interval up to which another one has got."""
+
+    time_ms: Height = 0
+    until: Interval | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class LostInterval(Record):
+    """What the dropped blocks knew of an interval."""
+
+    interval: Interval
+    was_coupled: bool
+    """Whether they had its coupled schedule."""
+    exchanged_micro: Int64
+    """The amount for metered exchange that they had booked, if the interval's schedule is older."""
+    changes: Annotated[tuple[Shipment, ...], Size(0, len(Cargo))]
+    """The sums to ship to the hub, and the hub's results to book."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resumption(Record):
+    """The change `resume`. It holds only in the state that `before` and `counts` describe. `until` is None at last."""
+
+    before: Resumed
+    counts: Counts
+    hub_received: Height
+    hub_confirmed: Height
+    intervals: Annotated[tuple[LostInterval, ...], Size(0, INTERVALS_MAX)]
+    until: Interval | None
+
+
+def resumed(books: RegionIntervals) -> Resumed:
+    return books.records.find(_RESUMED, Resumed) or Resumed()
+
+
+def has_schedule(books: RegionIntervals, interval: Interval) -> bool:
+    """Return whether the chain has got as far as an interval's schedule."""
+    return books.scheduled_topic is not None and interval <= books.scheduled_topic.interval
+
+
+def resume(context: Context, content: bytes) -> None:
+    """Carry out the change `resume`. Raises Rejected."""
+    books = RegionIntervals(context)
+    change = Resumption.decode(content)
+    if (change.before, change.counts) != (resumed(books), books.shipments.counts):
+        raise Rejected("again", "the region's books have changed; compare them with the hub's again")
+    books.shipments.skip(change.hub_received, change.hub_confirmed)
+    for lost in change.intervals:
+        _resume_interval(books, lost)
+    after = Resumed(context.block.time_ms) if change.until is None else Resumed(change.before.time_ms, change.until)
+    books.records.put(_RESUMED, after.encode())
+
+
+def _resume_interval(books: RegionIntervals, lost: LostInterval) -> None:
+    interval = lost.interval
+    if any(not one.cargo.is_of_suspension or one.interval != interval for one in lost.changes):
+        raise Rejected("malformed", f"the changes at {interval.start_s} s must be sums of that interval")
+    if unsettled(books, interval) is None:
+        entry = Unsettled(0, was_fully_coupled=has_schedule(books, interval), has_gap=lost.was_coupled)
+        books.records.put(UNSETTLED_KEY + interval.encode(), entry.encode())
+        if lost.was_coupled:
+            books.shipments.send(Shipment.of_suspension(Cargo.SHIFTED, books.escrow.region, 0, interval))
+    if lost.exchanged_micro:
+        books.records.put(STATED_KEY + Topic(interval, Step.ACCEPT).encode(), b"\x01")
+        book_exchange(books, interval, lost.exchanged_micro)
+    take_results(books, lost.changes)
+    for shipment in lost.changes:
+        if shipment.cargo.is_of_bill:
+            books.shipments.send(shipment)

@@ -1,0 +1,89 @@
+"""Finds what a restored region must change so that its sums agree with the hub's accounts again."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from itertools import islice
+
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_shipments import channel
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.books import STATED_KEY
+from coordinator.interval.chain.region.resuming import INTERVALS_MAX, LostInterval, Resumption, has_schedule, resumed
+from coordinator.interval.chain.region.suspension import Unsettled, unsettled
+from coordinator.interval.chain.suspension.accounts import ACCOUNT_KEY, find_account
+from coordinator.interval.chain.suspension.matching import Stake
+from coordinator.interval.statements.shipments import Cargo, Shipment
+from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.machine.readings import reading_rules
+
+_EXAMINED_MAX = 1_024
+_Sums = Counter[tuple[Interval, Cargo]]
+
+
+def next_resumption(on_hub: HubIntervals, here: RegionIntervals, lost_micro: Mapping[bytes, int]) -> Resumption | None:
+    """Return the next part of a resumption, or None if the state of the hub is too old.
+
+    `lost_micro` has the amounts of the nettings that the region has lost, by their nonces.
+    """
+    number = on_hub.parameters.regions.index(here.escrow.region)
+    at_hub = channel(on_hub, number)
+    if at_hub.is_outdated(here.shipments):
+        return None
+    counts = at_hub.counts
+    under_way = _sums(here.shipments.queued(counts.received))
+    under_way.update(_sums(at_hub.queued(here.shipments.counts.received)))
+    before = resumed(here)
+    # The hub may have forgotten a part of an older account, and would pay that part twice.
+    oldest_s = on_hub.first_open_s - reading_rules(on_hub.context.view).late_limit_s
+    after = None if before.until is None else ACCOUNT_KEY + before.until.encode()
+    found: list[LostInterval] = []
+    until = None
+    for count, (key, _) in enumerate(islice(on_hub.records.items(ACCOUNT_KEY, after), _EXAMINED_MAX), 1):
+        interval = Interval.of_key(key[len(ACCOUNT_KEY) :])
+        account = find_account(on_hub, interval)
+        is_open = interval.end_s > oldest_s and not here.is_settled(interval)
+        if account and is_open and (lost := _lost(here, interval, account.stakes[number], under_way, lost_micro)):
+            found.append(lost)
+        if count == _EXAMINED_MAX or len(found) == INTERVALS_MAX:
+            until = interval
+            break
+    return Resumption(before, here.shipments.counts, counts.received, counts.confirmed, tuple(found), until)
+
+
+def _sums(shipments: Iterable[Shipment]) -> _Sums:
+    """Add up the shipments that belong to the hub's accounts. It keeps deviations and gaps in one sum."""
+    sums = _Sums()
+    for one in shipments:
+        sums[one.interval, Cargo.SHIFTED if one.cargo is Cargo.DEVIATED else one.cargo] += one.amount
+    return sums
+
+
+def _lost(
+    here: RegionIntervals, interval: Interval, stake: Stake, under_way: _Sums, lost_micro: Mapping[bytes, int]
+) -> LostInterval | None:
+    stored = unsettled(here, interval)
+    own = stored or Unsettled(0)
+    stated = own.stated or 0
+    lacking = {
+        Cargo.BILLED: (0 if own.was_fully_coupled else stated) - (stake.stated or 0),
+        Cargo.EXPORTED: own.exported_wh - stake.exported_wh,
+        Cargo.SHIFTED: (stated if own.was_fully_coupled else 0) - stake.shifted,
+        Cargo.DEVIATED_WH: own.deviation_wh - (stake.deviation_wh or 0),
+        Cargo.AWARD: stake.award - own.awarded,
+        Cargo.ADJUSTMENT: stake.adjustment - own.adjustment,
+    }
+    changes = []
+    for cargo, total in lacking.items():
+        if amount := total - under_way[interval, cargo]:
+            shipped = Cargo.DEVIATED if cargo is Cargo.SHIFTED and not stake.has_gap else cargo
+            changes.append(Shipment.of_suspension(shipped, here.escrow.region, amount, interval))
+    accept = Topic(interval, Step.ACCEPT)
+    is_scheduled = has_schedule(here, interval)
+    is_unbooked = is_scheduled and here.records.get(STATED_KEY + accept.encode()) is None
+    exchanged_micro = lost_micro.get(here.nonce_of(accept), 0) if is_unbooked else 0
+    was_coupled = stake.was_coupled and not is_scheduled and stored is None
+    if not (changes or exchanged_micro or was_coupled):
+        return None
+    return LostInterval(interval, was_coupled, exchanged_micro, tuple(changes))
