@@ -116,6 +116,7 @@ def run(
     given = scenario if isinstance(scenario, Scenario) else read_scenario(scenario)
     # These imports take seconds, and an error in the scenario should not wait for them.
     from gridaccord.report.command import REPORT, create_report
+    from gridaccord.report.day_tasks import DayTasks
     from gridaccord.report.incidents import read_warnings
     from gridaccord.runs.results.checks.ac import check_ac_inputs
     from gridaccord.runs.results.checks.audits import Auditors
@@ -136,7 +137,8 @@ def run(
                 listener.say(f"ledgers of format 2 cannot grow: they move to {EARLIER}/, and all intervals run again")
                 begin_again(folder, given)
             _run_intervals(given, folder, resume, in_process, listener, auditors)
-        verification, _ = create_report(folder.path, listener.say, ac, auditors)
+        tasks = DayTasks(listener.say, not in_process, given.cluster.address)
+        verification, _ = create_report(folder.path, listener.say, ac, auditors, tasks)
         warnings = tuple(read_warnings(folder.path))
         for text in warnings:
             _warn(listener, text)

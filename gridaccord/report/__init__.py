@@ -15,6 +15,7 @@ page       the page with its style, scripts and data
 steps      longer steps for the charts of many intervals
 study      the data for the same page, from the folder of a study
 plot       the payments of contracts as an SVG file
+day_tasks  verifies the days of a long run as Ray tasks
 command    the command `gridaccord report`
 compare/   the results of several runs, side by side
 """

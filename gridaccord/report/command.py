@@ -18,6 +18,7 @@ from actors.fleet.roles import shown_names
 from gridaccord.ledgers.errors import RunError
 from gridaccord.report.ac import ac_summary, read_ac_summary
 from gridaccord.report.day_ahead import day_ahead_figures, two_stage_figures
+from gridaccord.report.day_tasks import DayTasks
 from gridaccord.report.feeders import feeder_figures
 from gridaccord.report.figures import figures
 from gridaccord.report.incidents import read_warnings, write_warnings
@@ -102,7 +103,11 @@ def _report_study(folder: Path, as_json: bool) -> None:
 
 
 def create_report(
-    run: Path, show_progress: Callable[[str], None], ac: bool = False, auditors: Auditors | None = None
+    run: Path,
+    show_progress: Callable[[str], None],
+    ac: bool = False,
+    auditors: Auditors | None = None,
+    tasks: DayTasks | None = None,
 ) -> tuple[Verification, dict[str, int]]:
     """Verify a run, and write its tables and its page. `ac` adds the AC check. Raises RunError.
 
@@ -114,7 +119,7 @@ def create_report(
     show_progress(
         f"verifying {len(record.outcomes or record.hub.ended)} intervals on {len(record.folder.chains)} chains"
     )
-    verification = verify_record(record, auditors)
+    verification = verify_record(record, auditors, tasks or DayTasks(show_progress))
     counts |= write_verification(run, verification)
     counts |= write_warnings(record, verification)
     counts |= write_performance(run)

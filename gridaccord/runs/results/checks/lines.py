@@ -55,9 +55,13 @@ class LineChecks:
         self.outage_rows: list[Row] = []
 
     @property
+    def all_checks(self) -> tuple[Check, ...]:
+        return self._outages, self._losses, self._voltages
+
+    @property
     def checks(self) -> tuple[Check, ...]:
         """The checks that had something to check."""
-        return tuple(check for check in (self._outages, self._losses, self._voltages) if check.checked)
+        return tuple(check for check in self.all_checks if check.checked)
 
     def check_outages(self, interval: Interval, network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> None:
         """Check every line after every outage, and that only true limits that bind have a shadow price."""

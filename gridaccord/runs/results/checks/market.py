@@ -83,6 +83,15 @@ class Part:
     """If true, `suspension/prices.py` checks the prices."""
 
 
+class MarketFindings(NamedTuple):
+    """The results of the market checks for some intervals."""
+
+    checks: tuple[Check, ...]
+    limit_rows: list[Row]
+    outage_rows: list[Row]
+    abandoned: list[Interval]
+
+
 class MarketChecks:
     """The market checks of one run. `run` goes through its intervals."""
 
@@ -105,18 +114,47 @@ class MarketChecks:
 
     @property
     def checks(self) -> tuple[Check, ...]:
+        return *self._own_checks, *self.lines.checks
+
+    @property
+    def _own_checks(self) -> tuple[Check, ...]:
         return (
             self.coupled, self.optimum, self.cost, self.balance, self.limits, self.binding, self.prices,
-            self.acceptance, *self.lines.checks,
+            self.acceptance,
         )  # fmt: skip
+
+    @property
+    def findings(self) -> MarketFindings:
+        """The results so far, also of the checks that had nothing to check."""
+        return MarketFindings(
+            (*self._own_checks, *self.lines.all_checks), self.limit_rows, self.lines.outage_rows, self.abandoned
+        )
+
+    def add(self, later: MarketFindings) -> None:
+        """Add the results for later intervals."""
+        for check, other in zip(self.findings.checks, later.checks, strict=True):
+            check.add(other)
+        self.limit_rows += later.limit_rows
+        self.lines.outage_rows += later.outage_rows
+        self.abandoned += later.abandoned
 
     def run(self) -> None:
         """Check every interval. An interval in which some region has no schedule gets only the `coupled` check."""
-        silent, before = silenced(self._record.events), frozenset[str]()
-        for ended in self._record.hub.ended:
+        self.check_coupling()
+        self.check_outcomes()
+        self.check_own_regions()
+
+    def check_coupling(self) -> None:
+        """Check that all regions took part in each interval."""
+        silent, before = silenced(self._run.events), frozenset[str]()
+        for ended in self._run.hub.ended:
             now = silent.get(ended.interval.start_s * 1000, frozenset())
             self._coupled(ended, now | before)
             before = now
+
+    def check_outcomes(self) -> None:
+        """Check the intervals that all regions have scheduled. Each is independent of the others."""
+        for ended in self._run.hub.ended:
             for as_coupled in (True, False) if ended.interval in self._run.outcomes else ():
                 self._record = self._run.at(ended, as_coupled=as_coupled)
                 outcome = self._record.outcomes[ended.interval]
@@ -125,6 +163,9 @@ class MarketChecks:
                         self._abandoned_part(part, outcome, ended.agreement.agreed.objective_micro_per_h / MICRO)
                     else:
                         self._part(part, outcome)
+
+    def check_own_regions(self) -> None:
+        """Check each region against the hub's agreements, if the grids do not join into one."""
         if self._run.folder.is_apart:
             agreed = {ended.interval: ended.agreement.agreed for ended in self._run.hub.ended if ended.agreement}
             for flows in region_flows(self._run.folder, self._run.hub, self._run.regions):

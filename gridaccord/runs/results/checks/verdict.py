@@ -38,6 +38,12 @@ class Check:
     worst: float = 0.0
     failures: list[Failure] = field(default_factory=list)
 
+    def add(self, other: Check) -> None:
+        """Add the results of the same check for other conditions."""
+        self.checked += other.checked
+        self.worst = max(self.worst, other.worst)
+        self.failures += other.failures
+
     def add_deviation(
         self, deviation: float, interval: Interval | None, region: str, element: str, tolerance: float | None = None
     ) -> None:

@@ -14,7 +14,7 @@ from gridaccord.runs.results.checks.day_ahead.market import PositionChecks
 from gridaccord.runs.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.runs.results.checks.day_ahead.stores import StoreChecks
 from gridaccord.runs.results.checks.ledgers import LedgerChecks
-from gridaccord.runs.results.checks.market import MarketChecks
+from gridaccord.runs.results.checks.market_days import Spread, checked_market
 from gridaccord.runs.results.checks.money import MoneyChecks
 from gridaccord.runs.results.checks.suspension_payments import SuspensionPayments
 from gridaccord.runs.results.checks.suspension_prices import SuspensionPrices
@@ -28,12 +28,13 @@ def verify(run: Path) -> Verification:
     return verify_record(read_run(run))
 
 
-def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verification:
+def verify_record(record: RunRecord, auditors: Auditors | None = None, spread: Spread = map) -> Verification:
     """Verify a run that has already been read. Raises RunError if a ledger has disappeared meanwhile."""
     with audits(record.folder.chains, auditors) as under_way:
-        market, money, ledgers = MarketChecks(record), MoneyChecks(record), LedgerChecks(record.folder, under_way)
+        market = checked_market(record, spread)
+        money, ledgers = MoneyChecks(record), LedgerChecks(record.folder, under_way)
         whole = Completeness(record)
-        for part in (market, money, whole, ledgers):
+        for part in (money, whole, ledgers):
             part.run()
     planned = DayAheadChecks(record, is_finished=whole.check.checked > 0)
     planned.run()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import pytest
 from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
+from gridaccord.runs.results.checks import market_days
 from gridaccord.runs.results.checks.market import MarketChecks
 from gridaccord.runs.results.checks.money import MoneyChecks
 from gridaccord.runs.results.checks.verification import verify
@@ -81,6 +83,24 @@ def test_the_checks_fail_on_a_grid_that_lacks_a_change(record: RunRecord) -> Non
     )
     checks.run()
     assert {failure.interval for failure in checks.optimum.failures} == {record.hub.ended[1].interval}
+
+
+def test_days_that_travel_to_other_processes_get_the_same_findings(record: RunRecord, monkeypatch) -> None:
+    """Each hour is a task. The grid lacks a change in the second one, so there are failures to collect."""
+    (own, planned), *others = record.folder.changes
+    milder = replace(planned[1], change=replace(planned[1].change, branches=(out("25"),)))
+    wrong = replace(record, folder=replace(record.folder, changes=((own, (planned[0], milder)), *others)))
+    whole, sent = MarketChecks(wrong), []
+    whole.run()
+
+    def elsewhere(check, days):
+        sent.extend(pickle.loads(pickle.dumps(days)))
+        return [pickle.loads(pickle.dumps(check(day))) for day in sent]
+
+    monkeypatch.setattr(market_days, "_DAY_S", 3600)
+    assert market_days.checked_market(wrong, elsewhere).findings == whole.findings
+    assert whole.optimum.failures
+    assert [len(day.regions[0].schedules) for day in sent] == [1, 1, 1]
 
 
 def test_changed_grids_with_outages_and_losses(tmp_path: Path) -> None:
