@@ -2,7 +2,8 @@
 
 python -m benchmarks.first_report [--against COMMIT] [--repository FOLDER]
 
-With `--against`, an earlier commit is timed first, and the exit code is 1 if HEAD needs more than 0.6 of its time.
+It also measures the CPU time of an interval in all processes, and then repeats HEAD's run with one validator.
+With `--against`, an earlier commit is timed first, and the exit code is 1 if HEAD misses one of three aims.
 """
 
 from __future__ import annotations
@@ -12,16 +13,21 @@ import os
 import subprocess
 import sys
 import time
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import yaml
+
 from benchmarks.cases import progress
+from benchmarks.watching import watched
 
 _ROOT = Path(__file__).resolve().parent.parent
-_MOST_SHARE = 0.6
+_MOST_TIME, _MOST_CPU, _MOST_CPU_ALONE = 2 / 3, 0.7, 0.3
+"""The aims, as shares of the earlier commit's figures with its four validators."""
 _PHASES = {
     "install": "/gridaccord run ",
-    "plan": "starting the nodes",
+    "plan": "market intervals follow",
     "start": "the chains are ready",
     "intervals": "reading the ledgers",
     "report": "(open it in a browser)",
@@ -29,32 +35,65 @@ _PHASES = {
 """Each phase ends with the line that has these words."""
 
 
-def phases_s(repository: Path, commit: str) -> dict[str, float]:
-    """Return the seconds of each phase, from the clone to the verified report. Raises RuntimeError."""
+@dataclass(frozen=True, slots=True)
+class Figures:
+    """The seconds of each phase, and the CPU seconds of an interval, also with one validator if that was measured."""
+
+    phases_s: dict[str, float]
+    interval_cpu_s: float
+    alone_cpu_s: float | None
+
+    @property
+    def total_s(self) -> float:
+        return sum(self.phases_s.values())
+
+    def __str__(self) -> str:
+        phases = ", ".join(f"{name} {seconds:.0f}" for name, seconds in self.phases_s.items())
+        alone = "" if self.alone_cpu_s is None else f", and {self.alone_cpu_s:.2f} with one validator"
+        return f"{self.total_s:.0f} s ({phases}); an interval takes {self.interval_cpu_s:.2f} CPU s{alone}"
+
+
+def measured(repository: Path, commit: str, *, also_alone: bool) -> Figures:
+    """Measure a commit from the clone to the verified report. Raises RuntimeError."""
     # A new user has neither uv nor this environment.
     path = os.pathsep.join(folder for folder in os.get_exec_path() if not (Path(folder) / "uv").exists())
-    environment = os.environ | {"PATH": path, "PIP_NO_CACHE_DIR": "1", "PYTHONPATH": ""}
     found, lines = {}, []
     with TemporaryDirectory() as folder:
+        fresh = {"PATH": path, "PIP_NO_CACHE_DIR": "1", "PYTHONPATH": "", "UV_CACHE_DIR": str(Path(folder) / "cache")}
+        environment = os.environ | fresh
         clone, before = Path(folder) / "clone", time.monotonic()
         subprocess.run(["git", "clone", "--quiet", "--no-checkout", repository, clone], check=True)
         subprocess.run(["git", "checkout", "--quiet", commit], cwd=clone, check=True)
-        with subprocess.Popen(
-            ["make", "run"],
-            cwd=clone,
-            env=environment | {"UV_CACHE_DIR": str(Path(folder) / "cache")},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-        ) as process:
+        with _started(["make", "run"], clone, environment) as process, watched(process.pid) as usage:
             for line in process.stdout or ():
                 lines.append(line)
                 for phase in (name for name, words in _PHASES.items() if words in line):
                     found[phase], before = time.monotonic() - before, time.monotonic()
                     progress(f"{commit}: {phase} {found[phase]:.0f} s")
-    if process.returncode or found.keys() != _PHASES.keys():
-        raise RuntimeError(f"make run of {commit} failed:\n{''.join(lines[-20:])}")
-    return found
+        if process.returncode or found.keys() != _PHASES.keys():
+            raise RuntimeError(f"make run of {commit} failed:\n{''.join(lines[-20:])}")
+        (run,) = (clone / "results").iterdir()
+        command = next(line for line in lines if _PHASES["install"] in line).split()
+        alone_cpu_s = _alone_cpu_s(command, clone, environment) if also_alone else None
+        return Figures(found, usage.interval_cpu_s(run), alone_cpu_s)
+
+
+def _alone_cpu_s(command: list[str], clone: Path, environment: dict[str, str]) -> float:
+    """Repeat the command of `make run` with one validator. Return the CPU seconds of an interval."""
+    scenario = clone / command[-1]
+    keys = yaml.safe_load(scenario.read_text(encoding="utf-8")) | {"organizations": ["alpha"]}
+    scenario.write_text(yaml.safe_dump(keys), encoding="utf-8")
+    with _started([*command, "-o", "alone"], clone, environment) as process, watched(process.pid) as usage:
+        output, _ = process.communicate()
+    if process.returncode:
+        raise RuntimeError(f"the run with one validator failed:\n{output[-2000:]}")
+    return usage.interval_cpu_s(clone / "alone")
+
+
+def _started(command: list[str], folder: Path, environment: dict[str, str]) -> subprocess.Popen[str]:
+    return subprocess.Popen(
+        command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
 
 
 def main() -> int:
@@ -63,17 +102,22 @@ def main() -> int:
     parser.add_argument("--against", metavar="COMMIT")
     parser.add_argument("--repository", type=Path, default=_ROOT, metavar="FOLDER", help="clone this one instead")
     arguments = parser.parse_args()
-    against = arguments.against
-    totals_s = []
-    for commit in filter(None, (against, "HEAD")):
-        found = phases_s(arguments.repository, commit)
-        totals_s.append(sum(found.values()))
-        print(f"{commit}: {totals_s[-1]:.0f} s ({', '.join(f'{name} {one:.0f}' for name, one in found.items())})")
-    if not against:
+    before = None
+    if arguments.against:
+        before = measured(arguments.repository, arguments.against, also_alone=False)
+        print(f"{arguments.against}: {before}", flush=True)
+    now = measured(arguments.repository, "HEAD", also_alone=True)
+    print(f"HEAD: {now}")
+    if before is None or now.alone_cpu_s is None:
         return 0
-    share = totals_s[1] / totals_s[0]
-    print(f"{'PASS' if share <= _MOST_SHARE else 'FAIL'}: {share:.2f} of the time; the aim is {_MOST_SHARE}")
-    return int(share > _MOST_SHARE)
+    shares = {
+        "time": (now.total_s / before.total_s, _MOST_TIME),
+        "CPU of an interval": (now.interval_cpu_s / before.interval_cpu_s, _MOST_CPU),
+        "CPU of an interval, with one validator": (now.alone_cpu_s / before.interval_cpu_s, _MOST_CPU_ALONE),
+    }
+    for name, (share, most) in shares.items():
+        print(f"{'PASS' if share <= most else 'FAIL'}: {share:.2f} of the {name}; the aim is {most:.2f}")
+    return int(any(share > most for share, most in shares.values()))
 
 
 if __name__ == "__main__":

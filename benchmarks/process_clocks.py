@@ -67,6 +67,14 @@ def clocks(root: int) -> Clocks:
     return found
 
 
+def process_cpu_s(process: int) -> float:
+    """Return the CPU seconds of a process with all threads that it has ever had, or 0 if it has ended."""
+    with suppress(OSError):
+        fields = _stat(_PROC / str(process))[1]
+        return (int(fields[_USER]) + int(fields[_SYSTEM])) / _TICKS_PER_S
+    return 0.0
+
+
 def cpu_difference(before: Clocks, after: Clocks) -> Clocks:
     """Return the CPU seconds between two samples. Threads that have ended in between do not count."""
     return {thread: seconds - before.get(thread, 0.0) for thread, seconds in after.items()}
