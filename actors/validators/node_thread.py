@@ -16,6 +16,8 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
 
 _STOP_S = 60.0
+_WATCH_S = 10.0
+"""The nodes of a run have no page of metrics, and nobody changes their files."""
 
 
 class NodeThread:
@@ -92,7 +94,7 @@ class NodeThread:
         """Run the node in the current event loop, until it is stopped."""
         self._loop, self._stopping = asyncio.get_running_loop(), asyncio.Event()
         with self._log.open("a", encoding="utf-8") as stream:
-            self._node = Node(self._home, Log(stream))
+            self._node = Node(self._home, Log(stream), watch_s=_WATCH_S)
             self._started.set()
             with Recorder(self._node, self._log.with_suffix(SUFFIX), has_process=self._has_process).recording():
                 await self._node.run(stopping=self._stopping)

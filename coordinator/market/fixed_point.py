@@ -208,4 +208,4 @@ def divide_half_even(numerator: int, denominator: int) -> int:
 
 
 def _magnitude(values: IntArray) -> int:
-    return max(abs(int(values.max())), abs(int(values.min()))) if values.size else 0
+    return max(int(np.maximum.reduce(values, None)), -int(np.minimum.reduce(values, None))) if values.size else 0

@@ -135,8 +135,14 @@ def _stop_signal() -> asyncio.Event:
 class Node:
     """Runs everything that one node folder configures."""
 
-    def __init__(self, home: Home, log: Log | None = None, *, ends_with_its_chains: bool = False) -> None:
-        """With `ends_with_its_chains`, the node notes new seats in `node.yaml`. `run` returns if its chains change."""
+    def __init__(
+        self, home: Home, log: Log | None = None, *, ends_with_its_chains: bool = False, watch_s: float = _WATCH_S
+    ) -> None:
+        """With `ends_with_its_chains`, the node notes new seats in `node.yaml`. `run` returns if its chains change.
+
+        The node reloads its files and updates its alerts, health and metrics every `watch_s` seconds.
+        """
+        self._watch_s = watch_s
         settings = home.settings
         self._settings = settings
         self._home = home
@@ -375,14 +381,14 @@ class Node:
         await host.accusations.submit_evidence(lambda: host.execution.delivered, own.submit)
 
     async def _watch(self) -> None:
-        """Once a second, reload changed certificates and peers, and update alerts, health and metrics."""
+        """Regularly reload changed certificates and peers, and update alerts, health and metrics."""
         reporter = AlertReporter(self._metrics, self._log)
         while True:
             self._reload_files()
             self._transport.check_sessions()
             reporter.report(self._alerts())
             await self._update_status(list(self._hosts.values()))
-            await asyncio.sleep(_WATCH_S)
+            await asyncio.sleep(self._watch_s)
 
     def _reload_files(self) -> None:
         self._unusable_files = []

@@ -101,6 +101,8 @@ class HubParty:
         self._blame: Blamed | None = None
         self._awaits: Topic | None = None
         self._proposed: tuple[Topic, bytes | None] | None = None
+        self._checked: tuple[Computed | None, Hub] | None = None
+        """The hub after the last message that this validator has checked in this step. None stands for the votes."""
         self.fault = ""
         """The reason why this validator abstains or has no proposal, or an empty string."""
         self._sales: Sales | None = None
@@ -116,6 +118,7 @@ class HubParty:
         """
         self._messages, self._awaits, self._blame, self.fault = [], topic, None, ""
         self._proposed, self._sales = None, sales
+        self._checked = None
         self.outcome = None
         try:
             if ties_out != self._ties_out:
@@ -246,7 +249,9 @@ class HubParty:
             return Computed(hub.clear(self._messages))
         if topic.step is Step.STATE:
             return Computed(hub.boundary_state(self._messages))
-        return self._decision(hub, hub.tally(self._messages), topic.interval)
+        decision = hub.tally(self._messages)
+        self._checked = None, hub
+        return self._decision(hub, decision, topic.interval)
 
     def _decision(self, hub: Hub, decision: Decision, interval: Interval) -> HubMessage:
         if decision.agreement is None:
@@ -317,7 +322,9 @@ class HubParty:
             message = decode_hub_message(proposal)
             if not isinstance(message, Computed) or self._blame is not None:
                 return proposal == self.propose(topic)
-            self._adopt(self._hub.copy(), topic, message)
+            after = self._hub.copy()
+            self._adopt(after, topic, message)
+            self._checked = message, after
         except (DecodeError, *UNUSABLE):
             return False
         return True
@@ -342,7 +349,7 @@ class HubParty:
     def _follow(self, hub: Hub, topic: Topic, message: HubMessage) -> None:
         self._awaits = None
         if isinstance(message, Computed):
-            self._adopt(hub, topic, message)
+            self._after(hub, topic, message)
             if topic.step is Step.RESULT:
                 self._result = message.message
                 interval = message_interval(topic.interval)
@@ -351,11 +358,24 @@ class HubParty:
                 self._stand_in_messages = {region.index: region.vote(self._result) for region in self._excluded}
             self._awaits = Topic(topic.interval, FOLLOWING[topic.step], topic.attempt, topic.round)
         elif isinstance(message, NextRound | Agreed):
-            hub.tally(self._messages)
+            hub = self._after(hub, topic, None)
             if isinstance(message, NextRound):
                 self._await_submissions(hub, topic, topic.round + 1)
             else:
                 self.outcome = hub.public_outcome()
+
+    def _after(self, hub: Hub, topic: Topic, computed: Computed | None) -> Hub:
+        """Advance the hub by a final message, or by the votes. A validator that has signed it need not check again."""
+        checked = self._checked
+        self._checked = None
+        if checked is not None and checked[0] == computed:
+            self._hub = checked[1]
+            return self._hub
+        if computed is None:
+            hub.tally(self._messages)
+        else:
+            self._adopt(hub, topic, computed)
+        return hub
 
 
 def _exports_and_prices(public: PublicNetwork, outcome: PublicOutcome) -> list[tuple[int, int]]:

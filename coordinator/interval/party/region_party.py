@@ -143,7 +143,8 @@ class RegionParty:
 
     def follow_rules(self, on_hub: HubIntervals) -> None:
         """Vote, and clear alone, by the rules of the hub's interval."""
-        self._known = replace(self._known, rules=on_hub.market_rules(self._known.rules))
+        if (rules := on_hub.market_rules(self._known.rules)) != self._known.rules:
+            self._known = replace(self._known, rules=rules)
 
     def close_gate(self, topic: Topic, openings: Sequence[bytes]) -> None:
         """Compute the first SUBMIT message, once the COMMIT step is over. `openings` lists the active flowgates."""

@@ -37,9 +37,9 @@ import types
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, fields
 from enum import IntEnum
-from functools import lru_cache
+from functools import cache, lru_cache
 from itertools import pairwise
-from operator import itemgetter
+from operator import itemgetter, methodcaller
 from threading import Lock
 from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 
@@ -51,6 +51,7 @@ from coordinator.ledger.formats.sizes import LARGE
 INT64_MAX = 2**63 - 1
 INT64_MIN = -(2**63)
 BYTES_MAX = 2**16 - 1
+_LENGTH = struct.Struct(">H")
 _WITH_ADDED = b"\xff\xff\xffadded"
 """No text and no list begins with these bytes, so earlier releases refuse them."""
 
@@ -66,10 +67,11 @@ class Reader:
 
     def take(self, size: int) -> bytes:
         """Return the next `size` bytes."""
-        value = self._data[self._place : self._place + size]
+        start = self._place
+        value = self._data[start : start + size]
         if len(value) != size:
             raise DecodeError(f"{size - len(value)} bytes are missing at the end")
-        self._place += size
+        self._place = start + size
         return value
 
     def number(self, form: struct.Struct) -> Any:
@@ -158,8 +160,18 @@ _R = TypeVar("_R", bound=Record)
 
 def _added_in_use(record: Any) -> int:
     """Return the number of added fields up to the last one that does not have its default."""
-    added = enumerate(fields(record)[-record.ADDED :], start=1)
-    return max((count for count, field in added if getattr(record, field.name) != field.default), default=0)
+    kind: Any = type(record)
+    for count, name, default in _added_fields(kind):
+        if getattr(record, name) != default:
+            return count
+    return 0
+
+
+@cache
+def _added_fields(kind: Any) -> list[tuple[int, str, object]]:
+    """Return the number, name and default of each added field, the last one first."""
+    added = enumerate(fields(kind)[-kind.ADDED :], start=1)
+    return [(count, field.name, field.default) for count, field in added][::-1]
 
 
 def _read_with_added(kind: type[_R], reader: Reader) -> _R:
@@ -272,7 +284,7 @@ class Form:
 
 def _number(number: str) -> Form:
     form = struct.Struct(">" + number)
-    return Form(form.pack, lambda reader: reader.number(form), number)
+    return Form(form.pack, methodcaller("number", form), number)
 
 
 def _wide(signed: bool) -> Form:
@@ -299,7 +311,7 @@ def _raw(size: int) -> Form:
             raise DecodeError(f"the value has {len(value)} bytes; it must have {size}")
         return value
 
-    return Form(write, lambda reader: reader.take(size))
+    return Form(write, methodcaller("take", size))
 
 
 Int64 = Annotated[int, _number("q")]
@@ -367,7 +379,7 @@ def _one_of(members: dict[int, Any], name: str) -> Form:
 
 
 def _sized(value: bytes) -> bytes:
-    return struct.pack(">H", len(value)) + value
+    return _LENGTH.pack(len(value)) + value
 
 
 def _read_sized(reader: Reader, size: Size) -> bytes:
@@ -381,7 +393,11 @@ def _text(size: Size) -> Form:
         except UnicodeDecodeError:
             raise DecodeError("a text is not UTF-8") from None
 
-    return Form(lambda value: _sized(value.encode("utf-8")), read)
+    def write(value: str) -> bytes:
+        data = value.encode("utf-8")
+        return _LENGTH.pack(len(data)) + data
+
+    return Form(write, read)
 
 
 def _optional(item: Form) -> Form:

@@ -450,10 +450,14 @@ def _hashed(top: _Node, secret: bytes) -> bytes:
             stack.pop()
         elif isinstance(node, _Leaf):
             node.hash = _leaf_hash(node.key, value_hash(salt_of(secret, node.key), node.value))
-        elif node.zero.hash is None or node.one.hash is None:
-            stack += (child for child in (node.zero, node.one) if child.hash is None)
+            stack.pop()
+        elif (zero := node.zero.hash) is None:
+            stack.append(node.zero)
+        elif (one := node.one.hash) is None:
+            stack.append(node.one)
         else:
-            node.hash = _inner_hash(node.bit, node.zero.hash, node.one.hash)
+            node.hash = _inner_hash(node.bit, zero, one)
+            stack.pop()
     assert top.hash is not None
     return top.hash
 

@@ -84,6 +84,7 @@ class Rule(Enum):
     NEW_TERMS = 4, "A quorum can let regions join or leave, change the tie-lines, and thaw a frozen region."
     LARGE_REGIONS = LARGE_SINCE, "A transaction may have 64 MiB, and a plan 10,000 units and stores."
 
+    SHARED_TURNS = 5, "One validator gathers the signatures of a step for all its regions, which saves messages."
     READINGS_AT_ANY_TIME = 5, "The interval of a reading may begin at any second, such as a full hour in India."
     RENT_BY_LINE = 5, "With day-ahead prices too, a region keeps the rent of its lines, and shares that of tie-lines."
     DEVIATIONS = 5, "Without tie meters, coupled regions settle their deviations by the sums of their bills."

@@ -38,6 +38,7 @@ from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.between.hub_blocks import HubBlocks
@@ -318,7 +319,8 @@ class IntervalEngine:
         for interval, misfit in seat.witness.new_misfits(region, billing.increases_wh, billing.meters):
             name = seat.side.host.genesis.name
             self._log.warning("meters do not fit", region=name, start_s=interval.start_s, **asdict(misfit))
-        agenda = Agenda(seat.duty.drafts(drafts), drafts.keys(), home.validators, home.names)
+        is_shared = Rule.SHARED_TURNS.applies(region)
+        agenda = Agenda(seat.duty.drafts(drafts), drafts.keys(), home.validators, home.names, (), is_shared)
         self._follow(seat.chain_id, seat.chain_id, agenda)
         durable = seat.side.host.durable_state.view
         self._follow_member(
@@ -341,7 +343,8 @@ class IntervalEngine:
         signing = [name for name, key in committee(own, CURRENT).members if key in validators.public_keys]
         seated, known = committee(there, CURRENT).names, [name for name in signing if participant_of(there, name)]
         ring, others = ([name for name in known if (name in seated) is is_seated] for is_seated in (True, False))
-        self._follow(chain_id, hub.chain_id, Agenda(drafts, drafts.messages.keys(), validators, ring, others))
+        agenda = Agenda(drafts, drafts.messages.keys(), validators, ring, others, Rule.SHARED_TURNS.applies(own))
+        self._follow(chain_id, hub.chain_id, agenda)
 
     def _log_fault(self) -> None:
         faults = ["" if self._duty is None else self._duty.fault, *(seat.duty.fault for seat in self.seats)]

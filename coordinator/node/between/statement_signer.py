@@ -18,6 +18,7 @@ class Agenda:
 
     The validators in `ring` take turns submitting statements. `others` lists a region's validators that have no seat on
     the hub. A validator in `others` submits a statement to the hub only after everyone in `ring` has had a turn.
+    If the agenda `shares_turns`, the order of turns is the same for all chains with this topic and this ring.
     """
 
     author: Author
@@ -25,6 +26,7 @@ class Agenda:
     validators: ValidatorSet
     ring: Sequence[str]
     others: Sequence[str] = ()
+    shares_turns: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,10 +42,11 @@ class _Delivery:
     topic: Topic
     chain_id: bytes
     to_hub: bool
+    shares_turns: bool = field(default=False, compare=False)
 
     @property
     def subject(self) -> str:
-        return f"{self.chain_id.hex()} {self.topic}"
+        return str(self.topic) if self.shares_turns else f"{self.chain_id.hex()} {self.topic}"
 
 
 class StatementSigner:
@@ -73,7 +76,8 @@ class StatementSigner:
         """Update the topics that need a statement. Call this after new blocks have arrived."""
         self._agenda = agenda
         self._exchange.follow(agenda.author, agenda.due, agenda.validators)
-        deliveries = [_Delivery(topic, agenda.validators.chain_id, self._to_hub) for topic in agenda.due]
+        chain_id = agenda.validators.chain_id
+        deliveries = [_Delivery(topic, chain_id, self._to_hub, agenda.shares_turns) for topic in agenda.due]
         self._turns.update(deliveries, agenda.ring, now, agenda.others)
 
     def receive(self, peer: bytes, message: SignatureMessage) -> None:

@@ -59,6 +59,9 @@ _EXTRA_WAIT_MAX_S = 3600
 _DELAY_MS_PER_RESOURCE = 1
 _DELAY_MAX_MS = 3_000
 """Each lost message of consensus costs a few delays, as when the nodes start."""
+_HEARTBEAT_MS_PER_RESOURCE = 15
+_QUIET_MS = 3_000
+"""A region makes no block while a short coupling lasts. Its readings and bills then share the blocks of its market."""
 
 
 def _of_households(
@@ -167,6 +170,8 @@ def with_patience(scenario: Scenario, resources: int) -> Scenario:
             delay_ms = min(pace.delay_ms + _DELAY_MS_PER_RESOURCE * extra, _DELAY_MAX_MS)
             # The hub's waits count at most a second for each block.
             heartbeat_ms = max(pace.heartbeat_ms, 2 * delay_ms) if key == "pace" else pace.heartbeat_ms
+            if key == "pace" and not scenario.faults:
+                heartbeat_ms = max(heartbeat_ms, min(_HEARTBEAT_MS_PER_RESOURCE * resources, _QUIET_MS))
             changes[key] = pace.model_copy(update={"delay_ms": delay_ms, "heartbeat_ms": heartbeat_ms})
     return scenario.model_copy(update=changes)
 

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 
 import pytest
 
 import gridaccord as ga
+from coordinator.interval.statements.signed import STATEMENT, Statement
+from gridaccord.ledgers.ledger_blocks import read_blocks
+from gridaccord.runs.results.run_grid import open_run
 from tests.gridaccord.runs.runner.support import METERS, events, of_kind, scenario_file
 from tests.gridaccord.support import gridaccord
 
@@ -38,3 +42,16 @@ def test_a_run_with_few_validators_says_that_it_tolerates_no_fault(tmp_path, nam
     report = json.loads(gridaccord("report", tmp_path / "run", "--json").out)
     assert (report["verified"], report["tolerated_faults"]) == (True, 0)
     assert report["totals"]["production_cost_eur"] == pytest.approx(2 * 50 * 10 + (10 + 30) * 40)
+
+
+@pytest.mark.slow
+def test_one_validator_submits_a_step_for_all_regions(tmp_path):
+    """Its requests for signatures then share their frames. Different steps still fall to different validators."""
+    result = ga.run(scenario_file(tmp_path, intervals=2, west=True), tmp_path / "run", in_process=True)
+    signers = defaultdict(set)
+    for block in read_blocks(open_run(result.folder).hub):
+        for transaction, _ in block.done():
+            if transaction.kind == STATEMENT:
+                signers[Statement.decode(transaction.content).topic].add(transaction.signer)
+    assert {len(names) for names in signers.values()} == {1}
+    assert len(set().union(*signers.values())) > 1
