@@ -7,6 +7,7 @@ grid_rows   the limits of the grid, which join the program when a solution excee
 program     the program of consecutive periods
 targets     turns planned powers and prices into the targets of a store
 terminal    the value of the energy that is left when a window or a day's plan ends
+bound       a cost that no plan is below
 coarse      a coarse pass over a long horizon, which gives water values
 outlook     plans a horizon of any length, window by window
 inventory   the value that results give to a change of stored energy

@@ -11,6 +11,7 @@ from itertools import pairwise
 
 import numpy as np
 
+from actors.look_ahead.bound import buy_first_energy
 from actors.look_ahead.periods import Period, StoreLimits, StoreSite
 from actors.look_ahead.program import LookAhead
 from coordinator.commitment.model import Worth
@@ -38,22 +39,20 @@ class CoarsePlan:
         sites: Sequence[StoreSite],
         terminal: Sequence[Worth],
         rules: MarketRules,
-        seams: Sequence[int] = (),
+        first_values: FloatArray | None = None,
     ) -> None:
-        """Blocks end before the intervals `seams`, unless there are too many of them. Raises SolverError."""
+        """With `first_values` per MWh, the stores may buy any first energy. Raises SolverError."""
         stores = [site.store for site in sites]
         first = period_of(numbers.start)
         per_day = max(round(_HOURS_PER_DAY / first.hours), 1)
         affordable = _MOST_COLUMNS // (len(_QUANTILES) * columns_of(first, sites))
-        # Levels at seams bind, whereas the others only steer. So they are worth more blocks.
-        blocks = min(max(affordable, _LEAST_BLOCKS), len(numbers) if seams else _MOST_BLOCKS)
+        blocks = min(max(affordable, _LEAST_BLOCKS), _MOST_BLOCKS)
         length = -(-max(len(numbers) // blocks, _LEAST_INTERVALS) // per_day) * per_day
         is_sampled = len(numbers) * first.steps.count > _MOST_STEPS_READ and not any(map(lasts_a_day, sites))
         periods: list[Period] = []
         limits = []
         lasts = []
-        cuts = [numbers.start, *(seams if len(seams) <= max(blocks, _MOST_BLOCKS) else ()), numbers.stop]
-        self._ends = [*(end for start, stop in pairwise(cuts) for end in range(start, stop, length)), numbers.stop]
+        self._ends = [*numbers[::length], numbers.stop]
         for start, stop in pairwise(self._ends):
             stride = _STRIDE if is_sampled else 1
             read = [period_of(number) for number in range(start, stop, stride)]
@@ -64,6 +63,8 @@ class CoarsePlan:
             lasts.append(len(periods) - 1)
         initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
         program = LookAhead(periods, sites, StoreLimits.joined(limits), initial_wh, terminal, rules)
+        if first_values is not None:
+            buy_first_energy(program, first_values, sites, numbers.start)
         plan = program.plan()
         reserved_wh = program.reserved_wh(plan)
         self._level_wh = np.vstack([initial_wh, plan.level_wh[lasts]])

@@ -1,12 +1,14 @@
 """Plans the stores over a horizon of any length, in windows that overlap. A window is solved when it is first needed.
 
 Each window ends with the water values of the coarse pass, so the work grows only in proportion to the horizon.
+A store that lasts for days needs more than such values, so a horizon that is not too large is then one window.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
+from itertools import pairwise
 from math import ceil
 from types import MappingProxyType
 from typing import NamedTuple
@@ -16,6 +18,7 @@ import numpy as np
 from actors.fleet.plan import Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels, stored_after
 from actors.fleet.store_offers import daily_energy
+from actors.look_ahead.bound import selling_at, stage_cost
 from actors.look_ahead.coarse import CoarsePlan, columns_of, lasts_a_day
 from actors.look_ahead.periods import Period, Spreads, StoreLimits, StoreSite
 from actors.look_ahead.program import LookAhead, Plan
@@ -23,10 +26,13 @@ from actors.look_ahead.targets import Trajectory, targets_of
 from actors.look_ahead.terminal import probed_values, steering_value
 from coordinator.commitment.model import SECONDS_PER_HOUR, Worth
 from coordinator.market.offers import MICRO, MarketRules
-from topology.arrays import FloatArray
+from topology.arrays import BoolArray, FloatArray
+from topology.units import W_PER_MW
 
 _COLUMNS = 16_000
 """A window has about this many columns, but covers two days at least."""
+_WHOLE_COLUMNS = 150_000
+"""Up to this size, a horizon with a large store is one window. The time of a program grows faster than its size."""
 _SECONDS_PER_DAY = 86_400
 _PROBED_DAYS = 1.5
 _STEERING_DAYS = 14
@@ -44,6 +50,13 @@ class Guide(NamedTuple):
     values_micro_per_mwh: Sequence[int]
 
 
+class SeamState(NamedTuple):
+    """The level and the water value of each store at a time."""
+
+    levels_wh: Sequence[int]
+    values_per_mwh: Sequence[float]
+
+
 class Outlook:
     """The plan of some stores for the intervals with these `numbers`, which have no gap.
 
@@ -51,6 +64,7 @@ class Outlook:
     If `guide_from` returns the day that begins with an interval, each window is such a day, and ends at its levels.
     A plan that revises an `earlier` one has short windows, and keeps its coarse pass.
     With `spreads_of`, stores plan for the prices of a pricing rule.
+    At a seam of a longer horizon, `first_values` and `final_values` have its water values per MWh.
     """
 
     def __init__(
@@ -65,6 +79,8 @@ class Outlook:
         final_wh: Mapping[str, int] = MappingProxyType({}),
         earlier: Outlook | None = None,
         spreads_of: SpreadsOf | None = None,
+        first_values: Mapping[str, float] | None = None,
+        final_values: Mapping[str, float] | None = None,
     ) -> None:
         self._earlier = earlier
         self._spreads_of = spreads_of
@@ -78,6 +94,14 @@ class Outlook:
         self._final = [
             Worth(max(store.limits_in(numbers[-1]).least_wh, final_wh.get(store.name, 0))) for store in self._stores
         ]
+        self._step_wh = ceil(duration_s / SECONDS_PER_HOUR)
+        self._first_values = self._by_column(first_values)
+        self._final_values = self._by_column(final_values)
+        if self._final_values is not None:
+            pairs = zip(self._final, self._final_values.tolist(), strict=True)
+            self._final = [self._held_at(worth.least_wh, round(value * MICRO)) for worth, value in pairs]
+        self._cost = 0.0
+        self._spreads: list[FloatArray] = []
         self._targets: list[list[Target]] = [[] for _ in sites]
         self._probed: dict[int, list[Worth]] = {}
 
@@ -95,34 +119,101 @@ class Outlook:
             self._probed[stop] = self._probe(stop)
         return self._probed[stop]
 
-    def levels_around(self, seams: Sequence[tuple[range, range]]) -> dict[int, list[int]]:
-        """Return the levels in Wh before, between and after each pair of days, by the number of the next interval.
+    def excess_cost(self) -> float:
+        """Return how much more the plan can cost than the optimum of all intervals. Raises SolverError.
 
-        Large stores have their coarse level between the days. The coarse pass knows no time of day, so each pair is
-        planned in full for the others. Raises SolverError.
+        At a seam, the optimum may trade any energy at the water values. So the excesses of all parts add up.
         """
-        is_large = np.array([*map(lasts_a_day, self._sites)])
-        cuts = [after.start for _, after in seams] if is_large.any() else []
-        coarse = CoarsePlan(self.numbers, self._period_of, self._sites, self._final, self._rules, cuts)
+        last_wh = self._levels_wh(self.numbers.stop)
+        first_values = self._first_values
+        final_values = self._final_values
+        if self._is_one_window and not self._guide_from and first_values is None and final_values is None:
+            return 0.0
+        cuts = [] if self._is_one_window else list(self.numbers[self._window_length :: self._window_length])
+        coarse = None
+        if cuts and self._is_large.any():
+            coarse = self._coarse if first_values is None and final_values is None else self._trading_coarse()
+        inner = [self._values_per_mwh(cut, coarse) for cut in cuts]
+        stages = [range(*ends) for ends in pairwise([self.numbers.start, *cuts, self.numbers.stop])]
+        lasts = [*inner, self._final if final_values is None else final_values]
+        bound = 0.0
+        repetitions = None
+        for stage, first, last in zip(stages, [first_values, *inner], lasts, strict=True):
+            periods = [*map(self._period_of, stage)]
+            repetitions = repetitions or sum(at.weight_h for at in periods) / sum(at.hours for at in periods) or 1.0
+            rows = slice(stage.start - self.numbers.start, stage.stop - self.numbers.start)
+            spreads = Spreads(*np.hstack(self._spreads)[:, rows]) if self._spreads else None
+            bound += stage_cost(stage, periods, self._sites, first, last, self._rules, repetitions, spreads)
+        bought = 0.0 if first_values is None else self._first_wh @ first_values
+        sold = 0.0 if final_values is None else last_wh @ final_values
+        return max(float(self._cost + (bought - sold) * (repetitions or 1.0) / W_PER_MW - bound), 0.0)
 
-        def coarse_wh(stop: int) -> FloatArray:
-            return np.array([coarse.before(stop, column)[0] for column in range(len(self._stores))])
+    def states_around(self, seams: Sequence[tuple[range, range]]) -> dict[int, SeamState]:
+        """Return the states before, between and after each pair of days, by the number of the next interval.
 
-        levels_wh = {self.numbers.start: [store.stored_wh for store in self._stores]}
+        They are those of the undivided plan. If that is long and no store lasts a day, only the pairs are planned.
+        Raises SolverError.
+        """
+        if not (self._is_large.any() or self._is_affordable):
+            return self._states_of_pairs(seams)
+        coarse = self._coarse if self._is_large.any() and not self._is_one_window else None
+        stops = {stop for before, after in seams for stop in (before.start, after.start, after.stop)}
+        return {
+            stop: self._state(stop, self._levels_wh(stop), self._values_per_mwh(stop, coarse))
+            for stop in sorted(stops - {self.numbers.start})
+        }
+
+    def _states_of_pairs(self, seams: Sequence[tuple[range, range]]) -> dict[int, SeamState]:
+        states: dict[int, SeamState] = {}
         for before, after in seams:
             window = range(before.start, after.stop)
-            first_wh = levels_wh.get(window.start) or self._allowed_wh(window.start, coarse_wh(window.start))
-            initial_wh = np.array(first_wh, dtype=np.float64)
+            initial_wh = self._first_wh
+            if window.start in states:
+                initial_wh = np.array(states[window.start].levels_wh, dtype=np.float64)
+            elif window.start != self.numbers.start:
+                coarse_wh = np.array([self._coarse.before(window.start, at)[0] for at in range(len(self._stores))])
+                initial_wh = np.array(self._allowed_wh(window.start, coarse_wh), dtype=np.float64)
             limits = StoreLimits.of(self._stores, window)
-            terminal = self._towards_coarse(coarse, window.stop)
-            program = LookAhead([*map(self._period_of, window)], self._sites, limits, initial_wh, terminal, self._rules)
-            between_wh, last_wh = program.plan().level_wh[[len(before) - 1, -1]]
-            shift_wh = (coarse_wh(after.start) - between_wh) * is_large
-            if window.start not in levels_wh:
-                levels_wh[window.start] = self._allowed_wh(window.start, initial_wh + shift_wh)
-            levels_wh[after.start] = self._allowed_wh(after.start, between_wh + shift_wh)
-            levels_wh[after.stop] = self._allowed_wh(after.stop, last_wh + shift_wh)
-        return levels_wh
+            terminal = self._towards_coarse(self._coarse, window.stop)
+            periods = [*map(self._period_of, window)]
+            plan = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules).plan()
+            if window.start != self.numbers.start:
+                states.setdefault(window.start, self._state(window.start, initial_wh, plan.value_per_mwh[0]))
+            for stop in (after.start, after.stop):
+                row = stop - 1 - window.start
+                states[stop] = self._state(stop, plan.level_wh[row], plan.value_per_mwh[row])
+        return states
+
+    def _state(self, stop: int, levels_wh: FloatArray, values_per_mwh: FloatArray) -> SeamState:
+        return SeamState(self._allowed_wh(stop, levels_wh), self._within_cap(values_per_mwh).tolist())
+
+    def _levels_wh(self, stop: int) -> FloatArray:
+        return np.array([self.target(column, stop - 1).level / UNITS_PER_WH for column in range(len(self._stores))])
+
+    def _values_per_mwh(self, stop: int, coarse: CoarsePlan | None) -> FloatArray:
+        """Return the water values before an interval. Only the coarse ones of a large store agree across windows."""
+        values = [
+            coarse.before(stop, column)[2]
+            if coarse and is_large
+            else self.target(column, stop - 1).value_micro_per_mwh / MICRO
+            for column, is_large in enumerate(self._is_large)
+        ]
+        return self._within_cap(np.array(values))
+
+    def _within_cap(self, values_per_mwh: FloatArray) -> FloatArray:
+        return values_per_mwh.clip(0, (self._rules.price_cap_micro_per_mwh - 1) / MICRO)
+
+    def _trading_coarse(self) -> CoarsePlan:
+        values = self._final_values
+        terminal = self._final if values is None else selling_at(values, self._sites, self.numbers.stop)
+        return CoarsePlan(self.numbers, self._period_of, self._sites, terminal, self._rules, self._first_values)
+
+    def _by_column(self, by_name: Mapping[str, float] | None) -> FloatArray | None:
+        return np.array([by_name[store.name] for store in self._stores]) if by_name else None
+
+    def _held_at(self, level_wh: int, value_micro: int) -> Worth:
+        """A fixed level leaves prices open where the store is marginal. A tiny step makes them its water value."""
+        return Worth(level_wh - self._step_wh, ((2 * self._step_wh, value_micro),))
 
     def _allowed_wh(self, stop: int, levels_wh: FloatArray) -> list[int]:
         least_wh = (ceil(lowest[stop - 1 - self.numbers.start] / UNITS_PER_WH) for lowest in self._lowest)
@@ -139,7 +230,7 @@ class Outlook:
     def _probe(self, first: int) -> list[Worth]:
         later = range(first, self.numbers.stop)[: ceil(_PROBED_DAYS * _SECONDS_PER_DAY / self._duration_s)]
         limits = StoreLimits.of(self._stores, later)
-        level_wh = np.array([self.target(at, first - 1).level / UNITS_PER_WH for at in range(len(self._stores))])
+        level_wh = self._levels_wh(first)
         least_wh = np.array([float(worth.least_wh) for worth in self._towards_targets(first)])
         reach_wh = np.array([_PROBED_DAYS * daily_energy(store, first) / UNITS_PER_WH for store in self._stores])
         terminal = self._towards_targets(later.stop)
@@ -164,6 +255,36 @@ class Outlook:
         value_micro = round(value_per_mwh * MICRO)
         capacity_wh = store.physics_in(stop - 1).capacity_wh
         return steering_value(round(level_wh), value_micro, least_wh, capacity_wh, scale_wh, self._rules)
+
+    @property
+    def _first_wh(self) -> FloatArray:
+        return np.array([store.stored_wh for store in self._stores], dtype=np.float64)
+
+    @cached_property
+    def _is_large(self) -> BoolArray:
+        return np.array([*map(lasts_a_day, self._sites)])
+
+    @cached_property
+    def _columns(self) -> int:
+        return columns_of(self._period_of(self.numbers.start), self._sites)
+
+    @property
+    def _is_affordable(self) -> bool:
+        return len(self.numbers) * self._columns <= _WHOLE_COLUMNS
+
+    @property
+    def _window_length(self) -> int:
+        two_days = 2 * ceil(_SECONDS_PER_DAY / self._duration_s)
+        return two_days if self._earlier else max(_COLUMNS // self._columns, two_days)
+
+    @property
+    def _overlap(self) -> int:
+        return max(self._window_length // 4, ceil(_SECONDS_PER_DAY / self._duration_s))
+
+    @property
+    def _is_one_window(self) -> bool:
+        is_short = len(self.numbers) <= self._window_length + self._overlap
+        return is_short or bool(not self._earlier and self._is_affordable and self._is_large.any())
 
     @cached_property
     def _lowest(self) -> list[list[int]]:
@@ -194,12 +315,16 @@ class Outlook:
             program = LookAhead(periods, self._sites, limits, initial_wh, terminal, self._rules)
             if guide:
                 program.prefer(np.array(guide.powers_w, dtype=np.float64).T)
+            elif not done and self._first_values is not None:
+                program.trade_initial_energy(initial_wh - self._step_wh, initial_wh + self._step_wh, self._first_values)
             if spreads:
                 program.settle_with(spreads)
             plan = program.plan()
             if not spreads or passes == _MOST_PASSES or not (worse := self._worse_spreads(window, plan, spreads)):
                 break
             spreads = worse
+        self._cost += float(plan.cost[:binding].sum())
+        self._spreads += [np.array(spreads)[:, :binding]] if spreads else []
         reserved_wh = program.reserved_wh(plan)
         for column, store in enumerate(self._stores):
             trajectory = Trajectory.of(plan, reserved_wh, column)
@@ -220,24 +345,19 @@ class Outlook:
 
     def _free_window(self, rest: range) -> tuple[range, int, list[Worth]]:
         """Return the intervals of the next window, how many of them are final, and its terminal values."""
-        per_day = ceil(_SECONDS_PER_DAY / self._duration_s)
-        length = max(_COLUMNS // columns_of(self._period_of(rest.start), self._sites), 2 * per_day)
-        length = 2 * per_day if self._earlier else length
-        overlap = max(length // 4, per_day)
-        if len(rest) <= length + overlap:
+        length = self._window_length
+        if self._is_one_window or len(rest) <= length + self._overlap:
             return rest, len(rest), self._final
-        return rest[:length], length - overlap, self._towards_coarse(self._coarse, rest[length])
+        return rest[:length], length - self._overlap, self._towards_coarse(self._coarse, rest[length])
 
     def _guided_window(self, rest: range, levels: Sequence[int], guide: Guide) -> tuple[range, int, list[Worth]]:
         window = rest[: len(guide.powers_w[0])]
         if window == rest:
             return rest, len(rest), self._final
         terminal = []
-        step_wh = ceil(self._duration_s / SECONDS_PER_HOUR)
         for store, first_level, powers_w, value_micro in zip(self._stores, levels, *guide, strict=True):
             level = first_level
             for number, power_w in zip(window, powers_w, strict=True):
                 level = stored_after(store, number, level, power_w, self._duration_s)
-            # A fixed last level leaves prices open where the store is marginal. A tiny step makes them its water value.
-            terminal.append(Worth(level // UNITS_PER_WH - step_wh, ((2 * step_wh, value_micro),)))
+            terminal.append(self._held_at(level // UNITS_PER_WH, value_micro))
         return window, len(window), terminal

@@ -35,7 +35,7 @@ from gridaccord.scenario.day_ahead.inputs import (
     store_name,
 )
 from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
-from gridaccord.scenario.day_ahead.store_outlook import Levels, Powers, Revision, StoreOutlook
+from gridaccord.scenario.day_ahead.store_outlook import Levels, Powers, Revision, StoreOutlook, WaterValues
 from gridaccord.scenario.forecast import Forecast, local_prices
 from gridaccord.scenario.horizon import (
     check_store_series,
@@ -116,6 +116,7 @@ class ScenarioMarket:
     """The stores that are to end the last interval with their first energy."""
     levels_wh: Levels = field(default_factory=dict)
     """In a part of a study: the levels of all stores at its seams."""
+    seam_values: WaterValues = field(default_factory=dict)
     identities: Mapping[str, Identity] = field(default_factory=dict, repr=False)
     """What each resource is, by its name."""
     expectation: Expectation = field(default_factory=Expectation, compare=False, repr=False)
@@ -215,7 +216,7 @@ class ScenarioMarket:
             plans = parameters.planned if isinstance(parameters.planned, DayPlans) else None
             inputs = self.case.grid, self.intervals, parameters.stores, book_of or self.book, self.network_of
             previews, revision, leader, spreads_in = self.expectation
-            known = self.levels_wh, previews, revision, leader, spreads_in(self) if spreads_in else None
+            known = self.levels_wh, self.seam_values, previews, revision, leader, spreads_in(self) if spreads_in else None
             self._outlook.append(StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned, *known))
         return self._outlook[0]
 

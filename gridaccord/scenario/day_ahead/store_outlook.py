@@ -35,6 +35,8 @@ Powers = Mapping[tuple[int, str], int]
 """The power in W by the number of the interval and the name of the store."""
 Levels = Mapping[int, Mapping[str, int]]
 """The energy in Wh by the time in seconds and the name of the store."""
+WaterValues = Mapping[int, Mapping[str, float]]
+"""The value of a stored MWh, in the same form. Price takers have none."""
 _FEW = 100
 _LARGE_WH = MILLION
 """A plan must fit into a transaction. So it has small stores, such as those of homes, only among the largest few."""
@@ -64,7 +66,7 @@ class StoreOutlook:
 
     The stores named in `refilled` are to end with their first energy. If the intervals have gaps, all are.
     With `plans`, stores keep near these, and `unplanned` is the outlook from which the plans were made.
-    Stores are to reach `levels_wh`, and go on from exactly these levels.
+    Stores are to reach `levels_wh`, and go on from exactly these levels. `seam_values` has the water values there.
 
     The day-ahead stage takes the power of a store as given if its strategy changes its offers in the `previews`, if it
     plans for the prices of a rule (`spreads_of`), or if it has planned in another market, that of the `leader`.
@@ -80,6 +82,7 @@ class StoreOutlook:
     plans: DayPlans | None = None
     unplanned: StoreOutlook | None = None
     levels_wh: Levels = field(default_factory=dict)
+    seam_values: WaterValues = field(default_factory=dict)
     previews: Previews | None = None
     revision: Revision | None = None
     leader: StoreOutlook | None = None
@@ -183,22 +186,32 @@ class StoreOutlook:
         """Return the first of these intervals, up to a gap or to fixed levels."""
         return range(numbers.start, min(numbers.stop, self._outlook_at(numbers.start).numbers.stop))
 
-    def levels_around(self, seams: Sequence[tuple[range, range]]) -> Levels:
-        """Return the expected levels at the start, and before, between and after each pair of days.
+    def excess_cost(self, start_s: int, end_s: int) -> float:
+        """Return how much more the plans between two seams can cost than the best ones. Raises SolverError."""
+        outlooks = self._outlooks if self.followers else ()
+        return sum(at.excess_cost() for at in outlooks if start_s <= self.intervals[at.numbers.start].start_s < end_s)
+
+    def states_around(self, seams: Sequence[tuple[range, range]]) -> tuple[Levels, WaterValues]:
+        """Return the expected levels and values before, between and after each pair of days, and the first levels.
 
         The intervals must have no gap. Raises SolverError.
         """
         first = self.intervals[0]
         numbers = {0, *(number for before, after in seams for number in (before.start, after.start, after.stop))}
-        planned_wh = self._outlooks[0].levels_around(seams) if self.followers else {}
-        levels_wh = {at: dict(zip(self._columns, planned_wh.get(at, ()), strict=True)) for at in sorted(numbers)}
+        levels_wh: dict[int, dict[str, int]] = {number: {} for number in sorted(numbers)}
+        levels_wh[0] = {site.store.name: site.store.stored_wh for site in self.followers}
+        values = {}
+        for number, state in self._outlooks[0].states_around(seams).items() if self.followers else ():
+            time_s = first.start_s + number * first.duration_s
+            levels_wh[number] = dict(zip(self._columns, state.levels_wh, strict=True))
+            values[time_s] = dict(zip(self._columns, state.values_per_mwh, strict=True))
         for store in (site.store for site in self._price_takers):
             levels = [store.stored_wh * UNITS_PER_WH]
             for number, power_w in enumerate(self._price_takers_w[store.name]):
                 levels.append(stored_after(store, number, levels[-1], power_w, first.duration_s))
             for number in numbers:
                 levels_wh[number][store.name] = max(levels[number], 0) // UNITS_PER_WH
-        return {first.start_s + number * first.duration_s: by_name for number, by_name in levels_wh.items()}
+        return {first.start_s + number * first.duration_s: by_name for number, by_name in levels_wh.items()}, values
 
     def recorded_values(self, stop: int, day_stop: int | None = None) -> dict[str, Worth]:
         """Return the `terminal_values` for the day-ahead stage, with the water values before `day_stop`."""
@@ -354,8 +367,19 @@ class StoreOutlook:
             numbers = range(self.revision.first, numbers.stop)
         sites = [replace(site, store=self._begun(site.store, numbers.start)) for site in self.followers]
         guide = None if self.plans is None else self._guide
-        inputs = numbers, self.intervals[0].duration_s, self.period, sites, self.rules, guide
-        return Outlook(*inputs, final_wh=final_wh, earlier=earlier, spreads_of=self.spreads_of)
+        return Outlook(
+            numbers,
+            self.intervals[0].duration_s,
+            self.period,
+            sites,
+            self.rules,
+            guide,
+            final_wh=final_wh,
+            earlier=earlier,
+            spreads_of=self.spreads_of,
+            first_values=self.seam_values.get(self.intervals[numbers.start].start_s),
+            final_values=self.seam_values.get(self.intervals[numbers[-1]].end_s),
+        )
 
     def _outlook_at(self, number: int) -> Outlook:
         return self._outlooks[bisect_right(self._ends, number)]

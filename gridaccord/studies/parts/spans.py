@@ -1,4 +1,4 @@
-"""Divides the days of a market into parts, and gives each the levels of the stores at its ends."""
+"""Divides the days of a market into parts, and gives each the levels and water values of the stores at its ends."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from actors.fleet.plan import PlannedStore
 from actors.fleet.storage import UNITS_PER_WH, stored_after
-from gridaccord.scenario.day_ahead.store_outlook import Levels
+from gridaccord.scenario.day_ahead.store_outlook import Levels, WaterValues
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.studies.parts.inputs import Inputs
@@ -33,6 +33,7 @@ class Span:
     horizon_s: int
     days: int
     levels_wh: Levels = field(default_factory=dict)
+    seam_values: WaterValues = field(default_factory=dict)
 
     @property
     def is_last(self) -> bool:
@@ -67,6 +68,7 @@ class Span:
             ahead=market.ahead and self.cut(market.ahead),
             forced_outages={at - numbers.start: out for at, out in market.forced_outages.items() if at in numbers},
             levels_wh=_reachable(market, self.levels_wh, (self.start_s, self.end_s, self.horizon_s)),
+            seam_values=self.seam_values,
             planning=market.planning._replace(warm_up_until_s=self.start_s),
         )
 
@@ -80,17 +82,20 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
     midnights_s = [*(market.intervals[day.start].start_s for day in days), market.intervals[-1].end_s]
     firsts = range(0, len(days), scenario.part_days or len(days))
     levels_wh: Levels = {}
+    values: WaterValues = {}
     if len(firsts) > 1:
         _check_gapless(market)
     if len(firsts) > 1 and market.parameters.stores:
-        planned_wh = OfferTables(market, ()).outlook.levels_around([(days[at - 1], days[at]) for at in firsts[1:]])
+        seams = [(days[at - 1], days[at]) for at in firsts[1:]]
+        planned_wh, values = OfferTables(market, ()).outlook.states_around(seams)
         levels_wh = _reachable(market, planned_wh, [midnights_s[first] for first in firsts])
         # The study ends as an undivided one does.
         levels_wh = {time_s: levels for time_s, levels in levels_wh.items() if time_s != midnights_s[-1]}
     spans = []
     for first, stop in pairwise([*firsts, len(days)]):
         times_s = midnights_s[max(first - 1, 0)], midnights_s[first], midnights_s[stop], midnights_s[: stop + 2][-1]
-        spans.append(Span(*times_s, stop - first, {at: levels_wh[at] for at in times_s if at in levels_wh}))
+        own_wh = {time_s: levels_wh[time_s] for time_s in times_s if time_s in levels_wh}
+        spans.append(Span(*times_s, stop - first, own_wh, {at: values[at] for at in own_wh if at in values}))
     return spans
 
 
