@@ -33,6 +33,7 @@ __all__ = [
     "Adequacy",
     "Auction",
     "Battery",
+    "Benefit",
     "Case",
     "Client",
     "Column",
@@ -75,6 +76,7 @@ _HOMES = {
     "Adequacy": "gridaccord.studies.adequacy.result",
     "Auction": "gridaccord.simulation.pricing",
     "Battery": "gridaccord.scenario.stores",
+    "Benefit": "gridaccord.studies.benefit.result",
     "Case": "topology.grid",
     "Client": "coordinator.node.network.client",
     "Column": "coordinator.ledger.formats.column",
@@ -147,6 +149,7 @@ if TYPE_CHECKING:
     from gridaccord.simulation.pricing import Auction, FlowBased, Settlement, Zonal
     from gridaccord.simulation.result import StudyResult
     from gridaccord.studies.adequacy.result import Adequacy
+    from gridaccord.studies.benefit.result import Benefit
     from gridaccord.studies.study_folder.folder import read_study
     from gridaccord.studies.sweep.combinations import make_sweep
     from topology.grid import Case

@@ -48,6 +48,7 @@ from topology.series import Actual
 
 if TYPE_CHECKING:
     from gridaccord.simulation.environment import Agents, MarketEnv
+    from gridaccord.studies.benefit.result import Benefit
 
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
 
@@ -130,6 +131,8 @@ class Study:
         given = named_strategies(strategies or {})
         if resume and output is None:
             raise ConfigurationError("resume needs `output`, the folder of the study to continue")
+        for note in self.scenario.devices.notes_on_defaults:
+            _say_in_terminal(f"note: {note}")
         if self.scenario.part_days or (output, address, workers) != (None, None, None):
             scenario = _validated(self._document_with(given)).holding(self.scenario)
             rule = None if pricing is None else self._rule(pricing)
@@ -182,6 +185,53 @@ class Study:
             say=_say_in_terminal,
         )
         self._warn(result.warnings)
+        return result
+
+    def benefit(
+        self,
+        *,
+        weather: WeatherSource | None = None,
+        investment: float | None = None,
+        life_years: int | None = None,
+        discount_rate: float | None = None,
+        yearly_cost: float | None = None,
+        output: AnyPath | None = None,
+        resume: bool = False,
+        address: str | None = None,
+        workers: int | None = None,
+    ) -> Benefit:
+        """Study the market without and with its `changes`, and return what they save. Raises GridAccordError.
+
+        `weather` is as for `adequacy`. With an `investment`, the result has the net present value: by default over
+        25 years, at a `discount_rate` of 0.04, and without a `yearly_cost`. The folder `output` gets all studies and
+        the page `benefit.html`. The other arguments are those of `simulate`.
+        """
+        from gridaccord.report.compare.benefit import benefit_warnings, write_benefit
+        from gridaccord.studies.benefit.appraisal import costs_of
+        from gridaccord.studies.benefit.valuing import value_changes
+
+        if resume and output is None:
+            raise ConfigurationError("resume needs `output`, the folder of the studies to continue")
+        if self.scenario.file_states != self._files_as_read:
+            raise ConfigurationError(
+                f"{self.scenario.name}: its files have changed since they were read; make a new Study"
+            )
+        costs = costs_of(investment, life_years, discount_rate, yearly_cost)
+        with TemporaryDirectory() if output is None else nullcontext(output) as path:
+            result = value_changes(
+                self.scenario,
+                self.case,
+                Path(path),
+                weather=weather,
+                costs=costs,
+                resume=resume,
+                address=address,
+                workers=workers,
+                say=_say_in_terminal,
+            )
+        if output is not None:
+            write_benefit(result, Path(output))
+        self._warn([*benefit_warnings(result), *([result.doubt] if result.doubt else ())])
         return result
 
     def environment(

@@ -10,7 +10,7 @@ import typer
 
 from gridaccord.ledgers.errors import RunError
 from gridaccord.report.compare.figures import Comparison, compare_runs
-from gridaccord.report.compare.gains import gain_rows
+from gridaccord.report.compare.gains import aligned, gain_rows, with_error
 from gridaccord.report.compare.page import page
 from gridaccord.terminal import echo
 
@@ -41,6 +41,8 @@ def compare(
             "releases": releases,
             "warnings": comparison.warnings,
             "page": str(output),
+            "savings": {name: saving._asdict() for name, saving in comparison.savings.items()},
+            "differences": {name: [pair._asdict() for pair in own] for name, own in comparison.differences.items()},
         }
         if comparison.gains or any(run.is_study for run in comparison.runs):
             document |= {"gains": comparison.gains, "adequacy_changes": comparison.adequacy_changes}
@@ -67,18 +69,16 @@ def _lines(comparison: Comparison) -> list[str]:
         ["verified", "", *after_first([("yes" if run.is_verified else "no", "") for run in comparison.runs])],
         *([one.label, one.unit, *after_first(comparison.cells(one))] for one in comparison.figures),
     ]
-    lines = _aligned(rows, text_columns=2)
-    for name, gains in comparison.gains.items():
-        heading = f"gains of {name} against {comparison.runs[0].name}, in {comparison.currency}"
-        lines += ["", heading, *_aligned(gain_rows(gains), text_columns=1)]
+    lines = aligned(rows, text_columns=2)
+    first = comparison.runs[0].name
+    for name in (run.name for run in comparison.runs[1:]):
+        if name in comparison.differences:
+            differing = [[pair.key, pair.text] for pair in comparison.differences[name]]
+            heading = f"other inputs of {name} against {first}" if differing else f"{name} has the inputs of {first}"
+            lines += ["", heading, *aligned(differing, text_columns=2)]
+        if saving := comparison.savings.get(name):
+            lines += ["", f"saving of {name}: {with_error(saving.saving, saving.saving_error, comparison.currency)}"]
+            lines += [saving.doubt] if saving.doubt else []
+            heading = f"gains of {name} against {first}, in {comparison.currency}"
+            lines += ["", heading, *aligned(gain_rows(comparison.gains[name]), text_columns=1)]
     return [*lines, "", *comparison.notes] if comparison.notes else lines
-
-
-def _aligned(rows: list[list[str]], text_columns: int) -> list[str]:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return [
-        "  ".join(
-            f"{cell:{'<' if place < text_columns else '>'}{widths[place]}}" for place, cell in enumerate(row)
-        ).rstrip()
-        for row in rows
-    ]

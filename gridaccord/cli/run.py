@@ -69,6 +69,7 @@ def _commitment_note(scenario: Scenario, folder: RunFolder) -> str:
 def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
     from gridaccord.report.ac import read_ac_summary
     from gridaccord.report.command import show, verdict
+    from gridaccord.runs.results.overview import notes_on_defaults
 
     if as_json:
         document = {
@@ -79,6 +80,7 @@ def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
             **verdict(result.verification),
             "ac": read_ac_summary(result.folder),
             "warnings": list(result.warnings),
+            "notes": notes_on_defaults(result.folder),
         }
         echo(json.dumps(document, indent=2, allow_nan=False))
     else:

@@ -5,13 +5,18 @@ from __future__ import annotations
 import json
 import shlex
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
 from gridaccord.terminal import echo
+
+if TYPE_CHECKING:
+    from gridaccord.studies.benefit.result import Benefit
 
 _SHOWN = ("total_cost", "net_cost", "production_cost", "consumer_payments", "shed_mwh", "curtailed_mwh", "co2_t")
 
@@ -24,6 +29,20 @@ def study(
     part_days: Annotated[
         int | None, typer.Option(min=1, help="Run parts of this many days side by side. Default: the key `part_days`.")
     ] = None,
+    benefit: Annotated[
+        bool, typer.Option("--benefit", help="Study the scenario without and with its `changes`, and value them.")
+    ] = False,
+    weather: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="With --benefit: a YAML file of weather years.")
+    ] = None,
+    investment: Annotated[
+        float | None, typer.Option(help="With --benefit: the cost of building, for the net present value.")
+    ] = None,
+    life_years: Annotated[
+        int | None, typer.Option(help="The years for which the investment lasts. Default: 25.")
+    ] = None,
+    discount_rate: Annotated[float | None, typer.Option(help="The real rate, as a share. Default: 0.04.")] = None,
+    yearly_cost: Annotated[float | None, typer.Option(help="The cost of upkeep in each year. Default: 0.")] = None,
     resume: Annotated[bool, typer.Option("--resume", help="Continue the study in --output.")] = False,
     address: Address = None,
     workers: Workers = None,
@@ -33,6 +52,9 @@ def study(
     """Simulate days or years of a market without chains, on many cores, and store the results of every interval."""
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the study to continue")
+    money = investment, life_years, discount_rate, yearly_cost
+    if not benefit and any(value is not None for value in (weather, *money)):
+        raise typer.BadParameter("--weather and the options for an investment need --benefit")
     from gridaccord.api.files import new_results_folder
     from gridaccord.api.studies import Study
     from gridaccord.studies.parts.inputs import Inputs, SentScenario
@@ -46,17 +68,21 @@ def study(
     started_s = time.monotonic()
     source = Study(scenario, part_days=part_days) if part_days else Study(scenario)
     settings = source.scenario
-    folder = StudyFolder(output or new_results_folder(settings.name))
+    path = output or new_results_folder(settings.name)
+    tasks: dict[str, Any] = {"resume": resume, "address": address, "workers": workers, "say": say}
+    if benefit:
+        from gridaccord.studies.benefit.appraisal import costs_of
+        from gridaccord.studies.benefit.valuing import value_changes
+
+        costs = costs_of(*money)
+        with _writing(path, say):
+            result = value_changes(settings, source.case, path, weather=weather, costs=costs, **tasks)
+        _show_benefit(result, path, as_json=as_json)
+        return
+    folder = StudyFolder(path)
     inputs = Inputs(SentScenario(settings))
-    made_from = inputs.identity(settings)
-    say(f"writing to {folder.path}")
-    try:
-        spans = run_study(
-            settings, source.case, folder, inputs, made_from, resume=resume, address=address, workers=workers, say=say
-        )
-    except KeyboardInterrupt:
-        echo(f"interrupted; repeat the command with: --resume -o {shlex.quote(str(folder.path))}", err=True)
-        raise typer.Exit(INTERRUPTED) from None
+    with _writing(path, say):
+        spans = run_study(settings, source.case, folder, inputs, inputs.identity(settings), **tasks)
     totals = folder.totals()
     summary = {
         "study": settings.name,
@@ -70,9 +96,31 @@ def study(
     if as_json:
         seams = [seam._asdict() for seam in folder.seams()]
         results = {"totals": totals, "seams": seams, "warnings": folder.warnings(), "notes": folder.notes_on_defaults()}
-        echo(json.dumps(summary | results, indent=2))
+        echo(json.dumps(summary | results | {"cost_errors": folder.cost_errors()}, indent=2))
         return
     for name, value in (summary | {name: f"{totals[name]:z,.2f}" for name in _SHOWN}).items():
         echo(f"{name:<18} {value}")
     for note in folder.notes_on_defaults():
         echo(f"{'note':<18} {note}")
+
+
+@contextmanager
+def _writing(folder: Path, say: Callable[[str], None]) -> Iterator[None]:
+    say(f"writing to {folder}")
+    try:
+        yield
+    except KeyboardInterrupt:
+        echo(f"interrupted; repeat the command with: --resume -o {shlex.quote(str(folder))}", err=True)
+        raise typer.Exit(INTERRUPTED) from None
+
+
+def _show_benefit(result: Benefit, folder: Path, *, as_json: bool) -> None:
+    from gridaccord.report.compare.benefit import benefit_lines, benefit_warnings, write_benefit
+
+    page = write_benefit(result, folder)
+    for text in benefit_warnings(result):
+        echo(f"warning: {text}", err=True)
+    if as_json:
+        echo(json.dumps(result.summary() | {"folder": str(folder), "page": str(page)}, indent=2, allow_nan=False))
+    else:
+        echo("\n".join((*benefit_lines(result), f"page: {page}")))

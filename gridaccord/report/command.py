@@ -33,7 +33,7 @@ from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.checks.verification import verify_record, write_verification
 from gridaccord.runs.results.collect import MANIFEST, read_run, write_record
 from gridaccord.runs.results.interval_outcome import RULES
-from gridaccord.runs.results.overview import run_overview
+from gridaccord.runs.results.overview import notes_on_defaults, run_overview
 from gridaccord.runs.results.performance import write_performance
 from gridaccord.runs.results.production import trusted_market
 from gridaccord.runs.results.tables import FOLDER, read_tables
@@ -76,6 +76,7 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: With
             "report": str(run / REPORT),
             "tables": counts,
             **totals_json(run_overview(run)),
+            "notes": notes_on_defaults(run),
             **verdict(verification),
         }
         echo(
@@ -154,6 +155,7 @@ def write_report(
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     facts |= {"trust:": trust} if trust else {}
+    facts |= {"note:": note for note in notes_on_defaults(run)}
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
     return file
 
@@ -266,6 +268,8 @@ def show(verification: Verification, file: Path) -> None:
         echo(f"{'trust':<16} {verification.trust}")
     for line in read_warnings(file.parent):
         echo(f"{'warning':<16} {line}")
+    for line in notes_on_defaults(file.parent):
+        echo(f"{'note':<16} {line}")
     for line in verification.unchecked:
         echo(f"{'not checked':<16} {line}")
     ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()

@@ -145,6 +145,8 @@ class StudyResult:
     """A row for each state that differs `before` and `after` the start of a part. This needs the key `part_days`."""
     currency: str = "EUR"
     """The market's asset, in which all money is counted."""
+    notes: Sequence[str] = ()
+    """The defaults that have changed the results, although you may not know them."""
 
     @cached_property
     def price_parts(self) -> pd.DataFrame:
@@ -347,6 +349,7 @@ def _result(simulation: Simulation, history: Recorder, stored_values: Mapping[st
             mix_mw, index, pd.MultiIndex.from_tuples(simulation.tally.mix_columns, names=("region", "kind"))
         ),
         currency=setting.scenario.market.asset,
+        notes=tuple(setting.scenario.devices.notes_on_defaults),
         _parts=partial(causes.parts, found["lmp"], is_shown, index, buses),
     )
 

@@ -239,6 +239,12 @@ class Simulation:
         """The energy in each store."""
         return np.array([store.stored_wh / W_PER_MW for store in self._bidders.stores.values()])
 
+    @property
+    def water_values(self) -> dict[str, float]:
+        """The value of one more MWh in each store, after the latest interval."""
+        stores = self._bidders.stores
+        return {name: store.value_micro_per_mwh(self.number - 1) / MICRO for name, store in stores.items()}
+
     def go_to(self, number: int) -> None:
         """Let another interval be the next one. Stores keep their energy, or get the least that they need by then.
 
@@ -369,7 +375,7 @@ class Simulation:
             zonal=settlement.zonal,
             sold=sold,
             spilled_mwh=np.array([store.spilled_wh / W_PER_MW for store in stores]),
-            energy_value_per_mwh=np.array([store.value_micro_per_mwh(self.number - 1) / MICRO for store in stores]),
+            energy_value_per_mwh=np.array([*self.water_values.values()]),
             curtailed_w=honest.curtailed_w(power_w, self.tally.resources),
             shed_w=unserved_w,
             forgone_value=forgone_per_h * hours,

@@ -64,6 +64,7 @@ RUNS = (
     Run("seasonal --days 14 --step 12 --buses 3", "the cost differs by .*: met", "times"),
     Run("security --cases 14_ieee", "PASS  the cost is within 1e-6 of the central program"),
     Run("service --quick --delays-ms 10", r"final transactions, three signers .* 900", "finality"),
+    Run("benefit --cases 1", "within the stated error in 1 of 1 cases: met"),
     Run("sweep_memory --hours 49", "PASS  memory grows"),
     Run("ac_check unused {feeders} tiny", r"\| tiny \| 3 \| 0\.994 to 1\.07\d \| \S+e-0[5-9] \| \S+e-0[4-9] \|"),
     Run("commitment --days 2020-07-06", r"mean 0\.\d\d%.*\nbroken limits: 0"),

@@ -8,23 +8,29 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from math import isclose
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pandas as pd
 import pyarrow as pa
 
 from gridaccord.figures.definitions import FIGURES, MONEY, PRICE
+from gridaccord.figures.gains import GROUPS, Gains, RegionTotals, gains
 from gridaccord.figures.overview import Overview
 from gridaccord.ledgers.errors import RunError
 from gridaccord.report.compare.adequacy import adequacy_changes, adequacy_values, indices
-from gridaccord.report.compare.gains import GROUPS, Gains, RegionTotals, gains, has_surpluses, regions_with_other_loads
-from gridaccord.runs.results.overview import read_table, run_overview
+from gridaccord.report.compare.gains import has_surpluses, regions_with_other_loads
+from gridaccord.report.compare.inputs import Difference, differences
+from gridaccord.runs.results.overview import notes_on_defaults, read_table, run_overview
 from gridaccord.runs.results.tables import FOLDER
-from gridaccord.runs.runner.run_folder import RunFolder, releases_of
+from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder, releases_of
+from gridaccord.scenario.scenario import read_scenario
 from gridaccord.studies.adequacy.folder import adequacy_with_warnings
 from gridaccord.studies.adequacy.result import Adequacy
+from gridaccord.studies.parts.inputs import market_identity
+from gridaccord.studies.study_folder.cost_errors import CostErrors, doubt_about, saving_errors
 from gridaccord.studies.study_folder.folder import StudyFolder
 from gridaccord.studies.study_folder.overview import StoredStudy, studies_of_sweep
+from gridaccord_base.errors import GridAccordError
 
 _UNNUMBERED = "0.1.0"
 _MINOR_COSTS = ("flexed_cost_eur", "stored_value_eur", "withdrawal_value_eur", "shed_cost_eur")
@@ -35,6 +41,15 @@ class Figure(NamedTuple):
     label: str
     unit: str
     digits: int = 0
+
+
+class Saving(NamedTuple):
+    """The fall of the total cost against the first study. Runs and older studies state no error."""
+
+    saving: float
+    saving_error: float | None = None
+    errors: Mapping[str, float] | None = None
+    doubt: str | None = None
 
 
 def _chosen(*names: str, digits: int = 0) -> Iterator[Figure]:
@@ -76,6 +91,9 @@ class RunFigures:
     notes: tuple[str, ...] = ()
     case_times: tuple[str, ...] = ()
     """Times from which the case has their UTC offsets."""
+    inputs: Mapping[str, Any] | None = None
+    """The keys, with a hash for each file. It is None if they are unknown."""
+    cost_errors: CostErrors | None = None
 
     def has(self, figure: Figure) -> bool:
         """Return whether a figure needs a row. The parts of the total cost that are zero need none."""
@@ -121,6 +139,19 @@ class Comparison:
         }
 
     @cached_property
+    def savings(self) -> dict[str, Saving]:
+        """The saving of each run or study that has `gains`."""
+        return {
+            run.name: _saving(self.runs[0], run, self.gains[run.name]) for run in self.runs if run.name in self.gains
+        }
+
+    @cached_property
+    def differences(self) -> dict[str, list[Difference]]:
+        """The inputs of each run or study that differ from those of the first one, if both are known."""
+        first, *others = self.runs
+        return {run.name: differences(first.inputs, run.inputs) for run in others if first.inputs and run.inputs}
+
+    @cached_property
     def adequacy_changes(self) -> dict[str, dict[str, float]]:
         """The paired changes of adequacy against the first study, with their standard errors."""
         first, *others = self.runs
@@ -145,6 +176,12 @@ class Comparison:
     @property
     def warnings(self) -> list[str]:
         """The reasons why the figures may mislead."""
+        groups = self.grouped_warnings.items()
+        return [f"{names}: {text}" if names else text for names, texts in groups for text in texts]
+
+    @cached_property
+    def grouped_warnings(self) -> dict[str, list[str]]:
+        """The warnings by the names of the runs that have them. Those about the comparison have no name."""
         first, found = self.runs[0], []
         for run in self.runs:
             if not (run.is_verified or run.is_study):
@@ -156,20 +193,41 @@ class Comparison:
             if run.name in self.gains and (regions := regions_with_other_loads(first.regions, run.regions)):
                 problem = f"{run.name} has other loads than {first.name} in {', '.join(regions)}"
                 found.append(f"{problem}; its cost and gains count less consumption as a saving")
+            found.extend(_mixed_causes(first, run, self.differences.get(run.name, ())))
+        groups = {"": found} if found else {}
         for text in dict.fromkeys(text for run in self.runs for text in run.warnings):
-            found.append(f"{', '.join(run.name for run in self.runs if text in run.warnings)}: {text}")
-        return found
+            groups.setdefault(", ".join(run.name for run in self.runs if text in run.warnings), []).append(text)
+        return groups
 
     @property
     def notes(self) -> list[str]:
         """The origin of the figures of studies."""
         notes = [f"{run.name}: {run.title}" for run in self.runs if run.is_study]
         notes += [f"{run.name}: {text}" for run in self.runs for text in run.notes]
-        if notes:
+        if any(run.is_study for run in self.runs):
             notes.append("These studies are simulations. No chain has verified them.")
         if any(run.adequacy for run in self.runs):
             notes.append("Only LOLE and EENS count random outages. ± is one standard error.")
         return notes
+
+
+def _saving(first: RunFigures, run: RunFigures, by_region: Gains) -> Saving:
+    saving = sum(sum(groups.values()) for groups in by_region.values())
+    if not (first.cost_errors and run.cost_errors):
+        return Saving(saving)
+    errors = saving_errors(first.cost_errors, run.cost_errors)
+    settings = {**(first.inputs or {}), **(run.inputs or {})}
+    return Saving(saving, sum(errors.values()), errors, doubt_about(saving, errors, settings) or None)
+
+
+def _mixed_causes(first: RunFigures, run: RunFigures, differing: Sequence[Difference]) -> Iterator[str]:
+    """Yield a warning if a saving may be taken for that of the `changes` alone."""
+    keys = [difference.key for difference in differing if difference.changes_market]
+    is_sweep = "study" in (first.inputs or {}) and "study" in (run.inputs or {})
+    if "changes" in keys and len(keys) > 1 and not is_sweep:
+        others = ", ".join(key for key in keys if key != "changes")
+        problem = f"{run.name} differs from {first.name} not only in its `changes`, but also in {others}"
+        yield f"{problem}; the saving is that of all together, and `study --benefit` gives that of the changes"
 
 
 def _estimate(values: Mapping[str, float | None], figure: Figure, sign: str = "") -> str:
@@ -288,7 +346,18 @@ def _study_figures(study: StoredStudy, name: str) -> RunFigures:
         warnings=tuple(study.folder.warnings()),
         notes=tuple(study.folder.notes_on_defaults()),
         case_times=study.case_times,
+        inputs=manifest["made_from"],
+        cost_errors=study.folder.cost_errors(),
     )
+
+
+def _inputs_of_run(folder: Path, manifest: Mapping[str, object]) -> dict[str, Any] | None:
+    """Return the identity of a run's scenario. Up to release 0.5.0, it has the files of the case as they are now."""
+    try:
+        inputs: dict[str, Any] = market_identity(read_scenario(folder / "scenario.yaml"))
+    except GridAccordError:
+        return None
+    return inputs | {"case": manifest.get(CASE_FILES, inputs["case"])}
 
 
 def _figures(folder: Path, name: str) -> RunFigures:
@@ -310,4 +379,6 @@ def _figures(folder: Path, name: str) -> RunFigures:
         releases=tuple(releases_of(manifest)),
         solver=str(manifest.get("solver", "")),
         case_times=tuple(intervals["case_time"].dropna()),
+        inputs=_inputs_of_run(folder, manifest),
+        notes=tuple(notes_on_defaults(folder)),
     )

@@ -1,33 +1,19 @@
-"""Divides the saving of a variant among the consumers, producers, stores and grids of each region."""
+"""The gains and savings of variants as tables of texts, and whether two variants have gains at all."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from math import isclose
+from collections.abc import Sequence
+from math import ceil, isclose
+
+from gridaccord.figures.gains import GROUPS, Gains, RegionTotals
+from gridaccord.figures.gains import gains as gains
 
 _ROUNDING_SHARE = 1e-6
-GROUPS = {
-    "consumers": "consumer_surplus",
-    "producers": "producer_surplus",
-    "stores": "store_surplus",
-    "congestion_rent": "congestion_rent",
-}
-"""The figure that each group gets."""
-
-RegionTotals = Mapping[str, Mapping[str, float | None]]
-Gains = dict[str, dict[str, float]]
+_WITH_CENTS = 100
 
 
 def has_surpluses(regions: RegionTotals) -> bool:
     return bool(regions) and all(totals.get(key) is not None for totals in regions.values() for key in GROUPS.values())
-
-
-def gains(base: RegionTotals, variant: RegionTotals) -> Gains:
-    """Return the gain of each group in each region. All gains add up to the fall of the total cost."""
-    return {
-        region: {group: (variant[region][key] or 0.0) - (totals[key] or 0.0) for group, key in GROUPS.items()}
-        for region, totals in base.items()
-    }
 
 
 def regions_with_other_loads(base: RegionTotals, variant: RegionTotals) -> list[str]:
@@ -45,4 +31,23 @@ def gain_rows(by_region: Gains) -> list[list[str]]:
     return [
         ["region", *(group.replace("_", " ") for group in GROUPS), "together"],
         *([name, *(f"{gain:+,.0f}" if round(gain) else "0" for gain in (*row, sum(row)))] for name, row in amounts),
+    ]
+
+
+def with_error(amount: float, error: float | None, currency: str) -> str:
+    """Return an amount of money and its error, which is rounded up."""
+    digits = 2 if max(abs(amount), error or 0) < _WITH_CENTS else 0
+    if error is None:
+        return f"{amount:z,.{digits}f} {currency}, with an unknown error"
+    return f"{amount:z,.{digits}f} ± {ceil(error * 10**digits) / 10**digits:,.{digits}f} {currency}"
+
+
+def aligned(rows: Sequence[Sequence[str]], text_columns: int) -> list[str]:
+    """Return a line for each row. The first columns are texts, and the others numbers."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return [
+        "  ".join(
+            f"{cell:{'<' if place < text_columns else '>'}{widths[place]}}" for place, cell in enumerate(row)
+        ).rstrip()
+        for row in rows
     ]

@@ -30,11 +30,22 @@ def page(comparison: Comparison) -> str:
         "regions": [run.name for run in runs],
         "mix": {},
         "verified": [run.is_verified for run in runs],
-        "warnings": comparison.warnings,
+        "warnings": list(comparison.grouped_warnings.items()),
+        "variants": [_variant(comparison, run.name) for run in runs[1:]],
         "figures": [{**figure._asdict(), "cells": comparison.cells(figure)} for figure in comparison.figures],
         **{column: [steps.values(_at(starts, run, column)) for run in runs] for column in _DRAWN},
     }
     return filled("gridaccord.report.compare", "page.html", document)
+
+
+def _variant(comparison: Comparison, name: str) -> dict[str, object]:
+    saving = comparison.savings.get(name)
+    differing = comparison.differences.get(name)
+    return {
+        "name": name,
+        "saving": saving and saving._asdict(),
+        "differences": differing and [(pair.key, pair.text) for pair in differing],
+    }
 
 
 def _at(starts: pd.DatetimeIndex, run: RunFigures, column: str) -> pd.Series[float]:

@@ -40,6 +40,13 @@ def run_overview(run: Path) -> Overview:
     return overview if "figures" in files else replace(overview, currency=_asset(run) or overview.currency)
 
 
+def notes_on_defaults(run: Path) -> list[str]:
+    """Return the defaults that have changed the results of a run, although the user may not know them."""
+    with suppress(GridAccordError):
+        return read_scenario(run / "scenario.yaml").devices.notes_on_defaults
+    return []
+
+
 def _asset(run: Path) -> str | None:
     """Return the market's asset, which the tables of release 0.5.0 lack. The folder of a node has no scenario."""
     with suppress(GridAccordError):

@@ -77,7 +77,7 @@ def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = No
     warnings += _checked(case.grid)
     years = []
     in_weather = {}
-    for name, varied, content in [("", scenario, case)] if weather is None else _in_each_weather(scenario, weather):
+    for name, varied, content in [("", scenario, case)] if weather is None else in_each_weather(scenario, weather):
         try:
             market = market_of(varied, content, on_chains=False, with_plans=False)
         except (ConfigurationError, GridError) as error:
@@ -139,7 +139,8 @@ def _checked(grid: Grid) -> Iterator[str]:
         yield counted("contingencies that are not drawn", [outage.id for outage in grid.named_outages])
 
 
-def _in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple[str, Scenario, Case]]:
+def in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple[str, Scenario, Case]]:
+    """Yield the name, the scenario and the case of each weather year. Raises GridAccordError."""
     years = _read_weather(source)
     case = scenario.model_copy(update={"series": (), "changes": ()}).read_case()
     if scenario.held_case is None:

@@ -1,12 +1,14 @@
 """A study in parts of some days, which run side by side. A seam is the time at which two parts meet.
 
-Each part is an ordinary simulation of its own days and the day before. A coarse pass says how full the stores are at
-each seam. A part runs again if the one before it leaves less than that, so no energy appears.
+Each part is an ordinary simulation of its own days and the day before. The look-ahead of the whole study says how
+full the stores are at each seam, and what their energy is worth. A part runs again if the one before it
+leaves less than that, so no energy appears.
 
 inputs      all that a worker needs, without any file
 spans       divides a market into parts, and cuts one out
 strategies  refuses strategies that learn
 seams       the states on both sides of a seam, and their differences
+accuracy    how far the cost of the parts can be from the optimum
 worker      simulates one part
 notices     the warnings of all parts together
 jobs        runs the parts that a folder lacks, as tasks

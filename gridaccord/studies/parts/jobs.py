@@ -15,6 +15,7 @@ from coordinator.commitment.stage import Say, quiet
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies.parts.accuracy import cost_errors
 from gridaccord.studies.parts.inputs import Inputs, sent_case
 from gridaccord.studies.parts.notices import study_warnings
 from gridaccord.studies.parts.seams import differences
@@ -74,7 +75,9 @@ class Job:
             for span, (before, after) in zip(self.spans[1:], pairwise(notes), strict=True)
             for seam in differences(span.start_s, before["last"], after["first"])
         ]
-        self.folder.finish(seams, study_warnings(notes, seams, self.folder.totals()))
+        totals = self.folder.totals()
+        errors = cost_errors([part["accuracy"] for part in notes], seams, self.spans, totals)
+        self.folder.finish(seams, study_warnings(notes, seams, totals), errors)
 
 
 def _following(span: Span, before: Notes) -> Span:

@@ -9,6 +9,7 @@ from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.result import Recorder
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
+from gridaccord.studies.parts.accuracy import Accuracy, accuracy_of
 from gridaccord.studies.parts.inputs import Inputs
 from gridaccord.studies.parts.seams import State, state_of
 from gridaccord.studies.parts.spans import Span
@@ -39,6 +40,7 @@ class Notes(TypedDict):
     warnings: list[str]
     incidents: list[dict[str, Any]]
     figures: Any
+    accuracy: Accuracy
     defaults: list[str]
     clock_changes: list[str]
     outline: dict[str, Any] | None
@@ -74,6 +76,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         warnings=[text for text in warnings if text not in simulation.monitor.warnings],
         incidents=simulation.monitor.log.records(),
         figures=observer.figures(dict(result.totals)) if observer else None,
+        accuracy=accuracy_of(simulation, span, float(result.totals["production_cost"])),
         defaults=scenario.devices.notes_on_defaults,
         clock_changes=clock_changes(setting),
         outline=outline(setting) if span.warm_up_s == span.start_s else None,

@@ -1,6 +1,6 @@
 """Writes, checks and reads the folder of a study.
 
-manifest.json               the format, what the study is made from, its state, and at the end its seams and warnings
+manifest.json               the format, what the study is made from, its state, and at the end its seams and errors
 tables/<name>/0000.parquet  the rows of one part. pandas reads `tables/<name>` as one frame
 parts/0000.json             the totals of that part, and the checksums of its tables
 earlier/1/                  the same study, as other versions had stored it before it was resumed
@@ -27,6 +27,7 @@ from coordinator.ledger.storage.files import checksum, replace_file
 from gridaccord.figures.totals import joined_totals
 from gridaccord.locking import now_iso
 from gridaccord.simulation.result import StudyResult
+from gridaccord.studies.study_folder.cost_errors import CostErrors
 from gridaccord.studies.study_folder.part import Part, Seam, joined, joined_table
 from gridaccord_base.errors import GridAccordError
 from gridaccord_base.stamps import Format, FormatError
@@ -92,7 +93,9 @@ class StudyFolder:
         checksums = {name: self._write_table(name, number, table) for name, table in part.tables.items()}
         self._write_record(number, vars(part) | {"tables": checksums})
 
-    def finish(self, seams: Iterable[Seam] = (), warnings: Iterable[str] | None = None) -> None:
+    def finish(
+        self, seams: Iterable[Seam] = (), warnings: Iterable[str] | None = None, errors: CostErrors | None = None
+    ) -> None:
         """Mark the study as complete. By default, its warnings are those of its parts. Raises StudyFolderError."""
         manifest = self.manifest()
         records = [self._record(number) for number in range(manifest["parts"])]
@@ -104,6 +107,7 @@ class StudyFolder:
             ended=now_iso(),
             seams=[seam._asdict() for seam in seams],
             warnings=self.warnings() if warnings is None else list(warnings),
+            cost_errors=errors,
         )
 
     def manifest(self) -> dict[str, Any]:
@@ -162,6 +166,10 @@ class StudyFolder:
 
     def seams(self) -> list[Seam]:
         return [Seam(**seam) for seam in self.manifest()["seams"]]
+
+    def cost_errors(self) -> CostErrors | None:
+        """Return how far the total cost can be from the optimum. Release 0.5.0 did not store this."""
+        return self.manifest().get("cost_errors")
 
     def warnings(self) -> list[str]:
         manifest = self.manifest()

@@ -64,6 +64,7 @@ def joined(parts: Sequence[Part], seams: Iterable[Seam] = ()) -> StudyResult:
         ac=_ac_result(parts, tables),
         _parts=tables["price_parts"].copy,
         currency=parts[0].currency,
+        notes=tuple(parts[0].notes.get("defaults", ())),
         **frames,
     )
 

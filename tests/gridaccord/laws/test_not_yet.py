@@ -44,17 +44,3 @@ def test_other_names_for_the_regions_leave_their_adequacy_alone():
         return list(market.study().adequacy(2, workers=1).regions.loc[[west, east], "eens_mwh"])
 
     assert unserved_mwh("one", "two") == pytest.approx(unserved_mwh("two", "one"), abs=0.001)
-
-
-@broken("a plan may miss the optimum by more than a small battery saves, and the result states no error")
-def test_a_battery_that_may_stay_idle_does_not_raise_the_cost():
-    """Without a search, this small market errs as large ones do by default. The battery adds 225."""
-    sizes = [(40, 95, 55), (35, 95, 59), (45, 55, 38), (35, 65, 35), (35, 90, 43), (25, 85, 54)]
-    units = {f"u{number}": unit("ab"[number % 2], *size) for number, size in enumerate(sizes)}
-    starts = dict(zip(units, (300, 1000, 1800, 900, 400, 1600), strict=True))
-    units["oil"] = unit("a", 0, 500, 200)
-    series = {"demand:a": [120, 210, 150, 320]}
-    market = market_of({"a": "A", "b": "B"}, units, series, {"ab": ("a", "b", 0.2, 500)}, starts)
-    market = market.with_keys(commitment=True, plan_nodes=0)
-    battery = {"name": "b", "bus": "a", "power_mw": 1, "energy_mwh": 4, "initial": 0, "efficiency": 1}
-    assert simulated(market.with_keys(batteries=[battery]))["total_cost", ""] <= simulated(market)["total_cost", ""] + 1

@@ -1,0 +1,206 @@
+"""The benefit of a project, its error and its shares, from the folders of its studies."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from math import isclose, sqrt
+from typing import Any, NamedTuple
+
+import pandas as pd
+from scipy.special import stdtrit
+
+from gridaccord.figures.gains import gains
+from gridaccord.studies.benefit.appraisal import HOURS_PER_YEAR, Costs, periods_per_year
+from gridaccord.studies.benefit.assets import Use, action_of, described, use_of
+from gridaccord.studies.benefit.variants import WITH, WITHOUT, Pair
+from gridaccord.studies.study_folder.cost_errors import doubt_about, saving_errors
+from gridaccord.studies.study_folder.overview import StoredStudy
+
+EFFECTS = ("total_cost", "production_cost", "co2_t", "curtailed_mwh", "shed_mwh", "loss_mwh", "congested_hours")
+BOTH = "both"
+_CONFIDENCE = 0.95
+_LEAP_DAY_SHARE = 0.006
+
+
+@dataclass(frozen=True, eq=False)
+class Benefit:
+    """What a project saves in the studied period. With weather years, each figure is the mean of all years."""
+
+    name: str
+    currency: str
+    hours: float
+    """The length of the studied period."""
+    benefit: float
+    """The total cost without the project, less that with it."""
+    benefit_error: float
+    """How far the true benefit can be from `benefit`. It is the sum of `errors`."""
+    errors: Mapping[str, float] = field(repr=False)
+    """The error by its source: `plans`, `horizon`, `stores`, `seams`, `rounding` and `samples`."""
+    doubt: str = field(repr=False)
+    """If the benefit is within its error: a sentence that says so, with the setting that narrows the error."""
+    regions: pd.DataFrame = field(repr=False)
+    """The gains of `consumers`, `producers`, `stores` and `congestion_rent` by region. They add up to `benefit`."""
+    assets: pd.DataFrame = field(repr=False)
+    """For each entry of `changes`: its `description`, `energy_mwh`, `utilization`, `full_hours` and `earnings`."""
+    effects: pd.DataFrame = field(repr=False)
+    """Figures such as `co2_t`, `without` and `with` the project, and their `change`."""
+    years: pd.DataFrame = field(repr=False)
+    """The `benefit` and `benefit_error` of each weather year, if there are any."""
+    appraisal: Mapping[str, float] | None = field(repr=False)
+    """With an investment: the costs, `yearly_benefit`, `net_present_value`, `benefit_cost_ratio`, and errors."""
+    notes: Sequence[str] = field(repr=False)
+    """The assumptions behind the figures."""
+    warnings: Mapping[str, Sequence[str]] = field(repr=False)
+    """The warnings of `both` studies, and those that only the one `without` or `with` the project has."""
+    settings: Mapping[str, Any] = field(repr=False)
+    """The keys of the study with the project, with a hash for each file."""
+
+    def summary(self) -> dict[str, Any]:
+        """Return what `gridaccord study --benefit --json` prints."""
+        return {
+            "study": self.name,
+            "currency": self.currency,
+            "hours": self.hours,
+            "benefit": self.benefit,
+            "benefit_error": self.benefit_error,
+            "errors": dict(self.errors),
+            "doubt": self.doubt or None,
+            "regions": self.regions.to_dict("index"),
+            "assets": self.assets.astype(object).where(self.assets.notna(), None).reset_index().to_dict("records"),
+            "effects": self.effects.to_dict("index"),
+            "years": self.years.to_dict("index"),
+            "appraisal": self.appraisal,
+            "notes": list(self.notes),
+            "warnings": {group: list(texts) for group, texts in self.warnings.items()},
+        }
+
+
+class _Year(NamedTuple):
+    hours: float
+    benefit: float
+    errors: Mapping[str, float]
+    regions: pd.DataFrame
+    uses: pd.DataFrame
+    effects: pd.DataFrame
+    warnings: Mapping[str, Sequence[str]]
+
+
+def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
+    """Return the benefit from the complete folders of all studies. Raises StudyFolderError, FormatError."""
+    by_year = {pair.year: _year(pair) for pair in pairs}
+    years = list(by_year.values())
+    table = pd.DataFrame(
+        [(year.benefit, sum(year.errors.values())) for year in years],
+        pd.Index(by_year, name="weather_year"),
+        ["benefit", "benefit_error"],
+    )
+    benefit = float(table["benefit"].mean())
+    errors = {str(source): error for source, error in pd.DataFrame(year.errors for year in years).mean().items()}
+    errors["samples"] = _sampling_error(table["benefit"])
+    error = sum(errors.values())
+    hours = sum(year.hours for year in years) / len(years)
+    first = pairs[0]
+    scenario = first.project.scenario
+    settings = StoredStudy.read(first.project.folder).folder.manifest()["made_from"]
+    labels = [
+        (
+            change.id,
+            action_of(change),
+            change.kind,
+            described(change, (first.base if change.remove else first.project).case),
+        )
+        for change in scenario.changes
+    ]
+    assets = pd.DataFrame(labels, columns=["id", "action", "kind", "description"])
+    count = periods_per_year(hours)
+    return Benefit(
+        name=scenario.name,
+        currency=scenario.market.asset,
+        hours=hours,
+        benefit=benefit,
+        benefit_error=error,
+        errors=errors,
+        doubt=doubt_about(benefit, errors, settings),
+        regions=_mean([year.regions for year in years]).rename_axis("region"),
+        assets=assets.join(_mean([year.uses for year in years])).set_index("id"),
+        effects=_mean([year.effects for year in years]),
+        years=table.drop("", errors="ignore"),
+        appraisal=costs.appraisal(count * benefit, count * error) if costs else None,
+        notes=[*_notes(first, [year.hours for year in years], costs)],
+        warnings=_grouped({name: year.warnings for name, year in by_year.items()}),
+        settings=settings,
+    )
+
+
+def _year(pair: Pair) -> _Year:
+    base = StoredStudy.read(pair.base.folder)
+    project = StoredStudy.read(pair.project.folder)
+    effects = pd.DataFrame({WITHOUT: base.overview.totals, WITH: project.overview.totals}).loc[list(EFFECTS)]
+    effects["change"] = effects[WITH] - effects[WITHOUT]
+    uses = [
+        use_of(change, pair.base.case, base) if change.remove else use_of(change, pair.project.case, project)
+        for change in pair.project.scenario.changes
+    ]
+    of_base = base.folder.cost_errors()
+    of_project = project.folder.cost_errors()
+    assert of_base, "this release has run the study"
+    assert of_project, "this release has run the study"
+    texts = {WITHOUT: base.folder.warnings(), WITH: project.folder.warnings()}
+    common = [text for text in texts[WITHOUT] if text in texts[WITH]]
+    return _Year(
+        float(project.intervals["hours"].sum()),
+        base.overview.totals["total_cost"] - project.overview.totals["total_cost"],
+        saving_errors(of_base, of_project),
+        pd.DataFrame.from_dict(gains(base.overview.region_totals, project.overview.region_totals), orient="index"),
+        pd.DataFrame(uses, columns=list(Use._fields), dtype=float),
+        effects,
+        {BOTH: common} | {group: [text for text in own if text not in common] for group, own in texts.items()},
+    )
+
+
+def _mean(frames: Sequence[pd.DataFrame]) -> pd.DataFrame:
+    return pd.concat(frames).groupby(level=0, sort=False).mean()
+
+
+def _sampling_error(benefits: pd.Series[float]) -> float:
+    """Return half the width of Student's confidence interval for the mean of all weather."""
+    count = len(benefits)
+    return float(stdtrit(count - 1, (1 + _CONFIDENCE) / 2) * benefits.std() / sqrt(count)) if count > 1 else 0.0
+
+
+def _notes(first: Pair, hours: Sequence[float], costs: Costs | None) -> Iterator[str]:
+    scenario = first.project.scenario
+    mean_h = sum(hours) / len(hours)
+    if not isclose(min(hours), max(hours), rel_tol=_LEAP_DAY_SHARE):
+        yield f"the weather years last from {min(hours):,g} to {max(hours):,g} h, but count alike; set `intervals`"
+    if costs and periods_per_year(mean_h) != 1:
+        scaled = f"the {mean_h:,g} studied hours are scaled to a year of {HOURS_PER_YEAR:,} h"
+        caution = ", as if all seasons were alike" if mean_h < HOURS_PER_YEAR else ""
+        yield f"{scaled} by a factor of {periods_per_year(mean_h):,.4g}{caution}"
+    if len(hours) == 1:
+        yield "the error holds for these series; it does not cover other weather, demand or fuel prices"
+    if scenario.forecast_errors:
+        yield "both studies have the same single draw of forecast errors; try other values of `seed`"
+    yield "no random outage is counted; `gridaccord adequacy` draws them"
+    yield from scenario.devices.notes_on_defaults
+
+
+def _grouped(by_year: Mapping[str, Mapping[str, Sequence[str]]]) -> dict[str, list[str]]:
+    """Return the warnings of each group. Those of several years appear once if only their numbers differ."""
+    grouped: dict[str, list[str]] = {}
+    for group in (BOTH, WITHOUT, WITH):
+        similar: dict[str, list[tuple[str, str]]] = {}
+        for year, warnings in by_year.items():
+            for text in warnings[group]:
+                similar.setdefault(re.sub(r"[\d.,]+", "", text) if year else text, []).append((year, text))
+        grouped[group] = [_once(entries, len(by_year)) for entries in similar.values()]
+    return grouped
+
+
+def _once(entries: Sequence[tuple[str, str]], years: int) -> str:
+    year, text = entries[0]
+    if not year or [other for _, other in entries] == [text] * years:
+        return text
+    return f"weather year {year}: {text}" + (f" (and {len(entries) - 1:,} more like this)" if entries[1:] else "")

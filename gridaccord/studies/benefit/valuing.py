@@ -1,0 +1,58 @@
+"""Runs the studies without and with a project side by side, and returns its benefit."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from coordinator.commitment.stage import Say, quiet
+from gridaccord.locking import locked_folder
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies.adequacy.inputs import WeatherSource
+from gridaccord.studies.benefit.appraisal import Costs
+from gridaccord.studies.benefit.result import Benefit, benefit_of
+from gridaccord.studies.benefit.variants import Pair, Variant, pairs_of
+from gridaccord.studies.parts.inputs import Inputs, SentScenario, sent_case
+from gridaccord.studies.parts.jobs import Job, JobRunner
+from gridaccord.studies.study_folder.folder import StudyFolder, StudyFolderError
+from gridaccord.studies.tasks.pool import TaskPool
+from topology.grid import Case
+
+
+def value_changes(
+    scenario: Scenario,
+    case: Case,
+    output: Path,
+    *,
+    weather: WeatherSource | None = None,
+    costs: Costs | None = None,
+    resume: bool = False,
+    address: str | None = None,
+    workers: int | None = None,
+    say: Say = quiet,
+) -> Benefit:
+    """Complete the folders of all studies in `output`. `case` has the scenario's series and changes.
+
+    Raises GridAccordError, FileExistsError, ConnectionError.
+    """
+    with TemporaryDirectory() as scratch:
+        pairs = pairs_of(scenario, case, weather, output, Path(scratch))
+        jobs = [_job(pair, variant, resume=resume) for pair in pairs for variant in (pair.base, pair.project)]
+    with locked_folder(output, create=True), TaskPool(address, workers, say) as pool:
+        if StudyFolder(output).exists():
+            raise StudyFolderError(f"{output}: this folder has a single study; give a new folder")
+        if not resume and any(output.iterdir()):
+            raise FileExistsError(f"{output}: not empty; give a new folder, or --resume to continue its studies")
+        for job in JobRunner(jobs, pool, say).finished():
+            if error := job.error:
+                error.args = (f"{job.folder.path.relative_to(output)}: {error}",)
+                raise error
+        return benefit_of(pairs, costs)
+
+
+def _job(pair: Pair, variant: Variant, *, resume: bool) -> Job:
+    scenario = variant.scenario
+    inputs = Inputs(SentScenario(scenario))
+    name = f"{scenario.name}, weather year {pair.year}" if pair.year else scenario.name
+    case = sent_case(scenario, variant.case)
+    return Job(name, inputs, case, StudyFolder(variant.folder), inputs.identity(scenario), resume)

@@ -1,0 +1,94 @@
+"""Measures how far the cost of each part can be from the optimum, and adds the parts up."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TypedDict
+
+from coordinator.market.offers import MICRO
+from gridaccord.scenario.cases import SECONDS_PER_HOUR
+from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.simulation.simulation import Simulation
+from gridaccord.studies.parts.seams import POWER, STORED
+from gridaccord.studies.parts.spans import Span
+from gridaccord.studies.study_folder.cost_errors import CostErrors
+from gridaccord.studies.study_folder.part import Seam
+
+_SHORT_SIGHT_H = 0.06
+"""Divided by the hours that a plan looks ahead, this is the share of its day's cost that a longer sight may save.
+
+No search proves this share. It covers what small random markets lose against one program over all their days.
+"""
+_LEAST_SIGHT_H = 3
+_ROUNDING_SHARE = 1e-6
+_GROSS_COSTS = ("production_cost", "flexed_cost", "shed_cost", "withdrawal_value")
+
+
+class Accuracy(TypedDict):
+    """The first three are as in `CostErrors`. `at_stake` has the cost of a mismatch at the end of the part.
+
+    For a unit, that is its dearest start and a stop. For a store, it is the value of one MWh.
+    """
+
+    plans: float
+    horizon: float
+    stores: float
+    at_stake: dict[str, float]
+
+
+def accuracy_of(simulation: Simulation, span: Span, production_cost: float) -> Accuracy:
+    """Return the accuracy of a part whose last interval has run. Raises SolverError."""
+    setting = simulation.setting
+    days = simulation.days.planned if simulation.days else []
+    own = [day for day in days if span.start_s <= day.intervals[0].start_s < span.end_s]
+    gaps = sum((plan.cost - plan.bound) * day.scale * MICRO for day in own if (plan := day.cost))
+    starts_s = {interval.start_s for interval in setting.market.intervals}
+    shares = sum(_short_sight_share(day) for day in own if day.intervals[-1].end_s in starts_s)
+    if setting.market.ahead:
+        # A forecast error is a true cost, so only the plans for the forecast can err.
+        outlook = setting.market.ahead.outlook()
+    else:
+        outlook = setting.market.outlook() if days else setting.tables.outlook
+    return Accuracy(
+        plans=gaps,
+        horizon=abs(production_cost) * shares / span.days,
+        stores=outlook.excess_cost(span.start_s, span.end_s),
+        at_stake=dict(_stakes(simulation)),
+    )
+
+
+def _short_sight_share(day: PlannedDay) -> float:
+    if not (day.cost and any(day.units)):
+        return 0.0
+    day_h = (day.intervals[-1].end_s - day.intervals[0].start_s) / SECONDS_PER_HOUR
+    return _SHORT_SIGHT_H / max(day.cost.hours - day_h, _LEAST_SIGHT_H)
+
+
+def _stakes(simulation: Simulation) -> Iterator[tuple[str, float]]:
+    setting = simulation.setting
+    for unit in simulation.monitor.units:
+        dearest_micro = max((cost for _, cost in unit.model.start_costs), default=0)
+        yield setting.resources[unit.place], (dearest_micro + unit.model.stop_cost_micro) / MICRO
+    shown = dict(zip(setting.tables.names, setting.resources, strict=True))
+    for name, value_per_mwh in simulation.water_values.items():
+        yield shown[name], abs(value_per_mwh)
+
+
+def cost_errors(
+    parts: Sequence[Accuracy], seams: Sequence[Seam], spans: Sequence[Span], totals: Mapping[str, float]
+) -> CostErrors:
+    """Return the errors of a whole study. A unit whose state jumps at a seam counts once there."""
+    stakes = {span.end_s: part["at_stake"] for span, part in zip(spans, parts, strict=True)}
+    mismatches = {
+        (seam.start_s, seam.element): stakes[seam.start_s][seam.element]
+        * (abs(seam.before - seam.after) if seam.quantity == STORED else 1)
+        for seam in seams
+        if seam.quantity != POWER
+    }
+    return CostErrors(
+        plans=sum(part["plans"] for part in parts),
+        horizon=sum(part["horizon"] for part in parts),
+        stores=sum(part["stores"] for part in parts),
+        seams=sum(mismatches.values(), 0.0),
+        rounding=_ROUNDING_SHARE * sum(abs(totals[name]) for name in _GROSS_COSTS),
+    )

@@ -1,0 +1,80 @@
+"""How far the total cost of a study, or the saving of one against another, can be from that of the optimum."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, TypedDict
+
+from gridaccord.scenario.scenario import LOOK_AHEAD_MAX_H
+
+SOURCES = {
+    "plans": "gaps of the commitment plans",
+    "horizon": "short sight of the commitment plans",
+    "stores": "look-ahead of the stores",
+    "seams": "seams between parts",
+    "rounding": "rounding",
+    "samples": "choice of weather years",
+}
+"""The label of each source of error."""
+
+
+class CostErrors(TypedDict):
+    """Amounts of money, for the whole period."""
+
+    plans: float
+    """The cost of each day's commitment, less the bound that its search has proved."""
+    horizon: float
+    """An allowance for what plans miss because they end within the next day."""
+    stores: float
+    """What the stores could save at most if they planned all intervals together, with the same units running."""
+    seams: float
+    """The value of the energy that is lost at seams, and a start and a stop of each unit whose state jumps there."""
+    rounding: float
+
+
+def saving_errors(base: CostErrors, variant: CostErrors) -> dict[str, float]:
+    """Return the error of a saving by its source. Their sum is the error of the saving.
+
+    The first three can only make a study dearer than its optimum, so the larger error counts. The others add up.
+    """
+    return {
+        "plans": max(base["plans"], variant["plans"]),
+        "horizon": max(base["horizon"], variant["horizon"]),
+        "stores": max(base["stores"], variant["stores"]),
+        "seams": base["seams"] + variant["seams"],
+        "rounding": base["rounding"] + variant["rounding"],
+    }
+
+
+def doubt_about(saving: float, errors: Mapping[str, float], settings: Mapping[str, Any]) -> str:
+    """Return a sentence if a saving is within its error, or "". `settings` are the keys of the studies."""
+    error = sum(errors.values())
+    if abs(saving) > error:
+        return ""
+    source = max(errors, key=errors.__getitem__)
+    if source == "rounding":
+        return "the total cost does not change beyond rounding"
+    problem = f"the saving of {saving:z,.0f} is within its error of {error:,.0f}, so it and the gains may be noise"
+    return f"{problem}; most of that error is from the {SOURCES[source]}: {remedy_for(source, settings)}"
+
+
+def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
+    """Return the setting that narrows an error."""
+    if source == "plans":
+        gap = settings.get("plan_gap")
+        if gap is None:
+            return "set `plan_gap: 0.0001`, and raise `plan_nodes`"
+        return "lower `plan_gap`, and raise `plan_nodes`" if gap else "raise `plan_nodes`"
+    if source == "samples":
+        return "give more weather years"
+    if source == "rounding":
+        return ""
+    if source == "horizon":
+        if settings.get("look_ahead_h") == LOOK_AHEAD_MAX_H:
+            return "leave out `commitment`"
+        return f"set `look_ahead_h: {LOOK_AHEAD_MAX_H}`, or leave out `commitment`"
+    if settings.get("part_days"):
+        return "raise `part_days`, or leave it out"
+    if settings.get("commitment"):
+        return remedy_for("horizon", settings)
+    return "study fewer or longer intervals, so that one program plans them all"

@@ -1,0 +1,80 @@
+"""With reservoirs and commitment, a benefit is right within the error that it states."""
+
+import numpy as np
+import pandas as pd
+import pytest
+
+import gridaccord as ga
+from actors.look_ahead import outlook
+from benchmarks.benefit import drawn, study_of, trial
+from benchmarks.plain_optimum import Storage, lowest_cost
+from gridaccord.studies.study_folder.folder import StudyFolder
+from tests.gridaccord.studies.parts.support import TIMES, towns
+from topology.grid import UnitRules
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+
+
+def hill_and_plain():
+    """Eight weeks of a region with a reservoir, and a link of 100 MW to a cheaper one."""
+    shape = np.resize([0.7, 1.15, 1.05], 168)
+    weather = np.convolve(np.random.default_rng(1).normal(size=173), np.ones(6) / 6**0.5, "valid")
+    demand_mw = {
+        "demand:hill": 1000 * shape * (1 + 0.15 * weather),
+        "demand:plain": 2000 * shape * (1 + 0.1 * weather[::-1]),
+    }
+    units = {"bus": ["hill"] * 3 + ["plain"] * 3, "min_mw": 0, "max_mw": [600, 150, 1500, 1900, 400, 2000]}
+    names = [f"g{number}" for number in range(6)]
+    dam = {"bus": "hill", "max_mwh": 5e5, "charge_mw": 0, "discharge_mw": 600, "initial_mwh": 1e5, "inflow_mw": 170}
+    return {
+        "buses": pd.DataFrame({"area": ["hill", "plain"]}, ["hill", "plain"]),
+        "units": pd.DataFrame(units, names),
+        "cost_polynomials": pd.DataFrame({"c0": 0, "c1": [14, 32, 52, 13, 30, 60]}, names),
+        "links": pd.DataFrame({"from_bus": "plain", "to_bus": "hill", "min_mw": -100, "max_mw": 100}, ["old"]),
+        "stores": pd.DataFrame(dam, ["dam"]),
+        "series": pd.DataFrame(demand_mw, pd.date_range("2030-04-01", periods=168, freq="8h", tz="UTC")).round(),
+    }
+
+
+@pytest.mark.parametrize("part_days", [None, 14])
+def test_parts_change_neither_the_saving_of_a_link_nor_who_gets_it(part_days):
+    """A separate linear program gives the saving."""
+    link = {"add": "link", "id": "new", "from_bus": "plain", "to_bus": "hill", "max_mw": 20}
+    result = ga.Study(hill_and_plain(), changes=[link], part_days=part_days).benefit(workers=1)
+    assert abs(result.benefit - 148_400) <= result.benefit_error < 200
+    assert result.regions["consumers"].to_dict() == pytest.approx({"hill": 307_008, "plain": 48_592}, abs=20)
+
+
+@pytest.mark.parametrize("part_days", [None, 14])
+def test_the_error_of_windows_covers_their_excess_cost(part_days, monkeypatch, tmp_path):
+    """Small limits give this market the windows and the coarse pass of a large one."""
+    monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+    monkeypatch.setattr(outlook, "_COLUMNS", 500)
+    kind, system, project = drawn(4)
+    result = study_of(kind._replace(part_days=part_days), system, project).simulate(output=tmp_path, workers=1)
+    excess = result.totals.total_cost - lowest_cost(system._replace(elements=system.elements | {"new": project}))
+    errors = StudyFolder(tmp_path).cost_errors()
+    assert 10 * errors["rounding"] < excess <= errors["stores"] + errors["rounding"] < 10 * excess
+
+
+def test_a_long_study_with_only_a_battery_plans_just_the_days_at_its_seams(monkeypatch, tmp_path):
+    monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+    kind, system, _ = drawn(4)
+    elements = {name: element for name, element in system.elements.items() if name != "lake"}
+    battery = Storage("c", 800, 50, 50, 0.93)
+    study = study_of(kind._replace(has_reservoir=False, part_days=7), system._replace(elements=elements), battery)
+    cost = study.simulate(output=tmp_path, workers=1).totals.total_cost
+    excess = cost - lowest_cost(system._replace(elements=elements | {"new": battery}))
+    assert -1 < excess <= sum(StudyFolder(tmp_path).cost_errors().values()) < 0.001 * cost
+
+
+def test_a_start_that_a_seam_hides_counts_as_error(tmp_path):
+    case = towns([0] * 3 + [120] * 15, UnitRules("coal", min_down_h=72, start_costs=((0, 500),)), times=TIMES[:18])
+    ga.Study(case, commitment=True, part_days=2).simulate(output=tmp_path, workers=1)
+    assert StudyFolder(tmp_path).cost_errors()["seams"] == 500
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("seed", range(40))
+def test_the_benefit_of_a_separate_program_is_within_the_error(seed):
+    assert trial(seed).is_covered
