@@ -4,9 +4,9 @@
 
 RTS-GMLC is a copy of its repository. Neither side counts reading it, and both write their tables.
 
-Both sides run at the same time, so they meet the same machine. They then need more cores than it may have, so the
-verdict uses CPU seconds. It divides those of the undivided study by the critical path of the parts: the start of Ray,
-the coarse pass and the joining, plus the busiest worker. On idle cores, that path is the wall time.
+The sides run one after the other, and need an idle machine with a core for each worker. Processes that share cores
+slow each other, which raises their CPU seconds too. The speed-up divides the CPU seconds of the undivided study by the
+critical path of the parts: the start of Ray, dividing and joining, plus the busiest worker.
 `--figures` keeps the CPU seconds of every day.
 """
 
@@ -18,8 +18,6 @@ import os
 import sys
 import time
 from collections import Counter
-from concurrent.futures import ProcessPoolExecutor
-from multiprocessing import get_context
 from pathlib import Path
 from statistics import fmean
 from tempfile import TemporaryDirectory
@@ -41,6 +39,7 @@ from gridaccord.studies.tasks.pool import TaskPool
 START = "2020-10-05T00:00:00Z"
 MOST_DIFFERENCE = 0.005
 LEAST_SPEED_UP_PER_WORKER = 0.8
+MOST_CPU_RATIO = 1.15
 HOURS_PER_DAY = 24
 
 
@@ -166,10 +165,8 @@ def main() -> None:
         parser.error("--workers: give 2 or more")
     days = 7 * arguments.weeks
     part_days = -(-days // arguments.parts)
-    with ProcessPoolExecutor(1, get_context("spawn")) as beside:
-        undivided = beside.submit(measured, arguments.repository, days)
-        divided = measured(arguments.repository, days, part_days, arguments.workers)
-        whole = undivided.result()
+    whole = measured(arguments.repository, days)
+    divided = measured(arguments.repository, days, part_days, arguments.workers)
     if arguments.figures:
         arguments.figures.write_text(json.dumps({"undivided": whole, "in parts": divided}), encoding="utf-8")
     print_parts(whole, divided, part_days)
@@ -190,7 +187,10 @@ def main() -> None:
     difference = divided["totals"]["net_cost"] / whole["totals"]["net_cost"] - 1
     speed_up = whole["own_cpu_s"] / path_s
     is_fast = speed_up >= LEAST_SPEED_UP_PER_WORKER * arguments.workers
+    of_workers_s = {clock["worker"]: clock["cpu_s"][-1] for clocks in divided["rounds"] for _, clock in clocks}
+    cpu_ratio = (divided["own_cpu_s"] + sum(of_workers_s.values())) / whole["own_cpu_s"]
     met = [
+        is_met(f"all parts together take {cpu_ratio:.2f} times the CPU", cpu_ratio <= MOST_CPU_RATIO),
         is_met(f"the cost differs by {difference:+.2%}", abs(difference) <= MOST_DIFFERENCE),
         is_met(f"by their critical path, parts are {speed_up:.2f} times as fast", is_fast),
     ]
