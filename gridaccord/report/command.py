@@ -155,7 +155,7 @@ def write_report(
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     facts |= {"trust:": trust} if trust else {}
-    facts |= {"note:": note for note in notes_on_defaults(run)}
+    facts |= {"note:": "; ".join(notes)} if (notes := notes_on_defaults(run)) else {}
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
     return file
 

@@ -216,7 +216,8 @@ class ScenarioMarket:
             plans = parameters.planned if isinstance(parameters.planned, DayPlans) else None
             inputs = self.case.grid, self.intervals, parameters.stores, book_of or self.book, self.network_of
             previews, revision, leader, spreads_in = self.expectation
-            known = self.levels_wh, self.seam_values, previews, revision, leader, spreads_in(self) if spreads_in else None
+            spreads_of = spreads_in(self) if spreads_in else None
+            known = self.levels_wh, self.seam_values, previews, revision, leader, spreads_of
             self._outlook.append(StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned, *known))
         return self._outlook[0]
 

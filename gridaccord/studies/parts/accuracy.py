@@ -44,11 +44,10 @@ def accuracy_of(simulation: Simulation, span: Span, production_cost: float) -> A
     gaps = sum((plan.cost - plan.bound) * day.scale * MICRO for day in own if (plan := day.cost))
     starts_s = {interval.start_s for interval in setting.market.intervals}
     shares = sum(_short_sight_share(day) for day in own if day.intervals[-1].end_s in starts_s)
-    if setting.market.ahead:
-        # A forecast error is a true cost, so only the plans for the forecast can err.
-        outlook = setting.market.ahead.outlook()
-    else:
-        outlook = setting.market.outlook() if days else setting.tables.outlook
+    outlook = setting.tables.outlook
+    if setting.market.ahead or outlook.revision:
+        # News that change a plan have a true cost, so only the plan for the first forecast can err.
+        outlook = setting.honest_outlook
     return Accuracy(
         plans=gaps,
         horizon=abs(production_cost) * shares / span.days,
