@@ -15,6 +15,6 @@ overview          reads the figures of a run from its stored tables
 carrier_rows      prices and balances of several carriers, and the savings from coupling them
 suspects          meters that show too little, and readings that are inconsistent with the grid
 collect/          reads the history of a run, builds all tables and writes them
-performance       how fast a run was and what it used, as its nodes have measured it
 checks/           is the run feasible, optimal, paid for and proven?
+performance       how fast a run was and what it used, as its nodes have measured it
 """
