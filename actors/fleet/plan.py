@@ -101,8 +101,8 @@ class PlannedStrategy:
     class_name: str
     parameters: Mapping[str, object]
     code: str | None = None
-    firm: tuple[str, ...] = ()
-    prices_minimum: bool = False
+    firm: tuple[str, ...] = field(default=(), kw_only=True)
+    prices_minimum: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)

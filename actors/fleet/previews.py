@@ -5,22 +5,21 @@ Copies answer, so that a strategy learns nothing from the questions, and never s
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from copy import deepcopy
+from random import Random
 
-from actors.fleet.plan import Position
+from actors.fleet.plan import FleetPlan, Position
 from actors.fleet.strategies import StrategyOffers
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from topology.validation import counted
 
 _Copies = dict[str, StrategyOffers]
 
 
 class Previews:
-    """The offers of some strategies as these are now, by the names of their resources. An answer never changes.
-
-    `uncopied` has the units whose strategy cannot be copied. They are expected to offer at cost.
-    """
+    """The offers of some strategies as these are now, by the names of their resources. An answer never changes."""
 
     def __init__(
         self, strategies: Mapping[str, StrategyOffers], intervals: Sequence[Interval], parts: int | None = None
@@ -29,7 +28,9 @@ class Previews:
         self._intervals = intervals
         self._parts = parts
         self._originals = _copied(strategies)
-        self.uncopied = [strategy.name for name, strategy in strategies.items() if name not in self._originals]
+        uncopied = [strategy.name for name, strategy in strategies.items() if name not in self._originals]
+        problem = "units that plans expect to offer at cost, because `copy.deepcopy` cannot copy their strategy"
+        self.warnings = (counted(problem, uncopied),) if uncopied else ()
         # A plan asks about a running unit, and stores about one without a minimum. Each question has its own copies,
         # so that a strategy that counts its calls gets one for each interval.
         self._copies: dict[bool, _Copies] = {}
@@ -60,6 +61,12 @@ class Previews:
         if self._parts is None:
             return strategy.offer(self._intervals[number], cost, sold, number)
         return strategy.offer_ahead(self._intervals[number], cost, number * self._parts)
+
+
+def preview_warnings(plans: Iterable[FleetPlan]) -> tuple[str, ...]:
+    """Return the warnings that previews of the strategies in these plans would have. Raises FleetError."""
+    entries = (entry for plan in plans for entry in plan.entries if entry.strategy)
+    return Previews({entry.name: StrategyOffers(entry.strategy, Random(0)) for entry in entries}, ()).warnings
 
 
 def _copied(strategies: Mapping[str, StrategyOffers]) -> _Copies:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
@@ -94,6 +94,12 @@ class Book:
         return np.asarray(
             price_per_mwh * (self.fixed_w + self.by_resource(self.accepted_w(power_w))) / W_PER_MW - asked
         )
+
+    def marked_up(self, mark_up_per_mwh: FloatArray, rules: MarketRules) -> Book:
+        """Return the book with an amount added to each resource's prices, within the market's floor and cap."""
+        price = self.price_micro_per_mwh + np.rint(mark_up_per_mwh * MICRO).astype(np.int64)[self.owner]
+        limited = price.clip(rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh)
+        return replace(self, price_micro_per_mwh=limited)
 
     @cached_property
     def sheddable_w(self) -> FloatArray:

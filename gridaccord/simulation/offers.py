@@ -217,6 +217,8 @@ class _RowCurves(Sequence[Curve]):
         self._count = count
         parts = (row.fixed_w, row.fixed_cost_micro_per_h, *chain.from_iterable(row.steps))
         self._table = _Table(parts)
+        self._varies = any(map(np.ndim, parts))
+        self._last: tuple[int, Curve] | None = None
 
     def __len__(self) -> int:
         return self._count
@@ -224,8 +226,11 @@ class _RowCurves(Sequence[Curve]):
     def __getitem__(self, number: int) -> Curve:  # type: ignore[override]
         if number >= self._count:
             raise IndexError(number)
-        fixed_w, fixed_cost, *parts = self._table.at(number).tolist()
-        return Curve(fixed_w, tuple(step for step in map(Step, parts[::2], parts[1::2]) if step.width_w), fixed_cost)
+        if self._last is None or (self._varies and self._last[0] != number):
+            fixed_w, fixed_cost, *parts = self._table.at(number).tolist()
+            steps = tuple(step for step in map(Step, parts[::2], parts[1::2]) if step.width_w)
+            self._last = number, Curve(fixed_w, steps, fixed_cost)
+        return self._last[1]
 
 
 class _OtherCurves(Sequence[Curve]):

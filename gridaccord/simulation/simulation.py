@@ -54,7 +54,6 @@ from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid
 from topology.units import W_PER_MW
-from topology.validation import counted
 from topology.varying import Values, of_network, varied_grid
 
 Owner = str | tuple[str, ...]
@@ -515,9 +514,7 @@ class Simulation:
         """The warnings of the setting, and those about the intervals so far."""
         planned = self.days.warnings if self.days else ()
         own = (*planned, *self._connections.warnings)
-        if self.setting.previews and (uncopied := self.setting.previews.uncopied):
-            problem = "units that plans expect to offer at cost, because `copy.deepcopy` cannot copy their strategy"
-            own += (counted(problem, uncopied),)
+        own += self.setting.previews.warnings if self.setting.previews else ()
         return (*self.setting.warnings, *own, *self.monitor.warnings)
 
 

@@ -9,6 +9,7 @@ from actors.cluster.machines.ports import free_ports
 from actors.fleet.devices import device_keys
 from actors.fleet.keys import PublicKeys
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
+from actors.fleet.previews import preview_warnings
 from actors.fleet.strategies import check_strategies
 from actors.regions.part import Part
 from coordinator.commitment.stage import Say, quiet
@@ -69,6 +70,8 @@ def prepare(
     market = stored_market(folder, scenario) if case is None else market_of(scenario, case)
     for fleet in market.plans.values():
         check_strategies(fleet)
+    has_plans = scenario.commitment or market.parameters.stores
+    about_strategies = preview_warnings(market.plans.values()) if has_plans and case is not None else ()
     _check_faults(scenario, market)
     check_network_faults(scenario)
     groups = groups_of(scenario, market.case.grid, market.region_of_site)
@@ -92,7 +95,7 @@ def prepare(
         days, real_time, targets = rehearse(scenario, case, begin_planning())
         store_real_time(folder, real_time)
         market = as_planned(folder, market).with_targets(targets)
-    elif scenario.strategies and (scenario.commitment or market.parameters.stores) and case is not None:
+    elif scenario.strategies and has_plans and case is not None:
         days, targets = rehearse_strategies(scenario, case, begin_planning())
         market = (market.with_plans(days) if days else market).with_targets(targets)
     elif scenario.commitment and not is_daily:
@@ -143,7 +146,7 @@ def prepare(
         case_intervals(market.intervals),
         tuple(interval.time for interval in market.intervals),
         tuple(parts),
-        (*market.warnings, *about_feeders, *network_warnings(scenario), *plan_warnings(days)),
+        (*market.warnings, *about_feeders, *network_warnings(scenario), *about_strategies, *plan_warnings(days)),
         market.outages,
         grid_changes=changes,
         plans=tuple(map(plans_for_chains, days)),

@@ -5,8 +5,8 @@ full the stores are at each seam, and what their energy is worth. A part runs ag
 leaves less than that, so no energy appears.
 
 inputs      all that a worker needs, without any file
-spans       divides a market into parts, and cuts one out
 strategies  refuses strategies that learn
+spans       divides a market into parts, and cuts one out
 seams       the states on both sides of a seam, and their differences
 accuracy    how far the cost of the parts can be from the optimum
 worker      simulates one part

@@ -10,10 +10,14 @@ from typing import TypeVar
 
 from actors.fleet.plan import PlannedStore
 from actors.fleet.storage import UNITS_PER_WH, stored_after
-from gridaccord.scenario.day_ahead.store_outlook import Levels, WaterValues
+from gridaccord.scenario.day_ahead.store_outlook import Levels, StoreOutlook, WaterValues
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.simulation.offers import OfferTables
+from gridaccord.simulation.pricing import nodal, pricing_rule
+from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.parts.inputs import Inputs
+from gridaccord.studies.parts.strategies import memoryless_strategies
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
 
@@ -87,7 +91,7 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         _check_gapless(market)
     if len(firsts) > 1 and market.parameters.stores:
         seams = [(days[at - 1], days[at]) for at in firsts[1:]]
-        planned_wh, values = OfferTables(market, ()).outlook.states_around(seams)
+        planned_wh, values = _undivided_outlook(inputs, case, market).states_around(seams)
         levels_wh = _reachable(market, planned_wh, [midnights_s[first] for first in firsts])
         # The study ends as an undivided one does.
         levels_wh = {time_s: levels for time_s, levels in levels_wh.items() if time_s != midnights_s[-1]}
@@ -97,6 +101,16 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
         own_wh = {time_s: levels_wh[time_s] for time_s in times_s if time_s in levels_wh}
         spans.append(Span(*times_s, stop - first, own_wh, {at: values[at] for at in own_wh if at in values}))
     return spans
+
+
+def _undivided_outlook(inputs: Inputs, case: Case, market: ScenarioMarket) -> StoreOutlook:
+    """Return what the stores of the whole study expect before units are committed."""
+    with inputs.scenario.opened() as scenario:
+        if not scenario.strategies and (inputs.rule or pricing_rule(scenario.pricing)) is nodal:
+            return OfferTables(market, ()).outlook
+        setting = Setting(scenario, case, rule=inputs.rule, reshapes=inputs.reshapes)
+    offering = Simulation(setting, memoryless_strategies(setting)).setting.tables.market
+    return offering.ahead.outlook() if offering.ahead else offering.unplanned or offering.outlook()
 
 
 def _check_gapless(market: ScenarioMarket) -> None:

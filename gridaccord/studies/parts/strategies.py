@@ -18,6 +18,15 @@ import cloudpickle
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PlannedStrategy
 from actors.fleet.strategies import Result, Steps, Strategy, Unit, UserObject
+from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.simulation import Owner
+
+
+def memoryless_strategies(setting: Setting) -> dict[Owner, object]:
+    """Return the strategies that replace those of a scenario with `part_days`."""
+    scenario = setting.scenario
+    planned = setting.strategies if scenario.part_days else {}
+    return {strategy.firm or unit: without_memory(strategy, scenario.seed) for unit, strategy in planned.items()}
 
 
 def without_memory(planned: PlannedStrategy, seed: int) -> object:

@@ -13,7 +13,7 @@ from gridaccord.studies.parts.accuracy import Accuracy, accuracy_of
 from gridaccord.studies.parts.inputs import Inputs
 from gridaccord.studies.parts.seams import State, state_of
 from gridaccord.studies.parts.spans import Span
-from gridaccord.studies.parts.strategies import without_memory
+from gridaccord.studies.parts.strategies import memoryless_strategies
 from gridaccord.studies.study_folder.outline import clock_changes, outline
 from gridaccord.studies.study_folder.part import Part
 from topology.grid import Case
@@ -51,9 +51,7 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
     """Yield the number of days that are done, and return the results. Raises the errors of a simulation."""
     with inputs.scenario.opened() as scenario:
         setting = Setting(scenario, case, (), inputs.groups, rule=inputs.rule, reshapes=inputs.reshapes, cut=span.cut)
-    planned = setting.strategies if scenario.part_days else {}
-    strategies = {one.firm or unit: without_memory(one, scenario.seed) for unit, one in planned.items()}
-    simulation = Simulation(setting, strategies, coupled=inputs.coupled)
+    simulation = Simulation(setting, memoryless_strategies(setting), coupled=inputs.coupled)
     simulation.warm_up(span.start_s)
     first = state_of(simulation)
     recorder = Recorder(simulation, ac=inputs.ac)

@@ -9,7 +9,10 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.api.studies import StudyWarning
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
 from tests.gridaccord.laws.markets import market_of
+from topology.csv_folder import write_csv_folder
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::gridaccord.api.studies.StudyWarning")]
 DAY = [60] * 6 + [110] * 11 + [190] * 4 + [110] * 3
@@ -171,6 +174,14 @@ def test_stores_plan_anew_after_a_strategy_has_learned():
     )
 
 
+def test_the_seams_of_parts_expect_the_offers():
+    """Only the first evening is cheap, and the peak follows after midnight. So the battery must be full at the seam."""
+    case = tables({"base": (0, 170, 40), "peak": (0, 100, 42)}, [170] * 20 + [100] * 4 + [195] * 4 + [170] * 20)
+    study = ga.Study(case, stores=battery(initial=0), part_days=1)
+    result = study.simulate({"peak": Bid(200)}, workers=1)
+    assert result.stored["battery-b"].iloc[23] == pytest.approx(80 * 0.9**0.5, abs=0.05)
+
+
 def test_a_run_has_the_plans_and_the_forecast_of_a_strategy_that_learns(tmp_path):
     class Informed(Later):
         def offer(self, unit):
@@ -265,7 +276,7 @@ def test_a_strategy_reads_the_prices_of_the_forecast_and_not_those_of_real_time(
     assert seen["real_time", 2] == [90]
 
 
-def test_a_strategy_without_a_copy_still_works_and_gets_a_warning():
+def test_a_strategy_without_a_copy_still_works_and_gets_a_warning(tmp_path):
     class Locked(Bid):
         def __init__(self):
             super().__init__(1)
@@ -273,3 +284,7 @@ def test_a_strategy_without_a_copy_still_works_and_gets_a_warning():
 
     with pytest.warns(StudyWarning, match="expect to offer at cost.*mid"):
         assert ga.Study(EVENING, commitment=True).simulate({"mid": Locked}).prices["a"].max() == pytest.approx(46)
+    write_csv_folder(ga.Study(EVENING).case, tmp_path / "case")
+    study = ga.Study(tmp_path / "case", commitment=True, strategies=[{"units": ["mid"], "class": Locked}])
+    warnings = prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False).warnings
+    assert any("expect to offer at cost" in text for text in warnings)
