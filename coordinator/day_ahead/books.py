@@ -11,7 +11,8 @@ orders/<day><number>    Instructions, in the order of their arrival
 fitted                  the last interval whose offers were fitted to a plan
 due/<interval>          present from its schedule to its first bill, if the interval's positions count
 billed/<interval>       Deliveries; kept until the side payments of the day are made
-withdrawn/<day><owner>  the energy in Wh that an owner's resources have withdrawn so far; kept as long
+withdrawn/<day><owner>  the electricity in Wh that an owner's resources have withdrawn so far; kept as long
+other/<day><carrier><owner>  the same for the other carriers of planned units, each as 8 bytes of its hash
 paid/<day>              present once the side payments of the day are made
 """
 
@@ -29,6 +30,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Int128, Record, Uint32
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Records, View
+from topology.grid import ELECTRICITY
 
 NAME = "day_ahead"
 PREFIX = NAME.encode() + b"/"
@@ -36,6 +38,7 @@ MODELS, PLAN, RELEASE = "day_ahead_models", "day_ahead_plan", "day_ahead_release
 FITTED_EVENT, RELEASED_EVENT, PAID_EVENT = "fitted_offer", "released", "side_payments"
 MODEL_KEY, PLAN_KEY, RELEASED_KEY, FITTED_KEY = b"model/", b"plan/", b"released/", b"fitted"
 BILLED_KEY, WITHDRAWN_KEY, PAID_KEY = b"billed/", b"withdrawn/", b"paid/"
+OTHER_WITHDRAWN_KEY = b"other/"
 SETTLED_EVENT, DUE_KEY = "settled_positions", b"due/"
 INSTRUCT = "day_ahead_instructions"
 INSTRUCTIONS_KEY = b"orders/"
@@ -172,15 +175,17 @@ class Released(Record):
 class SidePayment(Record):
     """A line of a day's side payments, in micro-units. A unit receives `amount`; for a consumer it is negative.
 
-    A consumer's line has no `resource`, and sums up all resources of its owner.
+    A consumer's line has no `resource`, and sums up all resources of its owner that withdraw the `carrier`.
     """
 
+    ADDED = 1
     owner: str
     amount: Int128
     resource: str = ""
     cost: Int128 = 0
     revenue: Int128 = 0
     withdrawn_wh: Int128 = 0
+    carrier: str = ELECTRICITY
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,12 +200,15 @@ class SidePayments(Record):
 class SettledLine(Record):
     """The `Payment` of a resource, in micro-units."""
 
+    ADDED = 2
     resource: str
     day_ahead: Int128
     bought_back: Int128
     reserve: Int128
     reserve_charge: Int128
     reserve_cost: Int128
+    missing_reserve_w: Int64 = 0
+    forgone_margin: Int128 = 0
 
     @property
     def total(self) -> int:
@@ -220,14 +228,16 @@ class Delivery(Record):
     """A unit's schedule in an interval, and the metered energy in its first bill.
 
     `earned` is what its position and its reserves have brought in besides, less the offered cost of these reserves.
+    It would have earned the `forgone_margin` too, if it could have delivered all its reserve.
     """
 
-    ADDED = 1
+    ADDED = 2
     owner: str
     power_w: Int64
     price: Int64
     metered_wh: Int64
     earned: Int128 = 0
+    forgone_margin: Int128 = 0
 
     @staticmethod
     def in_full(power_w: int, price: int, duration_s: int, earned: int = 0) -> Delivery:

@@ -6,11 +6,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
+from hashlib import sha256
 from itertools import compress
 
 from coordinator.day_ahead.books import (
     BILLED_KEY,
+    OTHER_WITHDRAWN_KEY,
     PAID_EVENT,
     PAID_KEY,
     WITHDRAWN_KEY,
@@ -28,9 +31,11 @@ from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.interval.chain.region import Billed, RegionIntervals, pay
 from coordinator.interval.chain.region.books import SCHEDULE_KEY
 from coordinator.interval.chain.region.charges import Charge, Reason, note, share, withdrawals_wh
+from coordinator.interval.chain.region.sites import has_carriers, site_of_resource
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
+from topology.grid import ELECTRICITY
 
 _LINES_PER_EVENT = 200
 
@@ -55,16 +60,44 @@ def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
     """Keep what the side payments need of an interval, because the region may forget it before the day ends."""
     if context.records.get(BILLED_KEY + interval.encode()) is not None:
         return
-    positions = RegionIntervals(context).positions(interval)
-    earned = {name: one.revenue - one.reserve_cost for name, one in settle(context, planned, interval).items()}
-    found = ((positions.get(unit.name), earned.get(unit.name, 0)) for unit in planned.assets.units)
+    region = RegionIntervals(context)
+    positions = region.positions(interval)
+    paid = settle(context, planned, interval)
+    earned = {name: (payment.revenue - payment.reserve_cost, payment.forgone_margin) for name, payment in paid.items()}
+    found = ((positions.get(unit.name), earned.get(unit.name, ())) for unit in planned.assets.units)
     units = tuple(
-        Delivery(one.owner, one.power_w, one.price, one.metered_wh, more) if one else None for one, more in found
+        Delivery(one.owner, one.power_w, one.price, one.metered_wh, *more) if one else None for one, more in found
     )
     context.records.put(BILLED_KEY + interval.encode(), Deliveries(units).encode())
-    for owner, energy_wh in withdrawals_wh(positions.values()).items():
-        key = WITHDRAWN_KEY + planned.day.encode() + owner.encode()
-        set_sum(context.records, key, money(context.records, key) + energy_wh)
+    for carrier in (ELECTRICITY, *sorted({*_other_carriers(context, planned).values()})):
+        for owner, energy_wh in withdrawals_wh(region, interval, positions, carrier).items():
+            key = _withdrawn_prefix(planned.day, carrier) + owner.encode()
+            set_sum(context.records, key, money(context.records, key) + energy_wh)
+
+
+def _other_carriers(context: Context, planned: DayPlan) -> dict[str, str]:
+    """Return the carrier of each planned unit that supplies no electricity."""
+    region = RegionIntervals(context)
+    if not (DayAhead(context.records).rules(planned.day).has(Rule.CHARGES_BY_CARRIER) and has_carriers(region)):
+        return {}
+    products = {unit.name: site_of_resource(region, unit.name).product for unit in planned.assets.units}
+    return {name: carrier for name, carrier in products.items() if carrier != ELECTRICITY}
+
+
+def _withdrawn_prefix(day: Interval, carrier: str) -> bytes:
+    if carrier == ELECTRICITY:
+        return WITHDRAWN_KEY + day.encode()
+    return OTHER_WITHDRAWN_KEY + day.encode() + sha256(carrier.encode()).digest()[:8]
+
+
+def _take_withdrawn_wh(context: Context, day: Interval, carrier: str) -> dict[str, int]:
+    """Return what each owner has withdrawn from a carrier in a day, and forget it."""
+    prefix = _withdrawn_prefix(day, carrier)
+    keys = [key for key, _ in context.records.items(prefix)]
+    withdrawn_wh = {key[len(prefix) :].decode(): money(context.records, key) for key in keys}
+    for key in keys:
+        context.records.delete(key)
+    return withdrawn_wh
 
 
 def _is_complete(context: Context, planned: DayPlan) -> bool:
@@ -82,8 +115,9 @@ def _pay(context: Context, planned: DayPlan) -> None:
     records, day, length_s = context.records, planned.day, RegionIntervals(context).parameters.duration_s
     intervals = planned.intervals_of(length_s)
     billed = [records.find(BILLED_KEY + one.encode(), Deliveries) for one in intervals]
-    prefix = WITHDRAWN_KEY + day.encode()
-    withdrawn_wh = {key[len(prefix) :].decode(): money(records, key) for key, _ in records.items(prefix)}
+    withdrawn_wh = _take_withdrawn_wh(context, day, ELECTRICITY)
+    carrier_of = _other_carriers(context, planned)
+    others_wh = {carrier: _take_withdrawn_wh(context, day, carrier) for carrier in sorted({*carrier_of.values()})}
     books = DayAhead(records)
     released = {name for name in planned.names if books.released(day, name) is not None}
     covers_own_losses = not books.rules(day).has(Rule.UPLIFT_FOR_FOLLOWING)
@@ -96,6 +130,8 @@ def _pay(context: Context, planned: DayPlan) -> None:
         released,
         operator=operator,
         covers_own_losses=covers_own_losses,
+        carrier_of=carrier_of,
+        other_withdrawn_wh=others_wh,
     )
     # Consumers come first, so that the neutral account has the money for the units.
     for line in lines:
@@ -105,20 +141,24 @@ def _pay(context: Context, planned: DayPlan) -> None:
         _keep_lines(RegionIntervals(context), day, lines, list(compress(intervals, billed)))
     for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
         context.emit(PAID_EVENT, SidePayments(day, tuple(lines[first : first + _LINES_PER_EVENT])).encode())
-    for key in (*(key for key, _ in records.items(prefix)), *(BILLED_KEY + one.encode() for one in intervals)):
-        records.delete(key)
+    for interval in intervals:
+        records.delete(BILLED_KEY + interval.encode())
     records.put(PAID_KEY + day.encode(), b"\x01")
 
 
 def _keep_lines(
     region: RegionIntervals, day: Interval, lines: Sequence[SidePayment], intervals: Sequence[Interval]
 ) -> None:
-    """Note the payments with the day's last bill, and let the shares follow the corrections that came before."""
+    """Note the payments with the day's last bill, and let the shares follow the corrections that came before.
+
+    Only the shares of electricity follow corrections, so the others count among the side payments themselves.
+    """
     for line in lines:
-        reason = Reason.SIDE_PAYMENT if line.resource else Reason.SHARE_OF_SIDE_PAYMENTS
+        reason = Reason.SIDE_PAYMENT if line.resource or line.carrier != ELECTRICITY else Reason.SHARE_OF_SIDE_PAYMENTS
         note(region, reason, intervals[-1], line.owner, Charge(line.amount, day.start_s, line.withdrawn_wh))
     if region.positions(intervals[0]):
-        positions = (position for interval in intervals for position in region.positions(interval).values())
-        corrected_wh = withdrawals_wh(positions)
+        corrected_wh = Counter[str]()
+        for interval in intervals:
+            corrected_wh.update(withdrawals_wh(region, interval, region.positions(interval)))
         if corrected_wh.total() or any(line.withdrawn_wh for line in lines):
             share(region, Reason.SHARE_OF_SIDE_PAYMENTS, intervals[-1], corrected_wh)

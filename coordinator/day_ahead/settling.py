@@ -7,14 +7,19 @@ planned alone and expected no trade. Otherwise they lapse, and only the real-tim
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
+from functools import cache, partial
 
-from coordinator.commitment.pricing.settlement import Payment, payments
+from coordinator.commitment.pricing.availability import missing_reserve_w
+from coordinator.commitment.pricing.settlement import Payment, any_withdrawal_w, payments
 from coordinator.day_ahead.books import DUE_KEY, SETTLED_EVENT, DayAhead, DayPlan, Settled, SettledLine
 from coordinator.interval.chain.region import RegionIntervals, pay
 from coordinator.interval.chain.region.charges import Charge, Reason, note
 from coordinator.interval.chain.region.recovery import expect_payment
+from coordinator.interval.chain.region.sites import electric_demand_w, has_carriers
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 
 _LINES_PER_EVENT = 100
@@ -25,7 +30,24 @@ def _payments(region: RegionIntervals, planned: DayPlan, interval: Interval) -> 
     assert planned.priced is not None
     scheduled, after_s = region.positions(interval), interval.start_s - planned.day.start_s
     price_of = {name: one.price for name, one in scheduled.items()}
-    found = payments(planned.priced, after_s, interval.duration_s, lambda one: price_of.get(one.name, 0))
+    rules = DayAhead.of(region.context.view).rules(planned.day)
+    demand_w: Callable[[str, int], int] = any_withdrawal_w
+    if rules.has(Rule.CHARGES_BY_CARRIER) and has_carriers(region):
+        demand_w = partial(electric_demand_w, region)
+    missing_w = {}
+    if rules.has(Rule.DELIVERABLE_RESERVE):
+        before = cache(partial(region.positions, Interval(interval.start_s - interval.duration_s, interval.duration_s)))
+        missing_w = missing_reserve_w(
+            planned.assets,
+            planned.priced,
+            after_s,
+            interval.duration_s,
+            lambda name: scheduled[name].available_w if name in scheduled else 0,
+            lambda name: before()[name].power_w if name in before() else 0,
+        )
+    found = payments(
+        planned.priced, after_s, interval.duration_s, lambda one: price_of.get(one.name, 0), demand_w, missing_w
+    )
     return {name: payment for name, payment in found.items() if name in scheduled}
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
+from types import MappingProxyType
 
 from coordinator.commitment.bands import Band, within
 from coordinator.commitment.costs import (
@@ -22,6 +23,7 @@ from coordinator.commitment.model import MILLION, NO_LIMIT_W, SECONDS_PER_HOUR, 
 from coordinator.commitment.pricing.settlement import amount_micro
 from coordinator.day_ahead.books import DayPlan, Deliveries, Delivery, Instruction, SidePayment
 from coordinator.market.fixed_point import PRICE_BITS
+from topology.grid import ELECTRICITY
 
 DELIVERED_PERCENT = 90
 _INDIFFERENT_MICRO_PER_MWH = 10_000
@@ -37,21 +39,33 @@ def day_lines(
     *,
     operator: str | None = "",
     covers_own_losses: bool = False,
+    carrier_of: Mapping[str, str] = MappingProxyType({}),
+    other_withdrawn_wh: Mapping[str, Mapping[str, int]] = MappingProxyType({}),
 ) -> list[SidePayment]:
     """Return the debit of each consumer, and then the credit of each unit that had a schedule. They sum to zero.
 
     `billed` has an entry for each interval of real time. If nobody has withdrawn energy, the `operator` pays.
+    A unit supplies electricity, unless `carrier_of` names another carrier. The consumers of that carrier then pay, by
+    their energy in `other_withdrawn_wh`.
     A plan from before protocol version 4 has no such payer, and `covers_own_losses` too.
     """
-    weights = withdrawn_wh if any(withdrawn_wh.values()) else {} if operator is None else {operator: 1}
+    withdrawn = {ELECTRICITY: withdrawn_wh}
+    withdrawn |= {carrier: other_withdrawn_wh.get(carrier, {}) for carrier in sorted({*carrier_of.values()})}
+    no_consumers = {} if operator is None else {operator: 1}
+    weights = {carrier: own_wh if any(own_wh.values()) else no_consumers for carrier, own_wh in withdrawn.items()}
     credits = []
     for place, unit in enumerate(planned.assets.units):
         deliveries = [interval.units[place] if interval else None for interval in billed]
         if any(deliveries):
             line = _UnitDay(planned, place, deliveries, instructions).credit(covers_own_losses)
-            credits.append(line if weights and unit.name not in released else replace(line, amount=0))
-    shares = zip(weights, shares_micro(sum(line.amount for line in credits), [*weights.values()]), strict=True)
-    debits = (SidePayment(payer, -share, withdrawn_wh=withdrawn_wh.get(payer, 0)) for payer, share in shares)
+            carrier = carrier_of.get(unit.name, ELECTRICITY)
+            is_due = weights[carrier] and unit.name not in released
+            credits.append(replace(line, amount=line.amount if is_due else 0, carrier=carrier))
+    debits = []
+    for carrier, payers in weights.items():
+        total = sum(line.amount for line in credits if line.carrier == carrier)
+        for payer, share in zip(payers, shares_micro(total, [*payers.values()]), strict=True):
+            debits.append(SidePayment(payer, -share, withdrawn_wh=withdrawn[carrier].get(payer, 0), carrier=carrier))
     return [*(line for line in debits if line.amount or line.withdrawn_wh), *credits]
 
 
@@ -131,8 +145,9 @@ class _UnitDay:
         is_short = delivery.power_w < output.min_w or (not delivery.power_w and desired_w > 0)
         is_curtailed = self._ran[number] and delivery.price < 0
         if not is_short or is_curtailed:
-            return desired_w, self._micro(lost_rate)
+            return desired_w, self._micro(lost_rate) + delivery.forgone_margin
         desired_margin = self._micro(desired_w * delivery.price - _cost_rate(output, desired_w)) + delivery.earned
+        desired_margin += delivery.forgone_margin
         return desired_w, max(0, max(0, desired_margin) - self._margin_micro(number, delivery))
 
     def _margin_micro(self, number: int, delivery: Delivery) -> int:

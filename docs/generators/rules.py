@@ -36,6 +36,8 @@ BEFORE = {
     "registers of rates.",
     Rule.LARGE_REGIONS: "A transaction has 1 MiB, a block 4 MiB, a participant's allowance 16 MiB, and a plan 1,000 "
     "units and stores.",
+    Rule.CHARGES_BY_CARRIER: "The withdrawals of all carriers count alike, and those of converters do not count.",
+    Rule.DELIVERABLE_RESERVE: "Each award is paid in full.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "
     "mean LMP of its borders. All regions share the remaining rent equally. A day keeps the rule of its plan.",
     Rule.READINGS_AT_ANY_TIME: "It begins at a multiple of its length in UTC. A market with other intervals gets no "

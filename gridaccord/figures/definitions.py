@@ -158,7 +158,7 @@ def redispatch_cost(tables: Tables) -> FloatArray:
 
 @figure("refund of losses", MONEY)
 def loss_refund(tables: Tables) -> FloatArray:
-    """Return what LMPs collected beyond the cost of losses. Each region refunds it by the withdrawn energy."""
+    """Return what LMPs collected beyond the cost of losses. Each region refunds it by the withdrawn electricity."""
     return tables.by_region(tables.loss_refund)
 
 
@@ -189,6 +189,12 @@ def congestion_rent(tables: Tables) -> FloatArray:
     """Return what the operator keeps after losses, redispatch and its payments to other regions."""
     of_links = tables.by_region(tables.surplus, tables.resources.is_link_loss)
     return of_links - tables.by_region(tables.payment) + tables.transfers
+
+
+@figure("deficit of the operator", MONEY)
+def operator_deficit(tables: Tables) -> FloatArray:
+    """Return the negative part of `congestion_rent`. On chains, the region's owners cover what its surplus does not."""
+    return np.maximum(-congestion_rent(tables), 0)
 
 
 @figure("served demand", ENERGY)

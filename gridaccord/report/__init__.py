@@ -10,6 +10,7 @@ layout     the positions of buses in a drawing
 network    the data for the drawing of the grid
 feeders    the voltage along each feeder, and who was curtailed
 stores     the level, the spill and the value of energy of each store
+payments   the warnings about uplift, reserve and deficits
 incidents  the warnings about the results, from the ledgers
 page       the page with its style, scripts and data
 steps      longer steps for the charts of many intervals

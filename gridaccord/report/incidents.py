@@ -18,6 +18,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
+from gridaccord.report.payments import RunPayments
 from gridaccord.runs.results.checks.verdict import Verification
 from gridaccord.runs.results.collect import RunRecord, complete_manifest
 from gridaccord.runs.results.hub_history import EndedInterval
@@ -72,6 +73,7 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
     changed_mwh = defaultdict[int, dict[str, float]](dict)
     for step in store_steps(stores, record.regions, [ended.interval for ended in record.hub.ended]):
         changed_mwh[step.number][step.store.name] = step.after / UNITS_PER_WH / W_PER_MW
+    payments = RunPayments(record)
     for number, ended in enumerate(record.hub.ended):
         interval = ended.interval
         levels_mwh |= changed_mwh[number]
@@ -106,6 +108,8 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
         if sold_at := _day_ahead_prices(plans, interval):
             prices = np.array([sold_at.get(bus, np.nan) for bus in cleared.network.bus_ids])
             monitor.check_day_ahead_prices(cleared, prices, market)
+        if plans:
+            payments.note(monitor, cleared, interval)
     return list(monitor.log.notices())
 
 

@@ -65,6 +65,7 @@ function showSurpluses() {
   const regions = DATA.regions.filter((region) => known(DATA.region_totals[region]?.consumer_surplus));
   if (!regions.length) return dropSection("surpluses");
   const amounts = [["production cost", "production_cost", 1], ["cost to consumers", "consumer_surplus", -1], ["profit of producers", "producer_surplus", 1], ["profit of stores", "store_surplus", 1], ["congestion rent", "congestion_rent", 1]];
+  if (regions.some((region) => DATA.region_totals[region].operator_deficit >= 1)) amounts.push(["deficits within that rent", "operator_deficit", 1]);
   const scale = moneyScale(regions.flatMap((region) => amounts.map(([, name]) => DATA.region_totals[region][name] * MICRO)));
   // A case without emission factors has a total of 0, which does not mean that it emits nothing.
   const ifEmitted = (cell) => (TOTALS.co2_t ? [cell] : []);

@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from copy import copy, deepcopy
 from dataclasses import replace
+from types import MappingProxyType
 from typing import NamedTuple
 
 import numpy as np
 
 from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Unit, UnitPlan
+from coordinator.commitment.pricing.availability import missing_reserve_w
 from coordinator.commitment.pricing.settlement import Payment, payments
 from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
 from coordinator.day_ahead.uplift import day_lines
+from coordinator.interval.chain.region.sites import Site, sites_of_network
 from coordinator.interval.statements.positions import Sales
 from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord.scenario.cases import MarketInterval
@@ -20,11 +23,15 @@ from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_fo
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.market_stages import DayPlanner
 from topology.arrays import FloatArray, IntArray
-from topology.units import W_PER_MW
+from topology.grid import ELECTRICITY
+from topology.units import RATIO_BITS, W_PER_MW
 from topology.validation import counted
 
 Operated = Sequence[tuple[str, Unit, UnitPlan]]
 """Each planned unit of a day: its region, its true model in real time, and when and at what power it ran."""
+_ELECTRIC = Site()
+_AMOUNTS = Payment._fields.index("missing_reserve_w")
+"""A `Payment` begins with so many amounts of money."""
 
 
 def days_of(market: ScenarioMarket) -> list[PlannedDay]:
@@ -65,18 +72,40 @@ class RealDay(NamedTuple):
     instructions: Sequence[Instruction] = ()
 
 
+class Uplift(NamedTuple):
+    """What the consumers of a carrier in a region have paid in a day: for the uplift of `units`, and for energy."""
+
+    region: str
+    amount: float
+    energy_bill: float
+    units: Sequence[str]
+
+    @staticmethod
+    def of(region: str, carrier: str, lines: Sequence[SidePayment], scale: float, energy_bill: float) -> Uplift:
+        """Return the sum of a day's side payments for one carrier. `scale` is the money in a micro-unit."""
+        credits = [line for line in lines if line.resource and line.amount and line.carrier == carrier]
+        units = [line.resource for line in sorted(credits, key=lambda line: -line.amount)]
+        return Uplift(region, sum(line.amount for line in credits) * scale, energy_bill, units)
+
+
 class Due(NamedTuple):
-    """What an interval adds to the bill for its energy, by resource. Only a day with prices has `sold`."""
+    """What an interval adds to the bill for its energy, by resource. Only a day with prices has `sold`.
+
+    `missing_reserve_w` has what holders could not deliver, and `uplift` what consumers pay as their day ends.
+    """
 
     switching_cost: FloatArray
     side_payment: FloatArray
     sold: Sold | None = None
+    missing_reserve_w: Mapping[str, int] = MappingProxyType({})
+    uplift: Sequence[Uplift] = ()
 
 
 class _Billed(NamedTuple):
     timed: MarketInterval
     power_w: IntArray
     deliveries: Mapping[str, Delivery]
+    for_energy: FloatArray
 
 
 class DayAccounts:
@@ -98,6 +127,9 @@ class DayAccounts:
         self._regions = [market.region_of_site[site] for site in sites] if market else []
         self._buses = tuple(market.case.grid.bus_position) if market else ()
         self._billed: dict[int, _Billed] = {}
+        self._special_sites = sites_of_network(market.network_of(market.case.grid)) if market else {}
+        self._sites = [self._special_sites.get(site, _ELECTRIC) for site in sites] or [_ELECTRIC] * len(names)
+        self._last_power_w: dict[int, FloatArray] = {}
         self._without_consumers: frozenset[str] = frozenset()
         self.results: dict[int, dict[str, tuple[int, float]]] = {}
         self.passed: list[RealDay] = []
@@ -133,18 +165,25 @@ class DayAccounts:
         paid_per_h: FloatArray,
         operated: Operated | None = None,
         instructions: Sequence[Instruction] = (),
+        highest_w: FloatArray | None = None,
     ) -> Due:
         """Settle an interval. `price` is the LMP of each resource, in the unit of schedules.
 
         If units can leave their plan, give `operated` and `instructions` with the last interval of a day.
+        Without the `highest_w` that each resource offers, all reserve counts as deliverable.
         """
         due = Due(np.zeros(len(self._place)), np.zeros(len(self._place)))
         if not self._days:
             return due
         day = next(day for day in reversed(self._days) if day.intervals[0].start_s <= timed.start_s)
-        paid = self._positions_paid(day, timed, price) if day.priced else {}
+        paid = self._positions_paid(day, timed, price, highest_w) if day.priced else {}
+        self._last_power_w = {timed.end_s: power_w}
+        for_energy = paid_per_h * timed.hours
         if day.priced:
-            due = due._replace(sold=self._sold(day, timed, paid, paid_per_h, due))
+            sold = self._sold(day, timed, paid, paid_per_h, due)
+            for_energy = sold.day_ahead_payment + sold.real_time_payment
+            missing_w = {name: payment.missing_reserve_w for name, payment in paid.items() if payment.missing_reserve_w}
+            due = due._replace(sold=sold, missing_reserve_w=missing_w)
         else:
             mean_price = _mean_price(power_w, paid_per_h)
             places = ((name, self._place[name]) for name in day.outputs)
@@ -157,22 +196,44 @@ class DayAccounts:
             earned = round(extra_micro_per_h[place] * timed.duration_s / SECONDS_PER_HOUR)
             if payment := paid.get(unit.name):
                 earned += payment.revenue - payment.reserve_cost
-            deliveries[unit.name] = Delivery.in_full(
-                round(power_w[place]), round(price[place]), timed.duration_s, earned
-            )
-        self._billed[timed.start_s] = _Billed(timed, np.rint(power_w).astype(np.int64), deliveries)
+            delivery = Delivery.in_full(round(power_w[place]), round(price[place]), timed.duration_s, earned)
+            if payment and payment.forgone_margin:
+                delivery = replace(delivery, forgone_margin=payment.forgone_margin)
+            deliveries[unit.name] = delivery
+        self._billed[timed.start_s] = _Billed(timed, np.rint(power_w).astype(np.int64), deliveries, for_energy)
         if timed.end_s == day.intervals[-1].end_s:
             starts_s = range(day.intervals[0].start_s, timed.end_s, timed.duration_s)
             if all(start_s in self._billed for start_s in starts_s):
-                self._end_day(day, [self._billed.pop(start_s) for start_s in starts_s], operated, instructions, due)
+                billed = [self._billed.pop(start_s) for start_s in starts_s]
+                due = due._replace(uplift=self._end_day(day, billed, operated, instructions, due))
         return due
 
-    def _positions_paid(self, day: PlannedDay, timed: MarketInterval, price: FloatArray) -> dict[str, Payment]:
+    def _positions_paid(
+        self, day: PlannedDay, timed: MarketInterval, price: FloatArray, highest_w: FloatArray | None
+    ) -> dict[str, Payment]:
         price_of = dict(zip(self._place, map(round, price.tolist()), strict=True))
         after_s = timed.start_s - day.intervals[0].start_s
         paid: dict[str, Payment] = {}
-        for priced in day.priced.values():
-            paid |= payments(priced, after_s, timed.duration_s, lambda position: price_of[position.name])
+        last_w = self._last_power_w.get(timed.start_s, np.zeros(len(price)))
+        for region, priced in day.priced.items():
+            missing_w = {}
+            if highest_w is not None:
+                missing_w = missing_reserve_w(
+                    day.inputs[region].assets,
+                    priced,
+                    after_s,
+                    timed.duration_s,
+                    lambda name: round(highest_w[self._place[name]]),
+                    lambda name: round(last_w[self._place[name]]),
+                )
+            paid |= payments(
+                priced,
+                after_s,
+                timed.duration_s,
+                lambda position: price_of[position.name],
+                lambda site, power_w: self._special_sites.get(site, _ELECTRIC).withdrawn(power_w),
+                missing_w,
+            )
         return paid
 
     def _sold(
@@ -181,13 +242,13 @@ class DayAccounts:
         period = (timed.start_s - day.intervals[0].start_s) // day.intervals[0].duration_s
         price_at: dict[str, int] = {}
         powers_w = np.zeros((3, len(self._place)))
-        money = np.zeros((len(Payment._fields), len(self._place)))
+        money = np.zeros((_AMOUNTS, len(self._place)))
         for priced in day.priced.values():
             price_at |= {site: prices[period] for site, prices in priced.prices}
             for position in (position for position in priced.positions if position.name):
                 place = self._place[position.name]
                 powers_w[:, place] = position.power_w[period], position.up_w[period], position.down_w[period]
-                money[:, place] = paid[position.name]
+                money[:, place] = paid[position.name][:_AMOUNTS]
         ahead, bought_back, reserve, charge, asked = money * timed.hours * SECONDS_PER_HOUR / timed.duration_s / MILLION
         self.totals["day_ahead_payments"] += np.maximum(ahead, 0).sum()
         self.totals["reserve_payments"] += reserve.sum()
@@ -214,23 +275,38 @@ class DayAccounts:
         operated: Operated | None,
         instructions: Sequence[Instruction],
         due: Due,
-    ) -> None:
-        """Enter the costs of starts and stops, and the side payments, into `due`."""
+    ) -> list[Uplift]:
+        """Enter the costs of starts and stops, and the side payments, into `due`. Return what consumers pay."""
         power_w = np.array([interval.power_w for interval in billed]).T
         duration_s = billed[0].timed.duration_s
         operated = operated or [
             (region, unit, replace(plan, power_w=tuple(power_w[self._place[unit.name]].tolist())))
             for region, unit, plan in day.units
         ]
-        withdrawn_wh = (np.maximum(-power_w, 0).sum(axis=1) * duration_s // SECONDS_PER_HOUR).tolist()
+        products = {unit.name: self._sites[self._place[unit.name]].product for _, unit, _ in day.units}
+        withdrawn_wh = {
+            carrier: (withdrawn_w(self._sites, power_w.T, carrier).sum(axis=0) * duration_s // SECONDS_PER_HOUR)
+            for carrier in {ELECTRICITY, *products.values()}
+        }
+        energy_bill = -np.sum([interval.for_energy * (interval.power_w < 0) for interval in billed], axis=0)
+        uplift = []
         credit_of: dict[str, SidePayment] = {}
         for region, planned in plans_for_chains(day).items():
             names = [unit.name for unit in planned.assets.units]
             deliveries = [Deliveries(tuple(interval.deliveries[name] for name in names)) for interval in billed]
-            members = (pair for pair in self._place.items() if not self._regions or self._regions[pair[1]] == region)
-            for line in day_lines(
-                planned, deliveries, {name: withdrawn_wh[place] for name, place in members}, instructions
-            ):
+            members = [pair for pair in self._place.items() if not self._regions or self._regions[pair[1]] == region]
+            own_wh = {
+                carrier: {name: int(all_wh[place]) for name, place in members}
+                for carrier, all_wh in withdrawn_wh.items()
+            }
+            carrier_of = {name: products[name] for name in names if products[name] != ELECTRICITY}
+            lines = day_lines(
+                planned, deliveries, own_wh[ELECTRICITY], instructions, carrier_of=carrier_of, other_withdrawn_wh=own_wh
+            )
+            for carrier in sorted(own_wh):
+                if payers := [self._place[name] for name, energy_wh in own_wh[carrier].items() if energy_wh]:
+                    uplift.append(Uplift.of(region, carrier, lines, day.scale, energy_bill[payers].sum()))
+            for line in lines:
                 if line.resource:
                     credit_of[line.resource] = line
                 if name := line.resource or line.owner:
@@ -241,6 +317,13 @@ class DayAccounts:
         for account in accounts:
             due.switching_cost[self._place[account.unit]] = account.switching_cost
         self.passed.append(RealDay(day, [interval.timed for interval in billed], operated, accounts, instructions))
+        return uplift
+
+
+def withdrawn_w(sites: Sequence[Site], power_w: IntArray, carrier: str) -> IntArray:
+    """Return what resources at these sites take from a carrier. The last axis has the resources."""
+    ratios = np.array([site.by_carrier(1 << RATIO_BITS).get(carrier, 0) for site in sites]) / (1 << RATIO_BITS)
+    return np.asarray(np.rint(np.maximum(-power_w * ratios, 0)), np.int64)
 
 
 def _mean_price(power_w: FloatArray, paid_per_h: FloatArray) -> FloatArray:

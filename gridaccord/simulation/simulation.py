@@ -42,6 +42,7 @@ from gridaccord.simulation.day.switching import Trial
 from gridaccord.simulation.incidents.facts import ClearedInterval, Roster
 from gridaccord.simulation.incidents.log import IncidentLog
 from gridaccord.simulation.incidents.monitor import ZONAL_MARKET, Monitor
+from gridaccord.simulation.incidents.payments import deficits, note_deficits, note_missing_reserve, note_uplift
 from gridaccord.simulation.market import ChangingMarket, RegionalMarket
 from gridaccord.simulation.offers import Bidders, Strategies
 from gridaccord.simulation.outcome import ClearedOutcome
@@ -344,11 +345,12 @@ class Simulation:
         nothing = np.zeros(len(power_w))
         due = Due(nothing, nothing)
         if self.days:
-            due = self.days.close(power_w, auction.at_resources(cleared.lmp) * (MICRO << PRICE_BITS), paid_per_h)
-        switching_cost, side_payment, sold = due
+            lmp = auction.at_resources(cleared.lmp) * (MICRO << PRICE_BITS)
+            due = self.days.close(power_w, lmp, paid_per_h, book.fixed_w + book.offered_w)
+        switching_cost, side_payment, sold = due[:3]
         refund = nothing
         if self._rule is nodal and network.venue.network.resistance is not None:
-            refund = loss_refunds_per_h(cleared, self.tally.resources) * hours
+            refund = loss_refunds_per_h(cleared, self.tally.resources, setting.site) * hours
             sold = sold and sold._replace(side_payment=side_payment + refund)
         unserved_w = shed_w(book, power_w) * ~is_store
         stores = self._bidders.stores.values()
@@ -383,7 +385,7 @@ class Simulation:
             side_payment=side_payment,
             loss_refund=refund,
         )
-        self._watch(self.number - 1, network.venue.network, outcome)
+        self._watch(self.number - 1, network.venue.network, outcome, due)
         self.tally.add(outcome, timed, self.monitor.lacking_mwh)
         return outcome
 
@@ -398,7 +400,7 @@ class Simulation:
             elif amount:
                 raise ConfigurationError(f"no agent controls {name}, so it cannot have a mark-up; name it as an agent")
 
-    def _watch(self, number: int, network: DcNetwork, outcome: ClearedOutcome) -> None:
+    def _watch(self, number: int, network: DcNetwork, outcome: ClearedOutcome, due: Due) -> None:
         """Let the monitor check an interval."""
         timed = self.setting.market.intervals[number]
         if self.days:
@@ -407,7 +409,11 @@ class Simulation:
         results = (outcome.cleared.power_w, outcome.lmp, outcome.cleared.limits, outcome.stored_mwh)
         cleared = ClearedInterval(number, timed, network, self.setting.site, outcome.book, outcome.honest, *results)
         self.monitor.check(cleared, has_shed=outcome.shed_mwh > 0)
+        note_uplift(self.monitor, cleared, due.uplift)
         if outcome.sold:
+            note_missing_reserve(self.monitor, cleared, due.missing_reserve_w)
+            lacking = deficits(cleared, self.tally.rents(outcome, timed), outcome.loss_refund.sum())
+            note_deficits(self.monitor, cleared, lacking)
             self.monitor.check_day_ahead_prices(cleared, outcome.sold.prices, self.setting.market)
         if outcome.zonal:
             self.monitor.check_earlier_prices(cleared, outcome.prices, ZONAL_MARKET)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from operator import attrgetter
@@ -13,7 +13,7 @@ import numpy as np
 from actors.fleet.roles import Identity, Role
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import electric_shares, values_at_sites
-from gridaccord.figures.definitions import all_figures
+from gridaccord.figures.definitions import all_figures, congestion_rent
 from gridaccord.figures.tables import Resources, Tables, link_shadow_prices, summed_by_group
 from gridaccord.figures.totals import joined_totals, totals_of
 from gridaccord.scenario.cases import MarketInterval
@@ -68,7 +68,7 @@ class Tally:
     def add(self, outcome: ClearedOutcome, timed: MarketInterval, missing_mwh: Mapping[str, float]) -> None:
         is_full = len(self._waiting) >= self._most_waiting
         if self._waiting and (is_full or outcome.cleared.network is not self._waiting[0].outcome.cleared.network):
-            tables = self._tables()
+            tables = self._tables(self._waiting)
             self._totals.append(totals_of(all_figures(tables)))
             self._kept += [self._by_interval(tables)] if self._keeps_intervals else []
             self._waiting = []
@@ -94,11 +94,16 @@ class Tally:
             return Tables(self.resources, 0.0, np.zeros((1, 1)), np.zeros((1, len(names))))
         gained = np.zeros((len(self._waiting), len(names)))
         gained[-1] = [stored_values.get(name, 0.0) for name in names]
-        return replace(self._tables(), stored_value=gained)
+        return replace(self._tables(self._waiting), stored_value=gained)
 
-    def _tables(self) -> Tables:
+    def rents(self, outcome: ClearedOutcome, timed: MarketInterval) -> dict[str, float]:
+        """Return the `congestion_rent` of each region in one interval, without adding the interval."""
+        rents = congestion_rent(self._tables([_Waiting(outcome, timed, {})]))
+        return dict(zip(self.resources.regions, rents[0].tolist(), strict=True))
+
+    def _tables(self, intervals: Sequence[_Waiting]) -> Tables:
         setting = self._setting
-        outcomes = [waiting.outcome for waiting in self._waiting]
+        outcomes = [waiting.outcome for waiting in intervals]
         dispatches = [outcome.cleared for outcome in outcomes]
         network = dispatches[0].network
         assert network is not None, "a simulation's dispatch has its network"
@@ -106,9 +111,9 @@ class Tally:
         def stack(attribute: str) -> FloatArray:
             return np.array([*map(attrgetter(attribute), outcomes)], np.float64)
 
-        hours = np.array([[waiting.timed.hours] for waiting in self._waiting])
+        hours = np.array([[waiting.timed.hours] for waiting in intervals])
         lmp = stack("lmp")
-        optional = self._of_stores(stack("spilled_mwh"), hours) if setting.is_store.any() else {}
+        optional = self._of_stores(intervals, stack("spilled_mwh"), hours) if setting.is_store.any() else {}
         if setting.scenario.commitment or outcomes[0].sold:
             optional |= {"switching_cost": stack("switching_cost"), "side_payment": stack("side_payment")}
         if network.resistance is not None:
@@ -144,14 +149,16 @@ class Tally:
             **optional,
         )
 
-    def _of_stores(self, spilled_mwh: FloatArray, hours: FloatArray) -> dict[str, FloatArray]:
+    def _of_stores(
+        self, intervals: Sequence[_Waiting], spilled_mwh: FloatArray, hours: FloatArray
+    ) -> dict[str, FloatArray]:
         """Return the energy that stores spilled and lacked, in the hours that each interval stands for."""
         setting = self._setting
         stores = [site.store.name for site in setting.market.parameters.stores]
-        repetitions = hours * SECONDS_PER_HOUR / [[waiting.timed.duration_s] for waiting in self._waiting]
+        repetitions = hours * SECONDS_PER_HOUR / [[waiting.timed.duration_s] for waiting in intervals]
         spilled, missing = np.zeros((2, len(hours), len(setting.resources)))
         spilled[:, setting.is_store] = spilled_mwh
-        missing[:, setting.is_store] = [[one.missing_mwh.get(name, 0.0) for name in stores] for one in self._waiting]
+        missing[:, setting.is_store] = [[one.missing_mwh.get(name, 0.0) for name in stores] for one in intervals]
         return {"spilled_mwh": spilled * repetitions, "missing_mwh": missing * repetitions}
 
 

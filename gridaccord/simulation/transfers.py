@@ -12,6 +12,7 @@ from coordinator.market.coupling.crossings import Crossing
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
+from coordinator.market.sites import electric_shares
 from gridaccord.figures.tables import Resources, summed_by_group
 from gridaccord.simulation.clearing import Dispatch
 from gridaccord.simulation.pricing import nodal
@@ -32,11 +33,13 @@ def _loss_surpluses_per_h(cleared: Dispatch) -> list[float]:
     return [0.0 if losses is None else losses.surplus_exact() / (MICRO**2 << PRICE_BITS) for losses in rows]
 
 
-def loss_refunds_per_h(cleared: Dispatch, resources: Resources) -> FloatArray:
+def loss_refunds_per_h(cleared: Dispatch, resources: Resources, site: IntArray) -> FloatArray:
     """Return each resource's part of the surplus of its region's loss prices, as in `chain.region.loss_surplus`."""
+    assert cleared.network is not None, "a simulation's dispatch has its network"
+    electric_w = cleared.power_w * np.array([*electric_shares(cleared.network).values()])[site]
     refunds = np.zeros(len(cleared.power_w))
     for region, surplus in enumerate(_loss_surpluses_per_h(cleared)):
-        withdrawn_w = np.maximum(-cleared.power_w, 0) * (resources.region == region)
+        withdrawn_w = np.maximum(-electric_w, 0) * (resources.region == region)
         refunds += max(surplus, 0) * withdrawn_w / (withdrawn_w.sum() or 1)
     return refunds
 

@@ -6,7 +6,8 @@ price, and buys it back at the real-time price. In sum, only its deviation is se
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from types import MappingProxyType
 from typing import NamedTuple
 
 from coordinator.commitment.costs import shares_micro
@@ -17,13 +18,18 @@ from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 
 
 class Payment(NamedTuple):
-    """What a resource receives besides its real-time bill. `reserve_cost` is no payment: it is what it asked for."""
+    """What a resource receives besides its real-time bill. `reserve_cost` is no payment: it is what it asked for.
+
+    It could not deliver `missing_reserve_w` of its awards, and has thereby lost the `forgone_margin`.
+    """
 
     day_ahead: int
     bought_back: int
     reserve: int
     reserve_charge: int
     reserve_cost: int
+    missing_reserve_w: int = 0
+    forgone_margin: int = 0
 
     @property
     def revenue(self) -> int:
@@ -63,27 +69,52 @@ def _worth(prices: Sequence[int], powers_w: Sequence[int]) -> int:
     return sum(price * power_w for price, power_w in zip(prices, powers_w, strict=True))
 
 
+def any_withdrawal_w(site: str, power_w: int) -> int:
+    """Return what a position withdraws if every site is a bus of one carrier."""
+    return max(0, -power_w)
+
+
 def payments(
-    priced: Priced, start_s: int, duration_s: int, real_time_price: Callable[[Position], int]
+    priced: Priced,
+    start_s: int,
+    duration_s: int,
+    real_time_price: Callable[[Position], int],
+    electric_demand_w: Callable[[str, int], int] = any_withdrawal_w,
+    missing_w: Mapping[str, tuple[int, int]] = MappingProxyType({}),
 ) -> dict[str, Payment]:
     """Return the payments of a real-time interval, which begins `start_s` after the day, by resource.
 
-    Real-time prices are in 2**-20 micro-units per MWh. Consumers pay for reserves by their positions.
+    Real-time prices are in 2**-20 micro-units per MWh. Consumers pay for reserves by the `electric_demand_w` of their
+    site and position. `missing_w` has the upward and downward reserve that is not paid, and lowers their bill.
     """
-    terms, number = priced.terms, start_s // priced.duration_s
-    prices, sides, found = dict(priced.prices), priced.book.reserves.sides(), {}
-    bill = amount_micro(_reserve_bill(terms, terms.parts[terms.regions.index(priced.book.region)], number), duration_s)
-    charges = shares_micro(bill, [max(0, -one.power_w[number]) for one in priced.positions])
-    for one, charge in zip(priced.positions, charges, strict=True):
-        if one.name:
-            power_w = one.power_w[number]
-            awards = list(zip(sides.get(one.name, NO_SIDES), (one.up_w[number], one.down_w[number]), strict=True))
-            earned = sum(award_w * terms.shadow_price(number, side.counts_for) for side, award_w in awards if award_w)
-            found[one.name] = Payment(
-                amount_micro(power_w * prices[one.site][number], duration_s),
-                -amount_micro(power_w * real_time_price(one), duration_s, PRICE_BITS),
-                amount_micro(earned, duration_s),
+    terms = priced.terms
+    number = start_s // priced.duration_s
+    prices = dict(priced.prices)
+    sides = priced.book.reserves.sides()
+
+    def for_awards(name: str, awards_w: Sequence[int]) -> tuple[int, int]:
+        """Return what awards earn, and what their holder has asked for them."""
+        awards = [award for award in zip(sides.get(name, NO_SIDES), awards_w, strict=True) if award[1]]
+        earned = sum(award_w * terms.shadow_price(number, side.counts_for) for side, award_w in awards)
+        return earned, sum(award_w * side.price for side, award_w in awards)
+
+    withheld = {name: for_awards(name, powers_w) for name, powers_w in missing_w.items()}
+    bill = _reserve_bill(terms, terms.parts[terms.regions.index(priced.book.region)], number)
+    bill -= min(max(bill, 0), sum(earned for earned, _ in withheld.values()))
+    demands_w = [electric_demand_w(position.site, position.power_w[number]) for position in priced.positions]
+    found = {}
+    for position, charge in zip(priced.positions, shares_micro(amount_micro(bill, duration_s), demands_w), strict=True):
+        if name := position.name:
+            power_w = position.power_w[number]
+            earned, asked = for_awards(name, (position.up_w[number], position.down_w[number]))
+            not_earned, not_asked = withheld.get(name, (0, 0))
+            found[name] = Payment(
+                amount_micro(power_w * prices[position.site][number], duration_s),
+                -amount_micro(power_w * real_time_price(position), duration_s, PRICE_BITS),
+                amount_micro(earned - not_earned, duration_s),
                 -charge,
-                amount_micro(sum(award_w * side.price for side, award_w in awards), duration_s),
+                amount_micro(asked - not_asked, duration_s),
+                sum(missing_w.get(name, ())),
+                amount_micro(not_earned - not_asked, duration_s),
             )
     return found

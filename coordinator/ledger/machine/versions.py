@@ -86,6 +86,8 @@ class Rule(Enum):
 
     SHARED_TURNS = 5, "One validator gathers the signatures of a step for all its regions, which saves messages."
     READINGS_AT_ANY_TIME = 5, "The interval of a reading may begin at any second, such as a full hour in India."
+    CHARGES_BY_CARRIER = 5, "Uplift falls on the demand for its unit's carrier; reserve and losses on electric demand."
+    DELIVERABLE_RESERVE = 5, "An award of reserve is paid only as far as its holder could deliver it."
     RENT_BY_LINE = 5, "With day-ahead prices too, a region keeps the rent of its lines, and shares that of tie-lines."
     DEVIATIONS = 5, "Without tie meters, coupled regions settle their deviations by the sums of their bills."
     LATER_METERS_AND_CLOCK = 5, "New terms can set `tie_meters`, and a quorum can change or remove a `stepper`."

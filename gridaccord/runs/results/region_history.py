@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from fractions import Fraction
+from functools import cached_property
+from math import ceil
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.day_ahead.books import FITTED_EVENT
 from coordinator.day_ahead.history import DayAheadHistory
 from coordinator.economy import origin
+from coordinator.economy.origin import Certificates
 from coordinator.economy.remittances import REMITTED_EVENT, Remitted
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import NEUTRAL, SettlementId, Verdict
@@ -20,6 +24,7 @@ from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVEN
 from coordinator.interval.chain.region.books import LOSS_REFUND_EVENT, OFFER_KEY
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
+from coordinator.interval.chain.region.sites import Site
 from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
 from coordinator.interval.statements.schedules import Bill as MeteredBill
@@ -34,6 +39,7 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, machine_of, start
 from coordinator.ledger.machine.meter_log import logs
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import snapshot_height
 from coordinator.node.setup.modules import MODULES
@@ -41,6 +47,8 @@ from coordinator.treasury.surplus import SURPLUS_EVENT, PaidOut
 from gridaccord.ledgers.ledger_blocks import LedgerBlock, blocks_of
 from gridaccord.ledgers.run_ledgers import ChainFile, read_view
 from protos.gridaccord.v1 import ledger_pb2 as pb
+from topology.grid import ELECTRICITY
+from topology.units import RATIO_BITS
 
 CertificateUse = origin.Transfer | origin.Claim | origin.Reissue
 _USES: Mapping[str, type[CertificateUse]] = {
@@ -182,6 +190,31 @@ class RegionHistory:
     def bills_of(self, interval: Interval) -> list[Bill]:
         """Return all versions of an interval's bill."""
         return [bill for bill in self.bills if bill.interval == interval]
+
+    @cached_property
+    def special_sites(self) -> dict[str, Site]:
+        """The site of each resource that is a converter, or at a bus of another carrier than electricity."""
+        sites = Certificates.of(self.view)
+        found = {name: sites.site(resource.bus) for name, resource in self.resources.items()}
+        return {name: site for name, site in found.items() if site != Site()}
+
+    def carrier_ratios(self, interval: Interval, carrier: str) -> dict[str, Fraction]:
+        """Return what resources inject into a carrier per Wh of their bills, as shared charges count it.
+
+        A resource without an entry has the ratio 1.
+        """
+        if not (self.special_sites and RegionIntervals.of(self.view).applies(Rule.CHARGES_BY_CARRIER, interval)):
+            return {}
+        ratios = {} if carrier == ELECTRICITY else dict.fromkeys(self.resources, Fraction(0))
+        for name, site in self.special_sites.items():
+            shares = [Fraction(share.ratio, 1 << RATIO_BITS) for share in site.converts if share.carrier == carrier]
+            ratios[name] = sum(shares, Fraction(not site.converts and site.carrier == carrier))
+        return ratios
+
+    def withdrawn_wh(self, interval: Interval, energies_wh: Mapping[str, int], carrier: str) -> dict[str, int]:
+        """Return what resources with these billed energies took from a carrier, rounded up."""
+        ratios = self.carrier_ratios(interval, carrier)
+        return {name: max(0, ceil(-energy_wh * ratios.get(name, 1))) for name, energy_wh in energies_wh.items()}
 
     def for_positions_micro(self, interval: Interval) -> int:
         """Return what the neutral account has paid for the positions and reserves of an interval."""

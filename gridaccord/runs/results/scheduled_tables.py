@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cache, partial
 from math import isnan
 from pathlib import Path
 
@@ -40,6 +41,7 @@ from gridaccord.simulation.book import Book
 from gridaccord.simulation.operation import tables_of_offers
 from topology.arrays import BoolArray, FloatArray
 from topology.dc import DcNetwork
+from topology.grid import ELECTRICITY
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
@@ -83,8 +85,9 @@ class ScheduledTables:
         hours = np.array([interval.duration_s / SECONDS_PER_HOUR for interval in intervals]).reshape(-1, 1)
         offered = tables_of_offers(self.resources, (self._book(one, costs) for one in intervals), power_w, hours)
         switching_cost = self._switching_cost()
-        side_payment = self._side_payments(offered.withdrawn_mwh)
-        loss_refund = self._loss_refunds(offered.withdrawn_mwh)
+        withdrawn_mwh = cache(partial(self._withdrawn_mwh, offered.power_mw * hours))
+        side_payment = self._side_payments(withdrawn_mwh)
+        loss_refund = self._loss_refunds(withdrawn_mwh)
         for_energy = np.nan_to_num(lmp) * offered.power_mw * hours
         self.tables = replace(
             offered,
@@ -152,27 +155,39 @@ class ScheduledTables:
                     payment[row, place] = line.total / MICRO
         return payment
 
-    def _side_payments(self, withdrawn_mwh: FloatArray) -> FloatArray:
+    def _withdrawn_mwh(self, energy_mwh: FloatArray, carrier: str) -> FloatArray:
+        """Return the withdrawals by which charges for a carrier are shared."""
+        ratios = np.ones(energy_mwh.shape)
+        for row, interval, region in self._schedules():
+            for name, ratio in region.carrier_ratios(interval, carrier).items():
+                ratios[row, self.column[region.name, name]] = ratio
+        return np.maximum(-energy_mwh * ratios, 0)
+
+    def _side_payments(self, withdrawn_mwh: Callable[[str], FloatArray]) -> FloatArray:
         """A day's payments count in its last interval. The resources of a consumer share its part by their energy."""
         payment = self.zeros()
         owners = np.array([one.owner for region in self._regions for one in region.resources.values()], object)
         for number, region in enumerate(self._regions):
             for day, planned in region.day_ahead.days.items():
                 rows = [row for interval, row in self.row.items() if day.start_s <= interval.start_s < day.end_s]
-                of_day_mwh = withdrawn_mwh[rows].sum(axis=0) * (self.resources.region == number)
+                of_day_mwh: dict[str, FloatArray] = {}
                 for line in (planned.lines or ()) if rows else ():
                     if line.resource:
                         payment[rows[-1], self.column[region.name, line.resource]] += line.amount / MICRO
                     else:
-                        payment[rows[-1]] += _shared(line.amount / MICRO, of_day_mwh * (owners == line.owner))
+                        if line.carrier not in of_day_mwh:
+                            of_day_mwh[line.carrier] = withdrawn_mwh(line.carrier)[rows].sum(axis=0)
+                        is_own = (owners == line.owner) & (self.resources.region == number)
+                        payment[rows[-1]] += _shared(line.amount / MICRO, of_day_mwh[line.carrier] * is_own)
         return payment
 
-    def _loss_refunds(self, withdrawn_mwh: FloatArray) -> FloatArray:
+    def _loss_refunds(self, withdrawn_mwh: Callable[[str], FloatArray]) -> FloatArray:
         refund = self.zeros()
         for number, region in enumerate(self._regions):
             for interval, refund_micro in region.loss_refunds_micro.items():
                 if (row := self.row.get(interval)) is not None:
-                    refund[row] += _shared(refund_micro / MICRO, withdrawn_mwh[row] * (self.resources.region == number))
+                    own_mwh = withdrawn_mwh(ELECTRICITY)[row] * (self.resources.region == number)
+                    refund[row] += _shared(refund_micro / MICRO, own_mwh)
         return refund
 
     def _stored_values(self, run: Path, network: DcNetwork, costs: Costs) -> FloatArray:

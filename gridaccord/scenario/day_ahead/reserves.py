@@ -40,11 +40,12 @@ def required_parts_w(
     *,
     is_paid: bool = False,
 ) -> dict[str, tuple[int, ...]]:
-    """Return each region's part of a reserve in each interval. Regions share it by their demand in its areas.
+    """Return each region's part of a reserve in each interval. Regions share it by their electric demand in its areas.
 
     If it `is_paid` for, a region without demand gets no part while another has some.
     """
     buses = {bus.id for bus in case.grid.buses if bus.area in row.areas} if row.areas else region_of_site.keys()
+    buses = {bus for bus in buses if case.grid.carrier_of.get(bus, ELECTRICITY) == ELECTRICITY} or buses
     regions, parts_w = {region_of_site[bus] for bus in buses}, []
     for number, interval in enumerate(intervals):
         demand_w = [sum(max(-one.fixed_w, 0) for one in own[number] if one.bus in buses) for own in offers.values()]

@@ -377,7 +377,7 @@ class MarketDays:
                 curve = as_curve(schedule.standby_output(place, self._setting.market.parameters.rules))
             yield curve.offer(name, schedule.site)
 
-    def close(self, power_w: FloatArray, price: FloatArray, paid_per_h: FloatArray) -> Due:
+    def close(self, power_w: FloatArray, price: FloatArray, paid_per_h: FloatArray, highest_w: FloatArray) -> Due:
         """End the interval, and settle it. The arguments are those of `DayAccounts.close`."""
         self._sums["quick_starts"] += sum(unit.starts_unplanned for unit in self.units.values())
         timed = self._setting.market.intervals[self._opened]
@@ -393,7 +393,7 @@ class MarketDays:
             first = Interval(self.day.intervals[0].start_s, timed.duration_s)
             for _, offered, sold in self.day.units:
                 instructed += instructions(self.units[offered.name], offered, sold, self._numbers, first)
-        return self.accounts.close(timed, power_w, price, paid_per_h, operated, instructed)
+        return self.accounts.close(timed, power_w, price, paid_per_h, operated, instructed, highest_w)
 
     def totals(self, real_cost: float) -> dict[str, float]:
         """Return the sums that only two stages have. `real_cost` is that of production and of flexed demand."""

@@ -29,6 +29,9 @@ class Kind(Enum):
     OVERLOAD = "limits are overloaded, by up to {peak} MW ({names})"
     PRICE_CAP = "prices reach the cap, with up to {peak} per MWh (bus {names})"
     PRICE_FLOOR = "prices reach the floor, with down to -{peak} per MWh (bus {names})"
+    RESERVE = "up to {peak} MW of reserve cannot be delivered ({names})"
+    UPLIFT = "consumers pay {total} of uplift, which is more than their energy costs ({names})"
+    DEFICIT = "the operators have a deficit of {total} ({names})"
 
 
 class Notice(NamedTuple):

@@ -52,6 +52,11 @@ class Monitor:
         """The planned units, as the last interval has left them."""
         return list(self._planned.values())
 
+    def shown(self, resource: str) -> str:
+        """Return the name by which the user knows a resource."""
+        roster = self._roster
+        return roster.shown[roster.place[resource]] if resource in roster.place else resource
+
     def follow_plan(self, day_s: int, regions: Iterable[Assets]) -> None:
         """Watch the units of the plans that begin at `day_s`, until these end. A repeated call does nothing."""
         if day_s in self._days_s:

@@ -50,7 +50,8 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     if bill.readings_height >= books.context.block.height:
         raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
     positions = books.positions(interval)
-    missed_before, withdrawn_before_wh = _missed_ppm(positions, interval.duration_s), withdrawals_wh(positions.values())
+    missed_before = _missed_ppm(positions, interval.duration_s)
+    withdrawn_before_wh = withdrawals_wh(books, interval, positions)
     for row in bill.rows:
         before = positions.get(row.resource)
         if before is None:
@@ -72,8 +73,8 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         pay(books, before.owner, amount - before.credited)
         paid += amount - before.credited
     _keep_flows(books, interval, bill)
-    withdrawn_wh = withdrawals_wh(positions.values())
-    if refunds := take_loss_refunds(books, interval, positions.values()):
+    withdrawn_wh = withdrawals_wh(books, interval, positions)
+    if refunds := take_loss_refunds(books, interval, withdrawn_wh):
         for owner, amount in refunds.items():
             pay(books, owner, amount)
             note(books, Reason.LOSS_REFUND, interval, owner, Charge(amount, interval.start_s, withdrawn_wh[owner]))

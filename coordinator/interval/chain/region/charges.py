@@ -9,7 +9,7 @@ charge/<reason><interval><owner>  Charge; kept like the schedule
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
@@ -17,6 +17,7 @@ from coordinator.commitment.costs import shares_micro
 from coordinator.escrow.ledger.money import money_key, set_sum
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import OWED_KEY, RegionIntervals
+from coordinator.interval.chain.region.sites import Site, has_carriers, site_of_resource
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
@@ -25,6 +26,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
+from topology.grid import ELECTRICITY
 
 CHARGE_KEY = b"charge/"
 
@@ -136,11 +138,16 @@ def share(
     return sum(due.values())
 
 
-def withdrawals_wh(positions: Iterable[Position]) -> Counter[str]:
-    """Return the energy that the resources of each owner withdrew."""
+def withdrawals_wh(
+    books: RegionIntervals, interval: Interval, positions: Mapping[str, Position], carrier: str = ELECTRICITY
+) -> Counter[str]:
+    """Return what the resources of each owner withdrew from a carrier. Before protocol version 5, all count as one."""
+    is_mixed = books.applies(Rule.CHARGES_BY_CARRIER, interval) and has_carriers(books)
+    electric = Site()
     found = Counter[str]()
-    for position in positions:
-        found[position.owner] += max(0, -position.metered_wh)
+    for name, position in positions.items():
+        site = site_of_resource(books, name) if is_mixed else electric
+        found[position.owner] += site.withdrawn(position.metered_wh, carrier)
     return found
 
 

@@ -63,6 +63,18 @@ class Site(Record):
             return amount
         return 0 if self.carrier == INSIDE else min(0, self.by_carrier(amount).get(self.carrier, 0))
 
+    def withdrawn(self, amount: int, carrier: str = ELECTRICITY) -> int:
+        """Return how much a resource takes from a carrier. `amount` is as in `by_carrier`."""
+        return max(0, -self.by_carrier(amount).get(carrier, 0))
+
+    @property
+    def product(self) -> str:
+        """The carrier that a unit here supplies. A converter with electricity among its outputs is a power plant."""
+        outputs = {share.carrier: share.ratio for share in self.converts if share.ratio > 0 and share.carrier != INSIDE}
+        if ELECTRICITY in outputs or (self.converts and not outputs):
+            return ELECTRICITY
+        return max(outputs, key=outputs.__getitem__, default=self.carrier)
+
 
 def site_of(records: Records, name: str) -> Site:
     """Return the entry of a bus or converter."""
@@ -75,6 +87,16 @@ def site_of_resource(books: RegionIntervals, name: str) -> Site:
     return Site() if resource is None else site_of(Records(books.context.view, _ORIGIN), resource.bus)
 
 
+def electric_demand_w(books: RegionIntervals, site: str, power_w: int) -> int:
+    """Return the electricity that a resource withdraws at a bus or converter."""
+    return site_of(Records(books.context.view, _ORIGIN), site).withdrawn(power_w)
+
+
+def has_carriers(books: RegionIntervals) -> bool:
+    """Like `has_sites`, for any module of the region."""
+    return has_sites(Records(books.context.view, _ORIGIN))
+
+
 def has_sites(records: Records) -> bool:
     """Return whether a region has converters, or carriers other than electricity."""
     return any(records.items(_SITE))
@@ -82,6 +104,11 @@ def has_sites(records: Records) -> bool:
 
 def sites_section(network: DcNetwork) -> dict[str, str]:
     """Return the sites of a region's network as genesis lists them."""
+    return {name: site.encode().hex() for name, site in sites_of_network(network).items()}
+
+
+def sites_of_network(network: DcNetwork) -> dict[str, Site]:
+    """Return the converters, and the buses whose carrier is not electricity."""
     sites, ends = dict(zip(network.bus_ids, map(Site, network.carriers), strict=True)), network.conversions
     for number, name in enumerate(ends.ids):
         own, ratios = ends.converter == number, Counter[str]()
@@ -89,7 +116,7 @@ def sites_section(network: DcNetwork) -> dict[str, str]:
             ratios[network.carriers[bus]] += ratio
         drawn = network.carriers[ends.bus[own & (ends.ratio < 0)][0]]
         sites[name] = Site(drawn, tuple(Share(*one) for one in ratios.items()))
-    return {name: site.encode().hex() for name, site in sites.items() if site != Site()}
+    return {name: site for name, site in sites.items() if site != Site()}
 
 
 def write_sites(records: Records, section: object) -> None:

@@ -50,6 +50,7 @@ from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, Netting, Purpose
 from gridaccord.runs.results.region_history import Bill, RegionHistory
+from topology.grid import ELECTRICITY
 
 _MICRO, _WH = "micro-units", "Wh"
 _ROUNDING_MAX = 64
@@ -214,7 +215,8 @@ class MoneyChecks:
                 self.bills.add_deviation(abs(position.credited - own), interval, region.name, name)
         for bill in (bill for bill in region.bills if bill.version == 1):
             if (losses := region.schedules[bill.interval].schedule.losses) is not None:
-                due = max(0, losses.surplus) * any(row.energy_wh < 0 for row in bill.rows)
+                billed_wh = {row.resource: row.energy_wh for row in bill.rows}
+                due = max(0, losses.surplus) * any(region.withdrawn_wh(bill.interval, billed_wh, ELECTRICITY).values())
                 refund = region.loss_refunds_micro.get(bill.interval, 0)
                 self.paid.add_deviation(abs(refund - due), bill.interval, region.name, "surplus of loss prices")
         self._shares(region)
@@ -242,10 +244,14 @@ class MoneyChecks:
                 spanned = (
                     [one for one in region.schedules if from_s <= one.start_s <= interval.start_s] if total else []
                 )
-                for position in (position for one in spanned for position in books.positions(one).values()):
-                    energies_wh[position.owner] += max(
-                        -position.metered_wh, position.metered_wh * (reason is Reason.DEFICIT)
+                for one in spanned:
+                    positions = books.positions(one)
+                    metered_wh = {name: position.metered_wh for name, position in positions.items()}
+                    counted_wh = (
+                        metered_wh if reason is Reason.DEFICIT else region.withdrawn_wh(one, metered_wh, ELECTRICITY)
                     )
+                    for name, energy_wh in counted_wh.items():
+                        energies_wh[positions[name].owner] += abs(energy_wh)
                 is_whole = energies_wh.total() and not region.snapshot_height and not books.is_settled(spanned[0])
                 for owner in energies_wh.keys() | lines.keys() if is_whole else ():
                     due = Fraction(total * energies_wh[owner], energies_wh.total())

@@ -9,18 +9,19 @@ from dataclasses import astuple
 from coordinator.commitment.model import CommitmentError
 from coordinator.commitment.pricing.certificate import check_region, check_terms
 from coordinator.commitment.pricing.result import Priced
-from coordinator.day_ahead.books import DayPlan
 from coordinator.day_ahead.history import PlannedDay
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import Rule
 from gridaccord.runs.results.checks.day_ahead.grid import GridChecks
-from gridaccord.runs.results.checks.day_ahead.market_rules import lines_micro
+from gridaccord.runs.results.checks.day_ahead.market_rules import lines_micro, undeliverable_w
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.interval_outcome import RULES
 from gridaccord.runs.results.production import RunCase
 from gridaccord.runs.results.region_history import RegionHistory
+from topology.grid import ELECTRICITY
 
-_NOTHING = (0, 0, 0, 0, 0)
+_NOTHING = (0,) * 7
 
 
 class PositionChecks:
@@ -57,7 +58,7 @@ class PositionChecks:
                 together.setdefault((day.planned.day.start_s, priced.terms.digest), []).append(priced)
             for interval in day.planned.intervals_of(region.parameters.duration_s):
                 if region.bills_of(interval):
-                    self._payments(region, interval, day.planned, priced)
+                    self._payments(region, interval, day, priced)
         if self._record.folder.is_apart:
             self._gaps["day-ahead prices against the grid, which needs all regions"] += len(together)
             return
@@ -88,13 +89,21 @@ class PositionChecks:
             expect(is_there, one.name, f"it is not connected at {one.site}")
         return not problem
 
-    def _payments(self, region: RegionHistory, interval: Interval, planned: DayPlan, priced: Priced) -> None:
+    def _payments(self, region: RegionHistory, interval: Interval, day: PlannedDay, priced: Priced) -> None:
+        planned = day.planned
         number = (interval.start_s - planned.day.start_s) // priced.duration_s
         schedule = region.schedules[interval].schedule
         due: Mapping[str, tuple[int, ...]] = {}
         is_transferred = schedule.for_positions and schedule.for_positions.digest == priced.terms.digest
         if not planned.expects_trade and (len(priced.terms.regions) == 1 or is_transferred):
-            due = lines_micro(priced, number, interval.duration_s, {row.resource: row for row in schedule.rows})
+            rows = {row.resource: row for row in (*schedule.rows, *schedule.unoffered)}
+            bought_w = {position.name: position.power_w[number] for position in priced.positions}
+            electric_w = (
+                region.withdrawn_wh(interval, bought_w, ELECTRICITY) if day.rules.has(Rule.CHARGES_BY_CARRIER) else {}
+            )
+            is_asked = day.rules.has(Rule.DELIVERABLE_RESERVE)
+            missing_w = undeliverable_w(region, planned, priced, interval) if is_asked else {}
+            due = lines_micro(priced, number, interval.duration_s, rows, electric_w, missing_w)
         else:
             self._lapsed.add(interval)
         made = {line.resource: astuple(line)[1:] for line in region.day_ahead.settled.get(interval, ())}

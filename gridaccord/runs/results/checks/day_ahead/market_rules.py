@@ -5,13 +5,18 @@ To keep the verification independent, this module reuses none of the validators'
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from itertools import accumulate, pairwise
 
 from coordinator.commitment.pricing.result import Priced, Terms
+from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.schedules import Scheduled
+from coordinator.interval.statements.topics import Interval
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO
+from gridaccord.runs.results.region_history import RegionHistory
+
+_AWARD_ROUNDING_W = 200
 
 
 def _micro(worth: Fraction | int, duration_s: int) -> int:
@@ -29,31 +34,77 @@ def _owed_for_reserve(terms: Terms, region: str, number: int) -> int:
     return owed
 
 
+def undeliverable_w(
+    region: RegionHistory, planned: DayPlan, priced: Priced, interval: Interval
+) -> dict[str, tuple[int, int]]:
+    """Return the parts of each upward and downward award that lie above the holder's offer in real time."""
+    number = (interval.start_s - planned.day.start_s) // priced.duration_s
+    parts = priced.duration_s // interval.duration_s
+    offers = region.offers.get(interval, {})
+    before = region.schedules.get(Interval(interval.start_s - interval.duration_s, interval.duration_s))
+    last_w = {row.resource: row.power_w for row in before.schedule.rows} if before else {}
+    units = {unit.name: unit for unit in planned.assets.units}
+    missing_w = {}
+    for held in (held for held in priced.positions if held.name and (held.up_w[number] or held.down_w[number])):
+        offered_w = offers[held.name].highest_w if held.name in offers else 0
+        sold_w = held.power_w[number]
+        top_w = sold_w + held.up_w[number]
+        is_excused = offered_w >= top_w - _AWARD_ROUNDING_W
+        if (unit := units.get(held.name)) and offered_w > 0 and (output := unit.output(number)):
+            is_slow = any(
+                ramp_w // parts < output.max_w - output.min_w for ramp_w in (unit.ramp_up_w, unit.ramp_down_w)
+            )
+            near_w = (power_w for period, power_w in enumerate(held.power_w) if power_w and abs(period - number) <= 1)
+            sound_w = (last_w.get(held.name, 0) + unit.ramp_up_w // parts, *near_w)
+            is_excused |= is_slow and any(offered_w >= power_w - _AWARD_ROUNDING_W for power_w in sound_w)
+        if not is_excused:
+            bottom_w = sold_w - held.down_w[number]
+            missing_w[held.name] = top_w - max(offered_w, sold_w), sold_w - sorted((bottom_w, offered_w, sold_w))[1]
+    return missing_w
+
+
 def lines_micro(
-    priced: Priced, number: int, duration_s: int, scheduled: Mapping[str, Scheduled]
+    priced: Priced,
+    number: int,
+    duration_s: int,
+    scheduled: Mapping[str, Scheduled],
+    electric_w: Mapping[str, int],
+    missing_w: Mapping[str, tuple[int, int]],
 ) -> Mapping[str, tuple[int, ...]]:
-    """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`."""
+    """Return the amounts of each scheduled resource's `SettledLine`, for a part of the day's interval `number`.
+
+    `electric_w` has the electric demand of named positions, if only that pays for reserve.
+    """
     terms, price_at, found = priced.terms, dict(priced.prices), {}
     products = dict(zip(terms.products, terms.intervals[number].reserve_prices, strict=True))
     holders = {one.name: one for one in priced.book.reserves.holders}
-    bill = _micro(_owed_for_reserve(terms, priced.book.region, number), duration_s)
-    bought_w = [max(0, -one.power_w[number]) for one in priced.positions]
+
+    def worth(name: str, awards_w: Sequence[int]) -> tuple[int, int]:
+        if (holder := holders.get(name)) is None:
+            return 0, 0
+        earned = sum(price * awards_w[own.is_down] for own, price in products.items() if own.name in holder.counts_for)
+        return earned, awards_w[0] * holder.up_price + awards_w[1] * holder.down_price
+
+    unpaid = sum(worth(name, awards_w)[0] for name, awards_w in missing_w.items())
+    bill = _micro(max(0, _owed_for_reserve(terms, priced.book.region, number) - unpaid), duration_s)
+    bought_w = [
+        electric_w[one.name] if one.name and electric_w else max(0, -one.power_w[number]) for one in priced.positions
+    ]
     ends = [bill * so_far // (sum(bought_w) or 1) for so_far in accumulate(bought_w, initial=0)]
     for one, (before, after) in zip(priced.positions, pairwise(ends), strict=True):
         if one.name not in scheduled:
             continue
-        power_w, awards_w, earned, asked = one.power_w[number], (one.up_w[number], one.down_w[number]), 0, 0
-        if holder := holders.get(one.name):
-            earned = sum(
-                price * awards_w[own.is_down] for own, price in products.items() if own.name in holder.counts_for
-            )
-            asked = awards_w[0] * holder.up_price + awards_w[1] * holder.down_price
+        power_w = one.power_w[number]
+        lacks_w = missing_w.get(one.name, (0, 0))
+        lost, saved = worth(one.name, lacks_w)
         worths = (
             power_w * price_at[one.site][number],
             Fraction(-power_w * scheduled[one.name].price, PRICES_PER_MICRO),
+            *worth(one.name, (one.up_w[number] - lacks_w[0], one.down_w[number] - lacks_w[1])),
+            lost - saved,
         )
-        sold, bought_back, reserve, cost = (_micro(worth, duration_s) for worth in (*worths, earned, asked))
-        found[one.name] = (sold, bought_back, reserve, before - after, cost)
+        sold, bought_back, reserve, cost, forgone = (_micro(amount, duration_s) for amount in worths)
+        found[one.name] = (sold, bought_back, reserve, before - after, cost, sum(lacks_w), forgone)
     return found
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from fractions import Fraction
 from itertools import accumulate, pairwise
@@ -20,6 +20,7 @@ from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.collect import RunRecord
 from gridaccord.runs.results.interval_outcome import RULES
 from gridaccord.runs.results.region_history import RegionHistory
+from topology.grid import ELECTRICITY, INSIDE
 
 _MILLION, _HOUR_S = 10**6, 3600
 _STORE_WH = 500
@@ -177,13 +178,11 @@ class DayAheadChecks:
             if bill.version == 1 and planned.day.start_s <= bill.interval.start_s < planned.day.end_s
             for row in bill.rows
         }
-        withdrawn_wh = Counter[str]()
-        for (interval, name), energy_wh in metered_wh.items():
-            withdrawn_wh[region.owner_in(interval, name)] += max(0, -energy_wh)
-        if not withdrawn_wh.total() and day.rules.has(Rule.UPLIFT_FOR_FOLLOWING):
-            closing = (bill for bill in region.bills if bill.version == 1 and bill.interval in intervals)
-            withdrawn_wh.update([bill.operator for bill in closing if bill.operator][-1:])
-        due: dict[tuple[str, str], tuple[int, ...]] = {}
+        carrier_of = {unit.name: _product(region, day, unit.name) for unit in planned.assets.units}
+        payers_wh = {
+            carrier: _payers_wh(region, day, metered_wh, carrier) for carrier in {ELECTRICITY, *carrier_of.values()}
+        }
+        due: dict[tuple[str, str, str], tuple[int, ...]] = {}
         for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
             billed = [interval for interval in intervals if (interval, unit.name) in metered_wh]
             if billed:
@@ -191,18 +190,47 @@ class DayAheadChecks:
                 cost, revenue, has_delivered = day_of_unit(
                     region, intervals, unit, own.on, metered_wh, is_priced=bool(planned.priced), wanted=wanted
                 )
-                is_due = has_delivered and withdrawn_wh.total() and unit.name not in day.released
+                is_due = has_delivered and payers_wh[carrier_of[unit.name]].total() and unit.name not in day.released
                 amount = max(0, cost - revenue) if is_due else 0
                 if amount and day.rules.has(Rule.UPLIFT_FOR_FOLLOWING):
                     amount = max(0, amount - own_loss_micro(region, planned, unit, wanted, metered_wh))
-                due[region.owner_in(billed[-1], unit.name), unit.name] = (amount, cost, revenue)
-        total, owners = sum(amount for amount, *_ in due.values()), sorted(+withdrawn_wh, key=str.encode)
-        ends = [total * wh // withdrawn_wh.total() for wh in accumulate(withdrawn_wh[owner] for owner in owners)]
-        due |= {
-            (owner, ""): (low - high, 0, 0) for owner, (low, high) in zip(owners, pairwise([0, *ends]), strict=True)
-        }
-        made = {(line.owner, line.resource): (line.amount, line.cost, line.revenue) for line in lines}
+                due[region.owner_in(billed[-1], unit.name), unit.name, carrier_of[unit.name]] = (amount, cost, revenue)
+        for carrier, withdrawn_wh in payers_wh.items():
+            total = sum(amounts[0] for key, amounts in due.items() if key[2] == carrier)
+            owners = sorted(+withdrawn_wh, key=str.encode)
+            ends = [total * wh // withdrawn_wh.total() for wh in accumulate(withdrawn_wh[owner] for owner in owners)]
+            for owner, (low, high) in zip(owners, pairwise([0, *ends]), strict=True):
+                due[owner, "", carrier] = (low - high, 0, 0)
+        made = {(line.owner, line.resource, line.carrier): (line.amount, line.cost, line.revenue) for line in lines}
         for key in sorted(due.keys() | made.keys()):
             pairs = zip(due.get(key, (0, 0, 0)), made.get(key, (0, 0, 0)), strict=True)
             self.payments.add_deviation(max(abs(a - b) for a, b in pairs), first, region.name, key[1] or key[0])
         self.payments.add_deviation(abs(sum(line.amount for line in lines)), first, region.name, "sum of the day")
+
+
+def _product(region: RegionHistory, day: PlannedDay, unit: str) -> str:
+    """Return the carrier whose consumers pay a unit's side payment."""
+    site = region.special_sites.get(unit) if day.rules.has(Rule.CHARGES_BY_CARRIER) else None
+    if site is None or not site.converts:
+        return site.carrier if site else ELECTRICITY
+    outputs = [share for share in site.converts if share.ratio > 0 and share.carrier != INSIDE]
+    outputs.sort(key=lambda share: (share.carrier != ELECTRICITY, -share.ratio))
+    return outputs[0].carrier if outputs else ELECTRICITY
+
+
+def _payers_wh(
+    region: RegionHistory, day: PlannedDay, metered_wh: Mapping[tuple[Interval, str], int], carrier: str
+) -> Counter[str]:
+    """Return the energy by which each owner pays for a carrier's units. Without consumers, the operator pays."""
+    by_interval = defaultdict[Interval, dict[str, int]](dict)
+    for (interval, name), energy_wh in metered_wh.items():
+        by_interval[interval][name] = energy_wh
+    withdrawn_wh = Counter[str]()
+    for interval, energies_wh in by_interval.items():
+        for name, energy_wh in region.withdrawn_wh(interval, energies_wh, carrier).items():
+            withdrawn_wh[region.owner_in(interval, name)] += energy_wh
+    if not withdrawn_wh.total() and day.rules.has(Rule.UPLIFT_FOR_FOLLOWING):
+        intervals = day.planned.intervals_of(region.parameters.duration_s)
+        closing = (bill for bill in region.bills if bill.version == 1 and bill.interval in intervals)
+        withdrawn_wh.update([bill.operator for bill in closing if bill.operator][-1:])
+    return withdrawn_wh

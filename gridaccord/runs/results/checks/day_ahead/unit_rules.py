@@ -119,14 +119,17 @@ def own_loss_micro(
         desired_range_w[number] = desired_w, desired_w
         if row.power_w < max(row.output.min_w, min(desired_w, 1)) and not (ran[number] and row.price < 0):
             per_h = desired_w * row.price / _MILLION - _cost_per_h(row.output, desired_w, is_endless=bool(sold_at))
-            loss += max(margin, 0, round(per_h * hours) + row.earned) - margin
+            loss += max(margin, 0, round(per_h * hours) + row.earned + row.forgone) - margin
         else:
-            loss += round(lost_per_h * hours)
+            loss += round(lost_per_h * hours) + row.forgone
     return loss
 
 
 class _Billed(NamedTuple):
-    """A unit in an interval. Money is in micro-units, and `earned` is that of its position and its reserves."""
+    """A unit in an interval. Money is in micro-units, and `earned` is that of its position and its reserves.
+
+    It has `forgone` the margin of the reserve that it could not deliver.
+    """
 
     output: Output | None
     power_w: int
@@ -134,6 +137,7 @@ class _Billed(NamedTuple):
     metered_wh: int
     cost_per_h: int
     earned: int
+    forgone: int
 
 
 def _operation(
@@ -155,7 +159,7 @@ def _operation(
         output = wanted[number].output or unit.output(number // parts)
         if is_priced:
             ran[number] = row.power_w != 0 or (wanted[number].on and not (output and output.min_w))
-        lines = (line for line in region.day_ahead.settled.get(interval, ()) if line.resource == unit.name)
+        lines = [line for line in region.day_ahead.settled.get(interval, ()) if line.resource == unit.name]
         billed[number] = _Billed(
             output,
             row.power_w,
@@ -163,6 +167,7 @@ def _operation(
             metered_wh[interval, unit.name],
             _cost_per_h(output, row.power_w, is_endless=is_priced) if ran[number] and output else 0,
             sum(line.day_ahead + line.bought_back + line.reserve - line.reserve_cost for line in lines),
+            sum(line.forgone_margin for line in lines),
         )
     return billed, ran
 

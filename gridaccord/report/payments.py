@@ -1,0 +1,76 @@
+"""Finds the payments of a run that deserve a warning: high uplift, missing reserve, and deficits."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from functools import cached_property
+
+import pyarrow.parquet as pq
+
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.offers import MICRO
+from gridaccord.runs.results.collect import RunRecord
+from gridaccord.runs.results.region_history import RegionHistory
+from gridaccord.runs.results.settlement_rows import credits
+from gridaccord.runs.results.tables import FIGURE_VALUES, FOLDER
+from gridaccord.simulation.commitment import Uplift
+from gridaccord.simulation.incidents.facts import ClearedInterval
+from gridaccord.simulation.incidents.monitor import Monitor
+from gridaccord.simulation.incidents.payments import deficits, note_deficits, note_missing_reserve, note_uplift
+
+
+class RunPayments:
+    """The payments on the ledgers of a run whose tables have been written."""
+
+    def __init__(self, record: RunRecord) -> None:
+        self._record = record
+
+    def note(self, monitor: Monitor, cleared: ClearedInterval, interval: Interval) -> None:
+        """Give the incidents of a planned interval to the monitor."""
+        regions = self._record.regions
+        note_uplift(monitor, cleared, [uplift for region in regions for uplift in _uplift(region, interval)])
+        if lines := [line for region in regions for line in region.day_ahead.settled.get(interval, ())]:
+            note_missing_reserve(monitor, cleared, {line.resource: line.missing_reserve_w for line in lines})
+            refund = sum(region.loss_refunds_micro.get(interval, 0) for region in regions) / MICRO
+            lacking = deficits(cleared, self._rents.get(interval.start_s, {}), refund)
+            note_deficits(monitor, cleared, lacking, [text for name, text in self._covered.items() if name in lacking])
+
+    @cached_property
+    def _covered(self) -> dict[str, str]:
+        """What the owners of each region have covered in the whole run."""
+        sums = {region.name: sum(region.deficits_micro.values()) / MICRO for region in self._record.regions}
+        return {name: f"{amount:,.2f} in {name}" for name, amount in sums.items()}
+
+    @cached_property
+    def _rents(self) -> dict[int, dict[str, float]]:
+        """The congestion rent of each region, by the start of the interval."""
+        rents = defaultdict[int, dict[str, float]](dict)
+        path = self._record.folder.path / FOLDER / f"{FIGURE_VALUES.name}.parquet"
+        for row in (
+            pq.read_table(path, filters=[("figure", "=", "congestion_rent")]).to_pylist() if path.exists() else ()
+        ):
+            rents[round(row["interval"].timestamp())][row["region"]] = row["value"] or 0.0
+        return rents
+
+
+def _uplift(region: RegionHistory, last: Interval) -> Iterator[Uplift]:
+    """Yield what the consumers of each carrier pay for the day that ends with an interval."""
+    for span, day in region.day_ahead.days.items():
+        lines = (day.lines or ()) if span.end_s == last.end_s else ()
+        for carrier in sorted({line.carrier for line in lines if line.amount and line.withdrawn_wh}):
+            energy_bill = sum(
+                _energy_bill_micro(region, one, carrier) for one in day.planned.intervals_of(last.duration_s)
+            )
+            yield Uplift.of(region.name, carrier, lines, 1 / MICRO, energy_bill / MICRO)
+
+
+def _energy_bill_micro(region: RegionHistory, interval: Interval, carrier: str) -> int:
+    """Return what the resources that withdraw a carrier have paid for their energy, in both stages."""
+    paid = Counter(credits(region, interval))
+    paid.update(
+        {line.resource: line.day_ahead + line.bought_back for line in region.day_ahead.settled.get(interval, ())}
+    )
+    billed_wh = {row.resource: row.energy_wh for bill in region.bills_of(interval) for row in bill.rows}
+    withdrawn_wh = region.withdrawn_wh(interval, billed_wh, carrier)
+    return -sum(paid[name] for name, energy_wh in billed_wh.items() if energy_wh < 0 and withdrawn_wh[name])
