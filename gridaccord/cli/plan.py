@@ -16,6 +16,7 @@ from coordinator.commitment.model import DEFAULT_NODES, MILLION, Effort
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.day_ahead.books import DayPlan, names_of
+from coordinator.interval.chain.region.sites import Site, sites_of_network
 from coordinator.node.setup.home import Home
 from gridaccord.cli.clear import Co2Price, LookAhead, PlanGap, PlanNodes
 from gridaccord.cli.consortium.serve import AsJson, HomePath
@@ -26,6 +27,8 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.day_ahead.planning import PlanCost
 from gridaccord.scenario.scenario import LOOK_AHEAD_H
 from gridaccord.terminal import echo
+from topology.dc import build_dc_network
+from topology.grid import Grid
 
 
 def plan(
@@ -66,7 +69,7 @@ def plan(
     day = expected.day_from(start, hours)
     values: dict[str, object] = {"region": planner.region, "from": expected.time_at(day.start_s).isoformat()}
     result = asyncio.run(_run(planner, Request(expected, day, without or (), alone, again)))
-    values |= _values(result, is_priced=day_ahead)
+    values |= _values(result, case.grid, is_priced=day_ahead)
     echo(json.dumps(values, indent=2) if as_json else "\n".join(_lines(values)))
 
 
@@ -77,7 +80,7 @@ async def _run(planner: Planner, request: Request) -> Result:
         await planner.close()
 
 
-def _values(result: Result, *, is_priced: bool) -> dict[str, object]:
+def _values(result: Result, grid: Grid, *, is_priced: bool) -> dict[str, object]:
     """Return a result as values for JSON."""
     values: dict[str, object] = {}
     if result.registered:
@@ -86,13 +89,13 @@ def _values(result: Result, *, is_priced: bool) -> dict[str, object]:
     if result.cost:
         values["expected"] = result.cost._asdict()
     if result.planned:
-        values |= _summary(result.planned) | {"is_new": result.registered is not None}
+        values |= _summary(result.planned, grid) | {"is_new": result.registered is not None}
     if result.registered:
         values |= {"left_out": result.left_out, "warnings": result.warnings}
     return values
 
 
-def _summary(planned: DayPlan) -> dict[str, object]:
+def _summary(planned: DayPlan, grid: Grid) -> dict[str, object]:
     units = [
         {
             "name": unit.name,
@@ -106,17 +109,22 @@ def _summary(planned: DayPlan) -> dict[str, object]:
         {"name": store.name, "power_mw": [power_w / MILLION for power_w in own]}
         for store, own in zip(planned.assets.stores, planned.plan.stores, strict=True)
     ]
-    return {"units": units, "stores": stores} | (_market(planned.priced) if planned.priced else {})
+    return {"units": units, "stores": stores} | (_market(planned.priced, grid) if planned.priced else {})
 
 
-def _market(priced: Priced) -> dict[str, object]:
+def _market(priced: Priced, grid: Grid) -> dict[str, object]:
     """Return the result of the day-ahead market. Prices are per MWh, and those of reserves per MW and hour."""
 
     def whole(millionths: Sequence[int]) -> list[float]:
         return [one / MILLION for one in millionths]
 
     length_s, count = priced.duration_s, len(priced.terms.intervals)
-    paid = [payments(priced, number * length_s, length_s, lambda _: 0) for number in range(count)]
+    sites = sites_of_network(build_dc_network(grid))
+
+    def electric_demand_w(site: str, power_w: int) -> int:
+        return sites.get(site, Site()).withdrawn(power_w)
+
+    paid = [payments(priced, number * length_s, length_s, lambda _: 0, electric_demand_w) for number in range(count)]
     positions = [
         {
             "name": one.name,

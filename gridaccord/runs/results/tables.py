@@ -709,7 +709,7 @@ WARNINGS = Table(
     "warnings",
     "warning about the results",
     (
-        Column("kind", _TEXT, "", "kind of the warning, such as `shed`, `missing`, `ramp` or `price_cap`"),
+        Column("kind", _TEXT, "", "kind of the warning, such as `shed`, `missing`, `ramp`, `price_cap` or `deficit`"),
         Column("first_interval", _TIME, "UTC", "start of the first interval that it covers"),
         Column("last_interval", _TIME, "UTC", "start of the last one"),
         Column("intervals", _WHOLE, "", "number of intervals that it covers"),

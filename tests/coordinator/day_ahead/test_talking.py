@@ -30,6 +30,7 @@ from gridaccord.scenario.day_ahead.look_ahead import looking_ahead
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import read_scenario
 from tests.coordinator.day_ahead.support import scenario_file
+from tests.gridaccord.ways_in.test_payers import triangle
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.case_files import read_case
 from topology.regions import cut_network
@@ -68,7 +69,8 @@ def talked(
         one.name: RegionKnowledge(one, public, rules, secrets[one.name], "EUR", PublicationWindow())
         for one in cut.regions
     }
-    talks = {name: talk(own, days[name], [()] * len(given.intervals), known) for name, own in known.items()}
+    no_outages = [()] * len(given.intervals)
+    talks = {name: talk(own, days[name], no_outages, known, finds_borders=True) for name, own in known.items()}
 
     def looking(name: str, count: int) -> RegionDay:
         return looking_ahead(given.region_days(0, 2)[name], given.region_days(2, count)[name], {})
@@ -176,3 +178,38 @@ def test_a_region_is_left_out_if_its_feeders_have_rows_for_another_day() -> None
         return FeederNews((1,), False).encode() if region == "lane" and said.startswith(FeederNews.MAGIC) else said
 
     assert "in each of 2 intervals" in talked(lane_market(), spoil)["town"].left_out["lane"]
+
+
+def sold_triangle():
+    study = triangle("xyz").with_keys(day_ahead=True).study()
+    return market_of(study.scenario, study.case, with_plans=False).ahead
+
+
+@pytest.mark.slow
+def test_all_regions_find_the_same_flows_between_them():
+    """Coal gives 90 MW. The full line earns 3,600, which its two ends share."""
+    (terms,) = {outcome.planned.priced.terms for outcome in talked(sold_triangle()).values()}
+    assert dict(terms.borders[0].tie_flows_w) == pytest.approx({"ab": 30e6, "bc": 30e6, "ac": 60e6}, abs=100)
+    worth = {region: amount / 1e12 for region, amount in terms.borders[0].worth}
+    assert worth == pytest.approx({"x": 90 * 10 + 1800, "y": 0, "z": -90 * 50 + 1800}, abs=0.01)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("culprit", "magic"), [("z", b"injections"), ("x", b"borders")])
+def test_a_region_that_misstates_flows_or_their_worth_is_left_out(culprit, magic):
+    def spoil(number, region, said):
+        if region == culprit and said.startswith(magic):
+            return said[:-7] + bytes([said[-7] ^ 1]) + said[-6:]
+        return said
+
+    outcomes = talked(sold_triangle(), spoil)
+    assert [*outcomes["y"].left_out] == [culprit]
+    assert "positions" in outcomes["y"].left_out[culprit]
+
+
+@pytest.mark.slow
+def test_a_result_has_no_flows_while_one_chain_cannot_store_them():
+    outcomes = talked(
+        sold_triangle(), lambda _, region, said: b"" if (region, said[:10]) == ("z", b"injections") else said
+    )
+    assert not any(outcome.left_out or has_additions(outcome.planned.priced.terms) for outcome in outcomes.values())
