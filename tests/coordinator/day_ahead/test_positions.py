@@ -26,6 +26,7 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import Step as OfferStep
 from gridaccord.cli.consortium.contents import encode_content
 from tests.coordinator.commitment.markets import RESERVE, M, priced_day, with_position, written
 from tests.coordinator.commitment.test_prices import more, moved, repriced
@@ -101,7 +102,8 @@ def run(chain, interval, powers_mw, price, transfer, digest):
     """Schedule and bill an interval. Return the side payments that follow."""
     rows = tuple(Scheduled(name, mw * M, price * M << PRICE_BITS) for name, mw in zip(OWNERS, powers_mw, strict=True))
     for row in rows:
-        assert offer(chain, OWNERS[row.resource], interval, **{row.resource: Curve(row.power_w, ())}) == ""
+        headroom = (OfferStep(100 * M, 500 * M),) if row.power_w > 0 else ()
+        assert offer(chain, OWNERS[row.resource], interval, **{row.resource: Curve(row.power_w, headroom)}) == ""
     schedule = Schedule(transfer * M, rows, for_positions=ForPositions(digest, 0))
     assert state(chain, Topic(interval, Step.GATE), b"") == ""
     assert state(chain, Topic(interval, Step.SCHEDULE, 0, 1), schedule.encode()) == ""
