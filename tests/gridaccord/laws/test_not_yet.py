@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.gridaccord.laws.figures import simulated
 from tests.gridaccord.laws.markets import market_of
 
 pytestmark = pytest.mark.slow
