@@ -41,7 +41,7 @@ class View:
         data = self.tree.get(key)
         if data is not None and len(data) > LONG_BYTES:
             return kind.decode(data)
-        return None if data is None else _decoded(kind, data)  # type: ignore[arg-type]  # A class is hashable.
+        return None if data is None else _decoded(kind, data)
 
     def put(self, key: bytes, value: bytes) -> None:
         self.tree = self.tree.set(key, value)
