@@ -106,8 +106,9 @@ class AlertReporter:
         """Update the metrics, and log the new alerts. If a problem goes away and comes back, it is logged again."""
         for alert in current:
             if (alert.kind, alert.subject) not in self._logged:
-                is_difference = alert.amount_micro is not None
-                facts = {"amount_micro": alert.amount_micro, "parties": alert.parties} if is_difference else {}
+                facts: dict[str, int | str] = {}
+                if alert.amount_micro is not None:
+                    facts = {"amount_micro": alert.amount_micro, "parties": ", ".join(alert.parties)}
                 self._log.warning("alert", kind=alert.kind, subject=alert.subject, reason=alert.text, **facts)
         self._logged = {(alert.kind, alert.subject) for alert in current}
         for kind in Kind:

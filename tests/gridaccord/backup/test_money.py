@@ -159,7 +159,7 @@ def test_a_settlement_that_cannot_be_applied_again_raises_an_alert_and_fails_the
     (alert,) = pair.alerts("ann")
     assert "lacks 1 settlement with south that the hub has committed" in alert
     assert "so it has 1,200.00 EUR too much: the running nodes apply them again; register and fund" in alert
-    assert pair.logged_differences("ann") == [("settlements", -1200 * EUR, ["south"])]
+    assert pair.logged_differences("ann") == [("settlements", -1200 * EUR, "south")]
     audited = gridaccord("audit", pair.home("ann"))
     assert (audited.code, "north: table blocks, settlements" in audited.err) == (1, True)
     pair.mint("ann", 500)
@@ -203,7 +203,7 @@ def test_regions_alert_if_the_hub_has_dropped_a_settlement(tmp_path):
     assert "hub: not restored: the settlements and bank payments" in pair.recover("bob", "--accept-loss").out
     pair.start("bob")
     time.sleep(2 * LASTING_S)
-    assert pair.logged_differences("bob") == [("settlements", 300 * EUR, ["north"])]
+    assert pair.logged_differences("bob") == [("settlements", 300 * EUR, "north")]
 
 
 @pytest.mark.sample(1, keep=[13])
