@@ -216,9 +216,20 @@ class ScenarioMarket:
             plans = parameters.planned if isinstance(parameters.planned, DayPlans) else None
             inputs = self.case.grid, self.intervals, parameters.stores, book_of or self.book, self.network_of
             previews, revision, leader, spreads_in = self.expectation
-            spreads_of = spreads_in(self) if spreads_in else None
-            known = self.levels_wh, self.seam_values, previews, revision, leader, spreads_of
-            self._outlook.append(StoreOutlook(*inputs, parameters.rules, self.refilled, plans, self.unplanned, *known))
+            outlook = StoreOutlook(
+                *inputs,
+                rules=parameters.rules,
+                refilled=self.refilled,
+                plans=plans,
+                unplanned=self.unplanned,
+                levels_wh=self.levels_wh,
+                seam_values=self.seam_values,
+                previews=previews,
+                revision=revision,
+                leader=leader,
+                spreads_of=spreads_in(self) if spreads_in else None,
+            )
+            self._outlook.append(outlook)
         return self._outlook[0]
 
     def region_days(
