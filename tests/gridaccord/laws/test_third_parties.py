@@ -74,13 +74,12 @@ def test_gas_customers_pay_only_for_gas_on_chains(mode, tmp_path):
     assert result.verified, result.verification.failures
     (region,) = read_run(result.folder).regions
     books = RegionIntervals.of(region.view)
-    reasons = [Reason.LOSS_REFUND, Reason.SHARE_OF_SIDE_PAYMENTS] + [Reason.RESERVE] * (mode == "day_ahead")
     last = max(region.schedules)
-    for reason in reasons:
+    for reason, electric_wh in ((Reason.LOSS_REFUND, 100e6), (Reason.SHARE_OF_SIDE_PAYMENTS, 200e6)):
         lines = charges(books, reason, last)
         assert lines[region.resources["load-b"].owner].amount
-        assert reason is Reason.RESERVE or sum(line.energy_wh for line in lines.values()) in (100e6, 200e6)
+        assert sum(line.energy_wh for line in lines.values()) == electric_wh
     settled = [line for lines in region.day_ahead.settled.values() for line in lines]
-    assert {line.resource for line in settled if line.reserve_charge} == ({"load-b"} if settled else set())
+    assert {line.resource for line in settled if line.reserve_charge} == ({"load-b"} if mode == "day_ahead" else set())
     study = simulated(both)
     assert result.totals["consumer_payments_eur"] == pytest.approx(study["consumer_payments", ""], abs=0.05)
