@@ -44,13 +44,18 @@ class RunPayments:
 
     @cached_property
     def _rents(self) -> dict[int, dict[str, float]]:
-        """The congestion rent of each region, by the start of the interval."""
+        """The congestion rent of each region before any uplift that its operator pays, by the start of the interval."""
         rents = defaultdict[int, dict[str, float]](dict)
         path = self._record.folder.path / FOLDER / f"{FIGURE_VALUES.name}.parquet"
         for row in (
             pq.read_table(path, filters=[("figure", "=", "congestion_rent")]).to_pylist() if path.exists() else ()
         ):
             rents[round(row["interval"].timestamp())][row["region"]] = row["value"] or 0.0
+        for region in self._record.regions:
+            for span, day in region.day_ahead.days.items():
+                of_operator = sum(line.amount for line in day.lines or () if not (line.resource or line.withdrawn_wh))
+                last = rents[span.end_s - region.parameters.duration_s]
+                last[region.name] = last.get(region.name, 0.0) - of_operator / MICRO
         return rents
 
 

@@ -97,8 +97,9 @@ class Tally:
         return replace(self._tables(self._waiting), stored_value=gained)
 
     def rents(self, outcome: ClearedOutcome, timed: MarketInterval) -> dict[str, float]:
-        """Return the `congestion_rent` of each region in one interval, without adding the interval."""
-        rents = congestion_rent(self._tables([_Waiting(outcome, timed, {})]))
+        """Return the `congestion_rent` of each region in one interval, before any uplift that its operator pays."""
+        tables = self._tables([_Waiting(outcome, timed, {})])
+        rents = congestion_rent(tables) + tables.by_region(tables.side_payment)
         return dict(zip(self.resources.regions, rents[0].tolist(), strict=True))
 
     def _tables(self, intervals: Sequence[_Waiting]) -> Tables:
