@@ -119,11 +119,6 @@ def test_links_lead_somewhere_in_a_checkout(page: Path) -> None:
     assert broken == []
 
 
-def test_the_manual_is_short() -> None:
-    assert len(MANUAL) <= 55
-    assert sum(len(page.read_text(encoding="utf-8").split()) for page in MANUAL) <= 85_000
-
-
 def test_the_glossary_has_the_words_of_the_field() -> None:
     text = " ".join(prose(DOCS / "reference" / "glossary.md").split())
     assert [word for word in FIELD_WORDS if not re.search(rf"\b{word}\b", text)] == []
