@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from coordinator.consensus.validators import known_set
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup import pauses
 
@@ -28,6 +29,7 @@ def test_returning_free_memory_never_ends_by_itself(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(asyncio, "sleep", sleep)
     record = Interval.decode(Interval(0, 900).encode())
     assert Interval.decode(record.encode()) is record
+    validators = known_set(bytes(32), 7, (bytes(32),))
     monkeypatch.setattr(pauses, "_COLLECT_CPU_S", 0)
     cycle = asyncio.Event()
     cycle.itself = cycle
@@ -39,3 +41,4 @@ def test_returning_free_memory_never_ends_by_itself(monkeypatch: pytest.MonkeyPa
     assert garbage() is None
     assert len(calls) == (3 if is_glibc else 0)
     assert Interval.decode(record.encode()) is not record
+    assert known_set(bytes(32), 7, (bytes(32),)) is not validators
