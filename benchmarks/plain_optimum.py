@@ -82,8 +82,8 @@ class _Program:
         rows, columns, factors = zip(*self._entries, strict=True)
         matrix = sparse.csr_array((factors, (rows, columns)), (len(self._sides), len(cost)))
         constraints = LinearConstraint(matrix, *np.array(self._sides).T)
-        options = {"mip_rel_gap": 1e-8}
-        solved = milp(cost, integrality=whole, bounds=Bounds(low, high), constraints=constraints, options=options)
+        bounds = Bounds(low, high)
+        solved = milp(cost, integrality=whole, bounds=bounds, constraints=constraints, options={"mip_rel_gap": 1e-8})
         if not solved.success:
             raise RuntimeError(f"the plain program has no proven optimum: {solved.message}")
         return float(solved.fun)

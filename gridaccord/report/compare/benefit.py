@@ -10,8 +10,7 @@ from coordinator.ledger.storage.files import replace_file
 from gridaccord.figures.definitions import FIGURES
 from gridaccord.report.compare.gains import aligned, gain_rows, with_error
 from gridaccord.report.page import filled
-from gridaccord.studies.benefit.result import BOTH, Benefit
-from gridaccord.studies.benefit.variants import WITH, WITHOUT
+from gridaccord.studies.benefit.result import BOTH, WITH, WITHOUT, Benefit
 from gridaccord.studies.study_folder.cost_errors import SOURCES, remedy_for
 from gridaccord_base.release import VERSION
 

@@ -44,7 +44,7 @@ def _variant(comparison: Comparison, name: str) -> dict[str, object]:
     return {
         "name": name,
         "saving": saving and saving._asdict(),
-        "differences": differing and [(pair.key, pair.text) for pair in differing],
+        "differences": None if differing is None else [(pair.key, pair.text) for pair in differing],
     }
 
 

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import isclose, sqrt
+from statistics import fmean
 from typing import Any, NamedTuple
 
 import pandas as pd
@@ -14,12 +15,14 @@ from scipy.special import stdtrit
 from gridaccord.figures.gains import gains
 from gridaccord.studies.benefit.appraisal import HOURS_PER_YEAR, Costs, periods_per_year
 from gridaccord.studies.benefit.assets import Use, action_of, described, use_of
-from gridaccord.studies.benefit.variants import WITH, WITHOUT, Pair
+from gridaccord.studies.benefit.variants import Pair
 from gridaccord.studies.study_folder.cost_errors import doubt_about, saving_errors
 from gridaccord.studies.study_folder.overview import StoredStudy
 
 EFFECTS = ("total_cost", "production_cost", "co2_t", "curtailed_mwh", "shed_mwh", "loss_mwh", "congested_hours")
 BOTH = "both"
+WITHOUT = "without"
+WITH = "with"
 _CONFIDENCE = 0.95
 _LEAP_DAY_SHARE = 0.006
 
@@ -30,6 +33,8 @@ class Benefit:
 
     name: str
     currency: str
+    start: str
+    """The start of the first interval, in UTC."""
     hours: float
     """The length of the studied period."""
     benefit: float
@@ -62,6 +67,7 @@ class Benefit:
         return {
             "study": self.name,
             "currency": self.currency,
+            "start": self.start,
             "hours": self.hours,
             "benefit": self.benefit,
             "benefit_error": self.benefit_error,
@@ -97,13 +103,14 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
         ["benefit", "benefit_error"],
     )
     benefit = float(table["benefit"].mean())
-    errors = {str(source): error for source, error in pd.DataFrame(year.errors for year in years).mean().items()}
+    errors = {source: fmean(year.errors[source] for year in years) for source in years[0].errors}
     errors["samples"] = _sampling_error(table["benefit"])
     error = sum(errors.values())
     hours = sum(year.hours for year in years) / len(years)
     first = pairs[0]
     scenario = first.project.scenario
-    settings = StoredStudy.read(first.project.folder).folder.manifest()["made_from"]
+    study = StoredStudy.read(first.project.folder)
+    settings = study.folder.manifest()["made_from"]
     labels = [
         (
             change.id,
@@ -118,6 +125,7 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
     return Benefit(
         name=scenario.name,
         currency=scenario.market.asset,
+        start=study.intervals.index[0].isoformat(),
         hours=hours,
         benefit=benefit,
         benefit_error=error,

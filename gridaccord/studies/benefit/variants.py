@@ -16,9 +16,6 @@ from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
 
-WITHOUT = "without"
-WITH = "with"
-
 
 class Variant(NamedTuple):
     """A study, and the folder for its results."""
@@ -54,8 +51,8 @@ def pairs_of(scenario: Scenario, case: Case, weather: WeatherSource | None, outp
         pairs.append(
             Pair(
                 year,
-                Variant(base.model_copy(update=equal), base_case, folder / WITHOUT),
-                Variant(project.model_copy(update=equal), project_case, folder / WITH),
+                Variant(base.model_copy(update=equal), base_case, folder / "base"),
+                Variant(project.model_copy(update=equal), project_case, folder / "project"),
             )
         )
     return pairs

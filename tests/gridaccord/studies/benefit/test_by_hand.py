@@ -79,7 +79,7 @@ def test_a_link_by_the_command_and_from_python():
     assert link["earnings"] == near(50 * 30)
     summary = {key: value for key, value in result.items() if key not in ("folder", "page")}
     assert json.loads(Path("out/benefit.json").read_text()) == summary == valued(LINK).summary()
-    assert gridaccord("compare", "out/without", "out/with", "--json").json["savings"]["with"]["saving"] == near(3100)
+    assert gridaccord("compare", "out/base", "out/project", "--json").json["savings"]["project"]["saving"] == near(3100)
 
 
 @pytest.mark.parametrize(
@@ -121,7 +121,7 @@ def test_weather_years_and_an_investment():
     assert appraisal["benefit_cost_ratio"] == pytest.approx(annuity * 2900 * 4380 / (1e7 + annuity * 1e6))
     assert appraisal["net_present_value_error"] == pytest.approx(annuity * 4380 * result["benefit_error"])
     assert "the 2 studied hours are scaled to a year of 8,760 h by a factor of 4,380" in result["notes"][0]
-    assert len(list(Path("out").glob("weather-*/without"))) == 2
+    assert len(list(Path("out").glob("weather-*/base"))) == 2
     assert [periods_per_year(hours) for hours in (8736, 8784, 17_520)] == [1, 1, 0.5]
 
 
@@ -147,7 +147,7 @@ def test_defaults_that_follow_the_case_are_equal_in_both_studies(tmp_path):
 def test_a_study_resumes_and_mistakes_are_named():
     scenario(LINK)
     assert re.search(r"benefit +3,100 ± 1 EUR in 2 h\n", command().out)
-    Path("out/with/parts/0000.json").unlink()
+    Path("out/project/parts/0000.json").unlink()
     assert "1 of 2 parts to run" in command("--resume").err
     for options, message in (
         ((), "out: not empty"),
@@ -206,3 +206,12 @@ def test_compare_lists_a_default_and_an_edited_file():
     for notes in (study.simulate().notes, ga.read_study("link").notes, study.benefit(workers=1).notes):
         assert notes[-1].startswith("5 % of the demand is flexible")
     assert not ga.read_study("base").notes
+
+
+@pytest.mark.processes(half=1)
+def test_ray_gives_the_same_benefit():
+    study = ga.Study(scenario(LINK, STORE))
+    assert (
+        study.benefit(weather="years.yaml", workers=2).summary()
+        == study.benefit(weather="years.yaml", workers=1).summary()
+    )

@@ -8,6 +8,7 @@ import gridaccord as ga
 from actors.look_ahead import outlook
 from benchmarks.benefit import drawn, study_of, trial
 from benchmarks.plain_optimum import Storage, lowest_cost
+from gridaccord.api.examples import example_folder
 from gridaccord.studies.study_folder.folder import StudyFolder
 from tests.gridaccord.studies.parts.support import TIMES, towns
 from topology.grid import UnitRules
@@ -78,3 +79,13 @@ def test_a_start_that_a_seam_hides_counts_as_error(tmp_path):
 @pytest.mark.parametrize("seed", range(40))
 def test_the_benefit_of_a_separate_program_is_within_the_error(seed):
     assert trial(seed).is_covered
+
+
+def test_a_small_battery_in_a_committed_day_of_rts_gmlc_is_within_the_error():
+    """The battery may stay idle, so its true benefit is not negative. It earns about 150."""
+    battery = {"add": "store", "id": "b", "bus": "122", "max_mwh": 4, "charge_mw": 1, "discharge_mw": 1}
+    case = example_folder("rts_gmlc") / "2020-01-27"
+    result = ga.Study(case, commitment=True, intervals=24, changes=[battery]).benefit(workers=1)
+    assert abs(result.benefit - 150) < result.benefit_error < 0.02 * result.effects.loc["total_cost", "without"]
+    assert "is within its error" in result.doubt
+    assert "`plan_gap" in result.doubt
