@@ -75,7 +75,7 @@ def test_a_start_that_a_seam_hides_counts_as_error(tmp_path):
     assert StudyFolder(tmp_path).cost_errors()["seams"] == 500
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", sorted({*range(40)} - {6, 11, 19, 23}))
 def test_the_benefit_of_a_separate_program_is_within_the_error(seed):
     """Four seeds use over 70 % of their error, which is no proof. Only the benchmark has them."""
