@@ -102,8 +102,14 @@ class HostCluster:
                 shutil.copyfile(file, target)
         return kept
 
-    def launch(self, head_options: str = "") -> None:
-        """Create the hosts, and start Ray on them. `head_options` are further options of `ray start --head`."""
+    def failed_routes(self, host: int) -> int:
+        """Return how often the processes of a host have asked for a route that it lacks, such as one to the outside."""
+        init = (self._folder / str(host) / "pid").read_text(encoding="utf-8").strip()
+        names, counts = Path(f"/proc/{init}/net/snmp").read_text(encoding="utf-8").splitlines()[:2]
+        return int(counts.split()[names.split().index("OutNoRoutes")])
+
+    def launch(self, head_options: str = "", worker_options: str = "") -> None:
+        """Create the hosts, and start Ray on them. The options are further ones of `ray start`."""
         self.do("up", 1 + len(WORKERS), ROOT, sys.base_prefix, *_LIBRARIES)
         for host in (HEAD, *WORKERS):
             self._install(host)
@@ -117,6 +123,7 @@ class HostCluster:
             # Ray deletes a finished job's sources after ten minutes. A worker must be able to return after that too.
             profile.write("export RAY_RUNTIME_ENV_TEMPORARY_REFERENCE_EXPIRATION_S=15\n")
         text = (ROOT / "cluster.yaml").read_text(encoding="utf-8").replace("--head", f"--head {head_options}")
+        text = text.replace("start --address", f"start {worker_options} --address")
         for host in (HEAD, *WORKERS):
             text = text.replace(f"192.0.2.{9 + host}", f"10.213.0.{host}")
         config = yaml.safe_load(text) | {"head_setup_commands": []}
@@ -138,7 +145,9 @@ class HostCluster:
         environment = self.home(host) / "gridaccord/.venv"
         subprocess.run([Path(sys.executable).resolve(), "-m", "venv", "--without-pip", environment], check=True)
         (packages,) = environment.glob("lib/*/site-packages")
-        (packages / "borrowed.pth").write_text("\n".join(["/home/gridaccord", *_LIBRARIES]), encoding="utf-8")
+        shutil.copy(ROOT / "benchmarks/host_address.py", packages)
+        lines = ["/home/gridaccord", *_LIBRARIES, "import host_address; host_address.install()"]
+        (packages / "borrowed.pth").write_text("\n".join(lines), encoding="utf-8")
         for name, module in _PROGRAMS.items():
             program = environment / "bin" / name
             program.write_text(f'#!/bin/sh\nexec {_BIN}/python -P -m {module} "$@"\n', encoding="utf-8")
@@ -146,12 +155,12 @@ class HostCluster:
 
 
 @contextmanager
-def host_cluster(head_options: str = "") -> Iterator[HostCluster]:
+def host_cluster(head_options: str = "", worker_options: str = "") -> Iterator[HostCluster]:
     """Provide the cluster. At the end, remove the hosts with their processes and files. An error keeps their logs."""
     with TemporaryDirectory(prefix="hosts-", dir="/tmp") as folder:
         cluster = HostCluster(Path(folder) / "hosts")
         try:
-            cluster.launch(head_options)
+            cluster.launch(head_options, worker_options)
             yield cluster
         except Exception as error:
             error.add_note(f"the logs of the hosts are in {cluster.keep_logs()}")

@@ -66,7 +66,7 @@ class Refusal:
 # `day_ahead` sets `commitment`. It comes first, so that an error names the key that the user gave.
 _STAGES = (Option.DAY_AHEAD, Option.COMMITMENT)
 _BOTH_DECIDE = "both decide which units run"
-_IN_MEMORY = "leave it out, or use a sweep or `Study.simulate`"
+_IN_MEMORY = "leave it out, or use `Study.simulate` or a sweep without `chains`"
 _BOTH = "give both or neither"
 
 REFUSALS = (

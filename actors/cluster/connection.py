@@ -15,8 +15,9 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import patch
 
+import grpc
 import ray
-from ray._raylet import Config  # type: ignore[attr-defined]
+from ray._raylet import AuthenticationTokenLoader, Config  # type: ignore[attr-defined]
 
 from actors.cluster.sources import source_archive
 from coordinator.node.setup.errors import ServiceError
@@ -33,6 +34,7 @@ _ENVIRONMENT = {
 }
 _SEVERAL_MACHINES = "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"
 """Sets `ENABLE_RAY_CLUSTER` in the processes that Ray starts, on Linux too."""
+_AUTH_MODE = "RAY_AUTH_MODE"
 OWN_CLUSTER = "local"
 _ANSWER_S = 10.0
 
@@ -60,28 +62,63 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     chosen = _chosen(address)
     _check_answers(os.environ.get("RAY_ADDRESS", chosen) if chosen == "auto" else chosen)
     if chosen == OWN_CLUSTER:
-        _demand_token()
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
-        with chdir(sys.prefix), confined_to_machine(), _without_monitors():
+        with _demanding_token(), chdir(sys.prefix), confined_to_machine(), _without_monitors():
             # If Ray finds a TPU, it asks the cloud's metadata service about it.
             _start(chosen, num_cpus=own_cpus, resources={"TPU": 0})
         return
+    _read_environment()  # An earlier local cluster has left its demand for a token in Ray's settings.
     with TemporaryDirectory() as folder:
         sources = Path(folder) / "gridaccord.zip"
         sources.write_bytes(source_archive())
         # A machine that joins later would otherwise try to fetch the sources of finished jobs. Ray has deleted those,
         # and would remember the failure for all later jobs with the same sources.
         _start(chosen, runtime_env={"working_dir": str(sources), "config": {"eager_install": False}})
+    _check_token_modes(chosen)
 
 
-def _demand_token() -> None:
-    """Keep other users of this machine out of a new cluster. Only Ray 2.60 and later do so by default."""
-    os.environ.setdefault("RAY_AUTH_MODE", "token")
+def _read_environment() -> None:
     Config.initialize("")  # Ray has read the environment at its import, and has no public way to read it again.
+    # A process demands the token in this cache from its workers, whatever the settings say.
+    AuthenticationTokenLoader.instance().reset_cache()
+
+
+@contextmanager
+def _demanding_token() -> Iterator[None]:
+    """Keep other users out of a cluster that starts within a `with` block. Only Ray 2.60 and later do so by default."""
     with suppress(OSError):  # Ray leaves the token in this folder readable by all.
         (folder := Path.home() / ".ray").mkdir(exist_ok=True)
         folder.chmod(0o700)
+    is_chosen = _AUTH_MODE in os.environ
+    os.environ.setdefault(_AUTH_MODE, "token")
+    _read_environment()
+    try:
+        yield
+    finally:
+        if not is_chosen:
+            del os.environ[_AUTH_MODE]
+
+
+def _check_token_modes(address: str) -> None:
+    """Raise ServiceError if this process demands a token, but the cluster has none.
+
+    Ray lets such a process join. The process then refuses the calls of workers, and waits for their results for ever.
+    """
+    if "://" in address or not AuthenticationTokenLoader.instance().has_token() or not _answers_without_token():
+        return
+    ray.shutdown()
+    problem = f"the Ray cluster at {address} uses no token, but this process demands one"
+    raise ServiceError(f"{problem}; start the cluster with {_AUTH_MODE}=token, or set {_AUTH_MODE}=disabled here")
+
+
+def _answers_without_token() -> bool:
+    head = ray.get_runtime_context().gcs_address
+    with suppress(grpc.RpcError), grpc.insecure_channel(head, [("grpc.enable_http_proxy", 0)]) as channel:
+        ask: Any = channel.unary_unary("/ray.rpc.NodeInfoGcsService/GetClusterId")
+        ask(b"", timeout=_ANSWER_S)
+        return True
+    return False
 
 
 @contextmanager

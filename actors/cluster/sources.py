@@ -8,16 +8,18 @@ from io import BytesIO
 from platform import python_version_tuple
 from zipfile import ZipFile, ZipInfo
 
-from gridaccord_base.release import release, sources
+from gridaccord_base.release import ROOT, release, sources
 
 
 @cache
 def source_archive() -> bytes:
-    """Return all modules as a zip archive. The same sources always give the same bytes."""
+    """Return all modules and the files of a report's page as a zip archive. The same sources give the same bytes."""
     stream = BytesIO()
     with ZipFile(stream, "w") as archive:
         for name, content in sources():
             archive.writestr(ZipInfo(name), content)
+        for file in sorted(file for kind in ("css", "html", "js") for file in ROOT.glob(f"gridaccord/report/*.{kind}")):
+            archive.writestr(ZipInfo(file.relative_to(ROOT).as_posix()), file.read_bytes())
     return stream.getvalue()
 
 

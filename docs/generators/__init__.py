@@ -25,6 +25,8 @@ def generated() -> dict[str, str]:
         "run-tables": columns.run_tables(),
         "figures": columns.figures(),
         "sweep-columns": columns.sweep_columns(),
+        "chain-sweep-columns": columns.chain_sweep_columns(),
+        "measured-columns": columns.measured_columns(),
         "metrics": columns.metrics(),
         "exports": exports.exports(),
         "protocol": rules.protocol(),

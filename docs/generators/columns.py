@@ -5,7 +5,8 @@ from __future__ import annotations
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.generators.text import code_list, inline, sentence, table
 from gridaccord.figures.definitions import FIGURES
-from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, OPTIONAL_TABLES, PROOFS, TABLES
+from gridaccord.runs.results.tables import AC_TABLES, DAY_AHEAD_TABLES, MEASURED, OPTIONAL_TABLES, PROOFS, TABLES
+from gridaccord.studies.sweep.chains import PLACEMENT, VERIFIED
 from gridaccord.studies.sweep.columns import COMBINATION, ERROR, FOLDER, LMP, LMP_MEAN, OWN_COLUMNS, PROFIT, SEED
 
 
@@ -28,6 +29,17 @@ def sweep_columns() -> str:
     """Return the columns that only the table of a sweep has."""
     columns = (COMBINATION, SEED, *OWN_COLUMNS, LMP, LMP_MEAN, PROFIT, FOLDER, ERROR)
     return table(["Column", "Meaning"], ([f"`{one.name}`", sentence(inline(one.meaning))] for one in columns))
+
+
+def measured_columns() -> str:
+    """Return what a run measures about itself."""
+    return table(["Column", "Meaning"], ([f"`{one.name}`", inline(one.meaning)] for one in MEASURED))
+
+
+def chain_sweep_columns() -> str:
+    """Return the columns that only a sweep with chains has."""
+    rows = ([f"`{one.name}`", sentence(inline(one.meaning))] for one in (VERIFIED, *PLACEMENT))
+    return table(["Column", "Meaning"], rows)
 
 
 def metrics() -> str:

@@ -3,6 +3,7 @@
 examples   the examples that come with the package
 files      reads cases, scenarios and the tables of runs
 running    runs a scenario to a verified report
+sweep_runs  makes the runs of a sweep with chains
 sweeping   runs a sweep
 sources    cases from PyPSA networks and data frames
 invoicing  turns a folder of meter files into invoices

@@ -12,6 +12,7 @@ from gridaccord.ledgers.errors import RunError
 from gridaccord.report.compare.figures import Comparison, compare_runs
 from gridaccord.report.compare.gains import aligned, gain_rows, with_error
 from gridaccord.report.compare.page import page
+from gridaccord.report.compare.sweeps import SweepFigures, sweep_figures
 from gridaccord.terminal import echo
 
 _MARK = "<title>GridAccord: comparison of runs</title>"
@@ -25,12 +26,16 @@ def compare(
     output: Annotated[Path, typer.Option("--output", "-o", help="The page to write.")] = Path("comparison.html"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
-    """Compare runs or studies in a table and on an HTML page. Differences refer to the first one."""
-    comparison = compare_runs(runs)
+    """Compare runs or studies in a table and on an HTML page, or plot a sweep's figures against its parameters."""
+    sweep = sweep_figures(runs)
+    comparison = compare_runs(runs) if sweep is None or sweep.has_studies else Comparison(())
     if output.exists() and not _is_comparison(output):
         raise RunError(f"{output}: it exists and is not a comparison; give another file with --output")
     output.parent.mkdir(parents=True, exist_ok=True)
-    output.write_text(page(comparison), encoding="utf-8")
+    output.write_text(page(comparison, sweep), encoding="utf-8")
+    if sweep and not comparison.runs:
+        _show_sweep(sweep, output, as_json)
+        return
     if as_json:
         found = {run.name: {"verified": run.is_verified, **run.values} for run in comparison.runs}
         releases = {run.name: run.releases for run in comparison.runs}
@@ -51,6 +56,19 @@ def compare(
     for warning in comparison.warnings:
         echo(f"warning: {warning}", err=True)
     echo("\n".join((*_lines(comparison), "", f"page: {output}")))
+
+
+def _show_sweep(sweep: SweepFigures, output: Path, as_json: bool) -> None:
+    if as_json:
+        document = {"parameters": sweep.parameters, "rows": sweep.rows, "warnings": sweep.warnings, "page": str(output)}
+        echo(json.dumps(document, indent=2, allow_nan=False))
+        return
+    for warning in sweep.warnings:
+        echo(f"warning: {warning}", err=True)
+    echo(f"{sweep.name}: the figures of {len(sweep.rows)} combinations against {', '.join(sweep.parameters)}")
+    if not sweep.has_chains:
+        echo("For gains by region and for prices over time, repeat the sweep with --hourly --resume.")
+    echo(f"page: {output}")
 
 
 def _is_comparison(file: Path) -> bool:

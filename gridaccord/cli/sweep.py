@@ -20,7 +20,26 @@ if TYPE_CHECKING:
     from gridaccord.studies.sweep.combinations import Sweep
     from gridaccord.studies.sweep.sweeping import Finished
 
+_SHOWN = (
+    "sweep",
+    "combinations",
+    "kept",
+    "failed",
+    "unverified",
+    "worst_coupled_gap",
+    "commitment",
+    "seconds",
+    "table",
+)
 _SHOWN_MOST = 20
+_MEASURED = (
+    ("finality ms", "finality_median_s", 1000, 0),
+    ("to payment s", "payment_median_s", 1, 1),
+    ("transactions/s", "transactions_per_s", 1, 1),
+    ("messages/block", "messages_per_block", 1, 1),
+    ("votes/block", "votes_per_block", 1, 1),
+)
+"""The heading, the column, the factor and the decimals of each measurement that the command prints."""
 GAP_MOST = 1e-6
 """The objective of a coupled interval may differ from the central optimum by at most this fraction."""
 
@@ -37,10 +56,12 @@ def sweep(
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     hourly: Annotated[bool, typer.Option("--hourly", help="Also keep the results of every interval.")] = False,
     workers: Workers = None,
+    in_process: Annotated[bool, typer.Option("--in-process", help="With chains: one process for each run.")] = False,
 ) -> None:
-    """Run the market of a scenario for every combination of parameters and seeds, and write one table of results."""
+    """Run a scenario's market or chains for every combination of parameters and seeds, and write one table."""
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the sweep to continue")
+    from gridaccord.api.sweeping import runs_of
     from gridaccord.studies.clearing.study import commitment_notes
     from gridaccord.studies.sweep import sweeping
     from gridaccord.studies.sweep.combinations import read_sweep
@@ -61,11 +82,11 @@ def sweep(
                 listener=progress.finished,
                 notice=progress.say,
                 workers=workers,
+                runs=runs_of(plan, in_process),
             )
     except KeyboardInterrupt:
-        echo(
-            f"interrupted; continue with: gridaccord sweep {file}{' --hourly' * hourly} --resume -o {folder}", err=True
-        )
+        options = " --hourly" * hourly + " --in-process" * in_process
+        echo(f"interrupted; continue with: gridaccord sweep {file}{options} --resume -o {folder}", err=True)
         raise typer.Exit(INTERRUPTED) from None
     summary = {
         "sweep": plan.name,
@@ -79,19 +100,22 @@ def sweep(
         "table": str(folder / "results.parquet"),
         "notes": sorted({note for one in plan.combinations for note in one.scenario.devices.notes_on_defaults}),
     }
+    if plan.chains:
+        del summary["worst_coupled_gap"], summary["commitment"]
+        summary["unverified"] = progress.unverified
     if as_json:
         shown = sweeping.shown_warnings(table.column("warnings").to_pylist())
         echo(json.dumps(summary | {"warnings": shown}, indent=2, allow_nan=False))
     else:
         _show(summary)
-        echo("\n".join(["", *comparison(plan.keys, table.to_pylist())]))
-    if progress.failed or progress.worst_gap > GAP_MOST:
+        echo("\n".join(["", *(_measurements if plan.chains else comparison)(plan.keys, table.to_pylist())]))
+    if progress.failed or progress.unverified or progress.worst_gap > GAP_MOST:
         echo("error: " + _problem(progress), err=True)
         raise typer.Exit(1)
 
 
 def _show(summary: Mapping[str, Any]) -> None:
-    for name in ("sweep", "combinations", "kept", "failed", "worst_coupled_gap", "commitment", "seconds", "table"):
+    for name in filter(summary.__contains__, _SHOWN):
         echo(f"{name.replace('_', ' '):<18} {summary[name]}")
     for note in summary["notes"]:
         echo(f"{'note':<18} {note}")
@@ -116,9 +140,34 @@ def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterat
         yield "The net cost does not include shed demand, so a row can be cheaper because it sheds more."
 
 
+def _measurements(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield a table of the runs that have ended. Times are medians."""
+    from gridaccord.studies.sweep.combinations import shown_value
+
+    ended = [row for row in rows if not row["error"]]
+    if not ended:
+        return
+    varied = [key for key in (*keys, "seed") if len({row[key] for row in rows}) > 1]
+    yield f"  row  {'  '.join(heading for heading, *_ in _MEASURED)}  {', '.join(varied)}"
+    for row in ended[:_SHOWN_MOST]:
+        cells = (
+            ("-" if row[column] is None else f"{row[column] * factor:,.{digits}f}").rjust(len(heading))
+            for heading, column, factor, digits in _MEASURED
+        )
+        yield f"{row['combination']:>5}  {'  '.join(cells)}  {', '.join(shown_value(row[key]) for key in varied)}"
+    if len(ended) > _SHOWN_MOST:
+        yield f"These are the first {_SHOWN_MOST} of {len(ended)} rows."
+    if shared := sum(row["shared_cpus"] for row in ended):
+        yield f"In {shared} of {len(ended)} runs, nodes shared CPUs, which lengthens their times; see `shared_cpus`."
+
+
 def _problem(progress: _Progress) -> str:
     if progress.failed:
         return f"{progress.failed} combinations failed; see the column `error`, and use --resume to try them again"
+    if progress.unverified:
+        return (
+            f"{progress.unverified} runs are not verified; see the columns `verified` and `warnings`, and their reports"
+        )
     return (
         f"the cost of an interval is too far from the central optimum: the relative difference is"
         f" {progress.worst_gap:.1e}, and at most {GAP_MOST:.0e} is accepted; see the column `worst_gap`"
@@ -132,6 +181,7 @@ class _Progress:
         self._plan = plan
         self._quiet = quiet
         self.kept = self.failed = 0
+        self.unverified = 0
         self.worst_gap = 0.0
 
     def say(self, line: str) -> None:
@@ -150,6 +200,11 @@ class _Progress:
         if isinstance(gap, float) and combination.study.exchange is ExchangeKind.COUPLED:
             self.worst_gap = max(self.worst_gap, gap)
         text = one.error or "kept"
-        if not (one.error or one.kept):
+        self.unverified += one.row.get("verified") is False
+        if combination.chains and not (one.error or one.kept):
+            text = (
+                f"{one.row['seconds']:.1f} s on {one.row['machine']}, {'' if one.row['verified'] else 'NOT '}verified"
+            )
+        elif not (one.error or one.kept):
             text = f"{one.row['seconds']:.1f} s, total cost {one.row['total_cost']:,.2f}"
         self.say(f"{one.number:>6}  {combination.label}: {text}")

@@ -38,6 +38,7 @@ const EDGE = { left: 52, right: 12, top: 24, bottom: 38 };
 const LEAST_SPAN = 0.001;
 
 // Axes, and the scale of each. `across` is "time" for a time axis. For a duration curve, it is the length of an interval in hours.
+// It may also be a function that draws the axis.
 function frame(options, low, high) {
   const size = { ...EDGE, ...options.edge, width: options.width, height: options.height || 260 };
   const factor = options.factor ?? 1;
@@ -56,6 +57,7 @@ function frame(options, low, high) {
     axis.append(svg("text", { x: size.left - 8, y: y(mark) + 4, "text-anchor": "end" }, short(Number((mark * factor).toPrecision(12)), (marks[1] - from) * factor)));
   }
   if (options.across === "time") timeAxis(axis, size, x, count);
+  else if (typeof options.across === "function") options.across(axis, size, x);
   else durationAxis(axis, size, x, count, options.across);
   const root = svg("svg", { viewBox: `0 0 ${size.width} ${size.height}`, role: "img", "aria-label": options.title, "data-empty": isEmpty ? "" : null });
   (options.shade || []).forEach((shaded, at) => {

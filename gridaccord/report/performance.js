@@ -21,6 +21,7 @@ function showPerformance() {
   const payment = [["to payment, median s", "payment_median_s", 1], ["99 %", "payment_p99_s", 1]];
   const rates = [["transactions/s", "transactions_per_s", 1], ["readings/s", "readings_per_s", 1]];
   const usage = known(whole.cpu_s) ? [["CPU s", "cpu_s", 1], ["memory MB", "memory_mb", 0]] : [];
-  put("performance-tables", table("chain", [...finality, ...payment, ...rates, ...traffic]), table("organization", [...finality, ...traffic, ...usage]),
+  put("performance-tables", el("h3", {}, "Chains"), table("chain", [...finality, ...payment, ...rates, ...traffic]),
+    el("h3", {}, "Organizations"), table("organization", [...finality, ...traffic, ...usage]),
     usage.length ? [] : note("All nodes shared one process. So they waited for each other, and have no CPU time or memory of their own."));
 }

@@ -320,11 +320,16 @@ _ALPHABET = (
 
 
 @dataclass(eq=False)
-class _HeldCase:
+class HeldCase:
+    """A case in memory. With the `file_hashes` of the files from which it was read, it stands for these files."""
+
     case: Case
+    file_hashes: dict[str, JsonValue] | None = None
 
     @cached_property
     def hashes(self) -> dict[str, JsonValue]:
+        if self.file_hashes is not None:
+            return self.file_hashes
         with TemporaryDirectory() as folder:
             write_csv_folder(self.case, Path(folder))
             return _case_hashes(Path(folder), with_commitment=True)
@@ -452,7 +457,7 @@ class Scenario(Strict):
     """Gives each connection in a feeder an export and an import limit with its schedule. It needs `voltage`."""
     part_days: Annotated[int, Field(ge=1)] | None = None
     """Divides a study, or each combination of a sweep, into parts of this many days, which run side by side."""
-    _held: _HeldCase | None = PrivateAttr(None)
+    _held: HeldCase | None = PrivateAttr(None)
 
     @field_validator("organizations", mode="before")
     @classmethod
@@ -499,10 +504,10 @@ class Scenario(Strict):
         """The case, if it exists only in memory. `case` is then just its name."""
         return self._held.case if self._held else None
 
-    def holding(self, case: Case | Scenario | None) -> Scenario:
+    def holding(self, case: Case | HeldCase | Scenario | None) -> Scenario:
         """Return the scenario with a case from memory, with the one that another scenario holds, or with none."""
         found = self.model_copy()
-        found._held = case._held if isinstance(case, Scenario) else None if case is None else _HeldCase(case)
+        found._held = case._held if isinstance(case, Scenario) else HeldCase(case) if isinstance(case, Case) else case
         return found
 
     @property
@@ -513,6 +518,18 @@ class Scenario(Strict):
     def read_case(self) -> Case:
         """Return the case with the scenario's `series` and `changes`. Raises ConfigurationError, GridError."""
         return self.completed(self.held_case or read_case(self.case, plan=self.plan, allow_unread=self.allow_unread))
+
+    def read_bare_case(self) -> Case:
+        """Return the case without the scenario's `series` and `changes`, to be held. Raises GridError."""
+        if self._held:
+            return self._held.case
+        case = read_case(self.case, plan=self.plan, allow_unread=self.allow_unread)
+        return with_files_used(case, self.case, self._series_names) if self.series else case
+
+    @property
+    def case_hashes(self) -> dict[str, JsonValue]:
+        """The hash of each file of the case."""
+        return self._held.hashes if self._held else _case_hashes(self.case, self.commitment, self.day_ahead)
 
     def completed(self, case: Case, hours: float | None = None) -> Case:
         """Return the content of `case` with the `series` and `changes`. Raises ConfigurationError, GridError.
@@ -561,8 +578,7 @@ class Scenario(Strict):
         cluster = counted_settings(self.cluster)
         left_out = ("address", "processes", "spread")
         settings["cluster"] = {key: value for key, value in cluster.items() if key not in left_out}
-        hashes = self._held.hashes if self._held else _case_hashes(self.case, self.commitment, self.day_ahead)
-        settings["case"] = {name: digest for name, digest in hashes.items() if name not in self._series_names}
+        settings["case"] = {name: digest for name, digest in self.case_hashes.items() if name not in self._series_names}
         if self.changes:
             settings["changes"] = [change.model_dump(mode="json", exclude_none=True) for change in self.changes]
         if self.series:

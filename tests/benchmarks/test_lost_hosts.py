@@ -3,6 +3,7 @@
 import os
 import sys
 
+import pandas as pd
 import pytest
 import yaml
 
@@ -12,6 +13,7 @@ from benchmarks.host_cluster import HEAD, WITHIN_S, WORKERS, host_cluster
 from benchmarks.interruptions import RunProcess, differences
 from benchmarks.lost_hosts import SCENARIO, sweep_rows, write_inputs
 from gridaccord.runs.results.checks.verification import verify
+from tests.gridaccord.runs.runner.support import PATIENT, scenario_file
 from tests.gridaccord.studies.parts.support import BATTERY, assert_same, towns
 from tests.support.programs import needs
 from topology.csv_folder import write_csv_folder
@@ -105,3 +107,33 @@ def test_a_study_loses_a_worker_and_then_its_head_and_resumes_to_the_same_tables
 def test_ray_down_leaves_no_process_of_ray():
     with host_cluster() as cluster:
         cluster.stop_ray()
+
+
+@needs("unshare", "ip", "pgrep", "rsync", "sshd")
+def test_the_runs_of_a_sweep_spread_over_the_workers_and_survive_the_loss_of_one():
+    with host_cluster("--num-cpus=0", "--num-cpus=2") as cluster:
+        head = cluster.home(HEAD)
+        (head / "gate.py").write_text(GATE)
+        strategies = [{"units": ["G"], "class": "gate:Gate"}]
+        scenario_file(head, intervals=1, organizations=1, batteries=[], strategies=strategies, market=PATIENT)
+        (head / "runs.yaml").write_text("{name: runs, scenario: scenario.yaml, chains: true, seeds: [1, 2, 3]}")
+        gates = [cluster.home(host) / "closed-day-1" for host in WORKERS]
+        for gate in gates:
+            gate.touch()
+
+        process = cluster.gridaccord("sweep runs.yaml -o runs --in-process")
+        cluster.wait_until(process, lambda: all(gate.with_suffix(".reached").exists() for gate in gates), "all begun")
+        assert process.poll() is None
+        lookups = [cluster.failed_routes(host) for host in (HEAD, *WORKERS)]
+        cluster.do("cut", WORKERS[0])
+        for gate in gates[1:]:
+            gate.unlink()
+        cluster.finish(process)
+
+        rows = pd.read_parquet(head / "runs/results.parquet")
+        assert rows["verified"].tolist() == [True] * 3
+        assert {*rows["machine"]} == {"host3", "host4"}
+        assert all(verify(head / "runs" / folder).passed for folder in rows["folder"])
+        assert lookups == [0] * 4, "no process has looked for an outside address"
+        cluster.do("on", WORKERS[0], "ip link set eth0 down && ! (: >/dev/udp/host1/6379)")
+        assert cluster.failed_routes(WORKERS[0]) > 0, "such a search would have been counted"

@@ -32,6 +32,7 @@ EXCEPTIONS = (
     ("guides/compare-variants", "form", "downloads a year, and runs it on several machines"),
     ("guides/several-machines", "form", "starts Ray on several machines"),
     ("guides/several-machines", "form", "sweeps on these machines"),
+    ("guides/experiments", "form", "makes twelve runs; tests/examples/test_validators.py simulates them"),
     ("explanation/measurements", "form", "the whole benchmarks take hours"),
     ("explanation/measurements", "form", "installs ASSUME for a long benchmark"),
 )

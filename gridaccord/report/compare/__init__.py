@@ -4,6 +4,7 @@ adequacy  LOLE and EENS, and their paired changes
 gains     the gains of each group in each region
 inputs    the keys and files in which two runs or studies differ
 figures   the figures of each run or study, from its tables
+sweeps    the figures of a sweep, with its parameters
 page      the page, with the style and the charts of the report
 benefit   the lines and the page of `study --benefit`
 """

@@ -128,6 +128,8 @@ class Comparison:
     @cached_property
     def gains(self) -> dict[str, Gains]:
         """The gains of each run or study that has the period, the currency and the regions of the first one."""
+        if not self.runs:
+            return {}
         first, *others = self.runs
         return {
             run.name: gains(first.regions, run.regions)

@@ -6,13 +6,14 @@ import pandas as pd
 
 from gridaccord.report.compare.figures import Comparison, RunFigures
 from gridaccord.report.compare.gains import gain_rows
+from gridaccord.report.compare.sweeps import SweepFigures
 from gridaccord.report.page import filled
 from gridaccord.report.steps import Steps
 
 _DRAWN = ("price", "cost", "total_cost")
 
 
-def page(comparison: Comparison) -> str:
+def page(comparison: Comparison, sweep: SweepFigures | None = None) -> str:
     """Return the HTML of a comparison. Charts follow each time at which an interval of any run starts.
 
     Times have the offsets of the first run that knows those of its case.
@@ -20,6 +21,7 @@ def page(comparison: Comparison) -> str:
     runs = comparison.runs
     starts = pd.DatetimeIndex(sorted({start for run in runs for start in run.intervals.index}))
     steps = Steps(starts, next((run.case_times for run in runs if run.case_times), ()))
+    warnings = {"": sweep.warnings} if sweep and not runs else comparison.grouped_warnings
     document = {
         **steps.document,
         "period": steps.period(starts[0], starts[-1]) if len(starts) else "",
@@ -30,8 +32,9 @@ def page(comparison: Comparison) -> str:
         "regions": [run.name for run in runs],
         "mix": {},
         "verified": [run.is_verified for run in runs],
-        "warnings": list(comparison.grouped_warnings.items()),
+        "warnings": [(names, texts) for names, texts in warnings.items() if texts],
         "variants": [_variant(comparison, run.name) for run in runs[1:]],
+        "sweep": sweep and sweep.document,
         "figures": [{**figure._asdict(), "cells": comparison.cells(figure)} for figure in comparison.figures],
         **{column: [steps.values(_at(starts, run, column)) for run in runs] for column in _DRAWN},
     }

@@ -729,23 +729,23 @@ FIGURE_VALUES = Table(
 )
 MEASURED = (
     Column("finality_median_s", _REAL, "s", "median time from building a block to its finality, at its leader"),
-    Column("finality_p99_s", _REAL, "s", "99th percentile of that time"),
+    Column("finality_p99_s", _REAL, "s", "99th percentile of the time to finality"),
     Column(
         "payment_median_s", _REAL, "s", "median time from gate closure to the block in which a region pays its bills"
     ),
-    Column("payment_p99_s", _REAL, "s", "99th percentile of that time"),
+    Column("payment_p99_s", _REAL, "s", "99th percentile of the time to payment"),
     Column("trading_s", _REAL, "s", "time from the opening of the first interval to the last bill, without pauses"),
-    Column("blocks", _WHOLE, "", "blocks that became final in that time"),
-    Column("transactions", _WHOLE, "", "transactions in these blocks"),
-    Column("readings", _WHOLE, "", "meter readings in these blocks"),
+    Column("blocks", _WHOLE, "", "blocks that became final during trading_s"),
+    Column("transactions", _WHOLE, "", "transactions in those blocks"),
+    Column("readings", _WHOLE, "", "meter readings in those blocks"),
     Column("transactions_per_s", _REAL, "1/s", "transactions / trading_s"),
     Column("readings_per_s", _REAL, "1/s", "readings / trading_s"),
     Column("messages", _WHOLE, "", "messages that nodes sent to each other, once for each recipient"),
     Column("messages_per_block", _REAL, "", "messages / blocks"),
-    Column("votes_per_block", _REAL, "", "the same for only the kinds proposal, notarize and finalize"),
+    Column("votes_per_block", _REAL, "", "messages of the kinds proposal, notarize and finalize / blocks"),
     Column("sent_mb", _REAL, "MB", "size of the messages, without frames and TLS"),
     Column("cpu_s", _REAL, "s", "CPU time of the validators' processes; null for a chain, and with --in-process"),
-    Column("memory_mb", _REAL, "MB", "sum of the largest resident memory of each of these processes"),
+    Column("memory_mb", _REAL, "MB", "sum of the largest resident memory of each process of validators"),
     Column("disk_mb", _REAL, "MB", "size of the validators' files of chains"),
 )
 """What a run measures about itself. A sweep with chains has the same columns."""

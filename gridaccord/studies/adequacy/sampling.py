@@ -97,7 +97,7 @@ def _fill(
             pool.submit(samples, _task_name(samples), sampled, shared, result.seed, samples, screen)
         for samples, records in pool.results():
             if isinstance(records, Crash):
-                raise ServiceError(f"{_task_name(samples)}: {records.reason}; if memory is short, use fewer workers")
+                raise ServiceError(f"{_task_name(samples)}: {records.reason}; {records.remedy}")
             result.records[samples.start : samples.stop] = records
             if folder:
                 folder.keep(samples, records)

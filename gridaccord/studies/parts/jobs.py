@@ -201,7 +201,7 @@ def run_study(
 
 def _as_error(failure: GridAccordError | Crash, task: str) -> GridAccordError:
     if isinstance(failure, Crash):
-        return ServiceError(f"{task}: {failure.reason}; if memory is short, resume with fewer workers")
+        return ServiceError(f"{task}: {failure.reason}; {failure.remedy}")
     return failure
 
 

@@ -65,16 +65,22 @@ class StoredStudy:
         return totals | {"total_cost": totals["net_cost"] + totals["shed_cost"], "congested_hours": congested_hours}
 
 
-def studies_of_sweep(path: Path) -> list[Path]:
-    """Return the folder of each combination, or nothing if this is no sweep. Raises StudyFolderError, FormatError."""
+def table_of_sweep(path: Path) -> pa.Table | None:
+    """Return the table of a sweep, or None if this is no sweep. Raises StudyFolderError, FormatError."""
     if not ((path / "done").is_dir() and (path / "manifest.json").is_file()):
-        return []
+        return None
     if Format("sweep").read_json(path / "manifest.json").get("state") != "complete":
         raise StudyFolderError(f"{path}: the sweep is unfinished; wait for it, or {RESUME}")
     try:
-        rows = pq.read_table(path / "results.parquet").to_pylist()
+        return pq.read_table(path / "results.parquet")
     except (OSError, pa.ArrowException):
         raise StudyFolderError(f"{path / 'results.parquet'}: missing or damaged; {RESUME}") from None
+
+
+def studies_of_sweep(path: Path) -> list[Path]:
+    """Return the folder of each combination, or nothing if this is no sweep. Raises StudyFolderError, FormatError."""
+    table = table_of_sweep(path)
+    rows = [] if table is None else table.to_pylist()
     if failed := [row["combination"] for row in rows if row["error"]]:
         remedy = "give the folders of the others, which are in the column `folder` of results.parquet"
         raise StudyFolderError(f"{path}: combination {failed[0]} has failed; {remedy}")

@@ -74,7 +74,7 @@ _FIRST = (
 )
 """Programs may know these columns by their order, so further ones follow them."""
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
-FOLDER = Column("folder", _TEXT, "", "with `hourly` or `part_days`: the folder of its study, within that of the sweep")
+FOLDER = Column("folder", _TEXT, "", "with `hourly`, `part_days` or `chains`: the folder of its study or run")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
 LMP_MEAN = Column(f"{_MEAN_PREFIX}<region>", _REAL, _PRICE, "plain mean LMP over the region's buses and all intervals")
 PROFIT = Column(f"{PROFIT_PREFIX}<resource>", _REAL, _MONEY, "profit of one unit, such as `profit_unit-steam`")
@@ -89,6 +89,8 @@ def _figure_columns() -> tuple[Column, ...]:
 
 
 FIGURES = _figure_columns()
+TOTALS = tuple(column for column in FIGURES if column not in OWN_COLUMNS)
+"""The figures that runs on chains have too."""
 
 
 def row_of_totals(totals: Mapping[str, float]) -> dict[str, JsonValue]:
@@ -128,7 +130,7 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
     }
 
 
-def table_of(name: str, keys: Sequence[str], rows: Sequence[Row]) -> pa.Table:
+def table_of(name: str, keys: Sequence[str], rows: Sequence[Row], figures: Sequence[Column] = FIGURES) -> pa.Table:
     """Return the table of a sweep. Values that a row does not have are null."""
     parameters = [_parameter(key, [row[key] for row in rows]) for key in keys]
     names = dict.fromkeys(key for row in rows for key in row)
@@ -136,7 +138,7 @@ def table_of(name: str, keys: Sequence[str], rows: Sequence[Row]) -> pa.Table:
     named = [
         Column(key, one.type, one.unit, one.meaning) for start, one in kinds for key in names if key.startswith(start)
     ]
-    columns = (COMBINATION, *parameters, SEED, *FIGURES, *named, *([FOLDER] if FOLDER.name in names else []), ERROR)
+    columns = (COMBINATION, *parameters, SEED, *figures, *named, *([FOLDER] if FOLDER.name in names else []), ERROR)
     fields = [pa.field(one.name, one.type, metadata={"unit": one.unit, "description": one.meaning}) for one in columns]
     schema = pa.schema(fields, metadata={"sweep": name, **code_versions()})
     found = {one.name: [_cell(one, row.get(one.name)) for row in rows] for one in columns}

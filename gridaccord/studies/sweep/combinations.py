@@ -26,6 +26,7 @@ from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, MARKET_KEYS, Sc
 from gridaccord.simulation.pricing import PricingRule, pricing_rule, rule_name
 from gridaccord.studies.parts.inputs import market_identity, rule_identity
 from gridaccord.studies.sweep.exchange import ExchangeKind
+from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.identities import counted_settings
 from gridaccord_base.setting_errors import explain
@@ -65,6 +66,8 @@ class SweepFile(Strict):
     """Each combination is run with each of these seeds. Without this key, the scenario's seed is used."""
     hourly: bool = False
     """Also keep the results of every interval, in a study's folder for each combination. `part_days` implies this."""
+    chains: bool = False
+    """Make each combination a verified run on chains, which measures itself. Parameters may then be any keys."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,10 +79,13 @@ class Combination:
     study: Study
     rule: PricingRule | None = None
     """A program's own pricing rule, which replaces that of the scenario."""
+    chains: bool = False
 
     @property
     def identity(self) -> dict[str, JsonValue]:
         """All settings that determine the results. A saved result is reused only if they and the code are unchanged."""
+        if self.chains:
+            return self.scenario.identity | {"chains": True, "cluster": self.scenario.cluster.model_dump(mode="json")}
         return market_identity(self.scenario) | {_STUDY: counted_settings(self.study)} | self.rule_identity
 
     @property
@@ -101,9 +107,14 @@ class Sweep:
     hourly: bool = False
 
     @property
+    def chains(self) -> bool:
+        """Makes each combination a run on chains."""
+        return any(combination.chains for combination in self.combinations)
+
+    @property
     def has_studies(self) -> bool:
         """Gives each combination the folder of a study."""
-        return self.hourly or any(combination.scenario.part_days for combination in self.combinations)
+        return not self.chains and (self.hourly or any(one.scenario.part_days for one in self.combinations))
 
     @property
     def config_hash(self) -> str:
@@ -116,7 +127,7 @@ def read_sweep(path: Path) -> Sweep:
     """Read the file of a sweep. Raises ConfigurationError, which names the wrong key."""
     given = read_settings(path, SweepFile)
     scenario = read_scenario(path.parent / given.scenario)
-    plan = make_sweep(given.name, scenario, given.parameters, given.seeds, base=path.parent)
+    plan = make_sweep(given.name, scenario, given.parameters, given.seeds, base=path.parent, chains=given.chains)
     return replace(plan, hourly=given.hourly)
 
 
@@ -131,22 +142,24 @@ def make_sweep(
     seeds: Iterable[int] | None = None,
     *,
     base: Path = Path(),
+    chains: bool = False,
 ) -> Sweep:
     """Return a sweep with every combination of the values and seeds. Paths in values are relative to `base`.
 
     `scenario` may also be a `Study`. Values may be NumPy arrays or ranges. The `class` of a strategy or store may be a
-    class or object of the program, and `pricing` may be any rule. Raises ConfigurationError, which names the wrong key.
+    class or object of the program, and `pricing` may be any rule. With `chains`, each combination is a run.
+    Raises ConfigurationError, which names the wrong key.
     """
     scenario = scenario if isinstance(scenario, Scenario) else scenario.scenario
     for key in parameters:
-        _check_key(key, scenario)
+        _check_key(key, scenario, chains)
     axes = [_values(*one) for one in (*parameters.items(), ("seeds", (scenario.seed,) if seeds is None else seeds))]
     if (count := prod(map(len, axes))) > COMBINATIONS_MAX:
         raise ConfigurationError(f"sweep {name} has {count} combinations; give at most {COMBINATIONS_MAX}")
     made = []
     for *values, seed in product(*axes):
         given = dict(zip(parameters, values, strict=True))
-        made.append(_combination(scenario, {**given, "seed": seed}, base))
+        made.append(_combination(scenario, {**given, "seed": seed}, base, chains))
     if len({f"{one.scenario!r} {one.study!r} {one.rule_identity}" for one in made}) != len(made):
         raise ConfigurationError(f"sweep {name}: a combination occurs twice; give each value once")
     return Sweep(name, tuple(parameters), tuple(made))
@@ -168,14 +181,17 @@ def _labelled(value: Any) -> JsonValue:
     return value if value is None or isinstance(value, str | int | float) else class_path(value)
 
 
-def _check_key(key: str, scenario: Scenario) -> None:
+def _check_key(key: str, scenario: Scenario, chains: bool) -> None:
     if key == "seed":
         raise ConfigurationError("sweep: seed: give seeds under the key `seeds`, not under `parameters`")
     if key.removeprefix(f"{_STUDY}.") in ("samples", "adequacy", "weather"):
         raise ConfigurationError(f"sweep: {key}: a sweep draws no outages; use `gridaccord adequacy` for each variant")
     if key == "plan" and scenario.held_case:
         raise ConfigurationError("sweep: plan: the case in memory has been read already; make a study for each value")
-    if key.startswith(f"{_STUDY}."):
+    if chains and key.partition(".")[0] == _STUDY:
+        remedy = "leave out `chains`, or change lines under `changes` and cut them under `faults`"
+        raise ConfigurationError(f"sweep: {key}: a run on chains has only the keys of its scenario; {remedy}")
+    if chains or key.startswith(f"{_STUDY}."):
         return
     if any(key == known or key.startswith(f"{known}.") for known in _MARKET):
         return
@@ -185,12 +201,14 @@ def _check_key(key: str, scenario: Scenario) -> None:
     except ConfigurationError:
         grids = "To change a line or a unit, list the variants under `changes`"
         raise ConfigurationError(f"sweep: {key}: unknown key; {remedy}. {grids}") from None
-    raise ConfigurationError(f"sweep: {key}: this key does not change the market; {remedy}")
+    raise ConfigurationError(f"sweep: {key}: this key does not change the market; add `chains: true`, or {remedy}")
 
 
-def _combination(scenario: Scenario, given: Mapping[str, Any], base: Path) -> Combination:
+def _combination(scenario: Scenario, given: Mapping[str, Any], base: Path, chains: bool) -> Combination:
     document = scenario.model_dump(mode="json") | {_STUDY: Study().model_dump(mode="json")}
     rule = pricing_rule(given[_PRICING]) if callable(given.get(_PRICING)) else None
+    for pace in ("pace", "hub_pace"):
+        document[pace].setdefault("idle_ms", None)  # A pace leaves out this key unless it is in use.
     for key, value in given.items():
         _put(document, key, scenario.pricing if rule and key == _PRICING else value)
         if key.endswith(_CLASS) and str(value).startswith("__main__:"):
@@ -204,7 +222,9 @@ def _combination(scenario: Scenario, given: Mapping[str, Any], base: Path) -> Co
         problem = f"{_STUDY}.{explain(error, Study, study)}" if of_study else explain(error, Scenario, document)
         raise ConfigurationError(f"sweep: {problem} (with {_shown(point)})") from None
     found = resolved_paths(made.scenario, base, point.keys()).holding(None if "case" in given else scenario)
-    return Combination(point, found, made.study, rule)
+    used = {Option.CHAINS: chains, Option.OTHER_PRICING: rule or found.pricing != "nodal"}
+    check_combination(lambda problem: ConfigurationError(f"sweep: {problem} (with {_shown(point)})"), used)
+    return Combination(point, found, made.study, rule, chains)
 
 
 def _put(document: JsonValue, key: str, value: JsonValue) -> None:
@@ -227,6 +247,13 @@ def _inside(document: JsonValue, part: str, key: str) -> JsonValue:
         if part.isdecimal() and int(part) < len(document):
             return document[int(part)]
     raise ConfigurationError(f"sweep: {key}: there is no {part}; correct the key")
+
+
+def shown_value(cell: object) -> str:
+    """Return a parameter's value in a sweep's table as a short text. The table has lists and mappings as JSON."""
+    if isinstance(cell, str) and cell.startswith(("[", "{")):
+        return "none" if cell == "[]" else cell.replace('"', "")
+    return str(cell)
 
 
 def _shown(point: Mapping[str, JsonValue]) -> str:

@@ -4,6 +4,7 @@ manifest.json      versions, name and parameters of the sweep, its state (runnin
 done/<key>.json    the row of a finished combination, with the settings, case and versions that it depends on
 results.parquet    all rows, once every combination is finished
 studies/<key>/     with `hourly` or `part_days`: the folder of a combination's study, under the start of its key
+runs/<key>/        with `chains`: the folder of a combination's run
 earlier/<hash>/    the manifest and table of a finished sweep that other versions have since resumed
 
 A resumed sweep uses a finished row again only if its settings, case and versions are still the same. It runs all other
@@ -38,8 +39,10 @@ RUNNING, COMPLETE = "running", "complete"
 class SweepFolder:
     """Stores and finds the rows of finished combinations."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, options: Mapping[str, JsonValue] | None = None) -> None:
+        """The results also depend on these `options`, which are no part of a combination."""
         self.path = path
+        self._options = options or {}
         self._done = path / "done"
         self._finished_before: Sweep | None = None
         self._looked_up: dict[int, dict[str, JsonValue]] = {}
@@ -70,7 +73,7 @@ class SweepFolder:
 
     def row(self, combination: Combination) -> dict[str, JsonValue] | None:
         """Return the row of a combination if it was computed with the same settings, case and versions, else None."""
-        made_from = _made_from(combination)
+        made_from = self._made_from(combination)
         self._looked_up[id(combination)] = made_from
         path = self._path(made_from)
         if not path.exists():
@@ -79,12 +82,16 @@ class SweepFolder:
         return row
 
     def study(self, combination: Combination) -> Path:
-        """Return the folder of a combination's study. Other settings, files or versions get another one."""
-        return self.path / "studies" / self._path(self._as_looked_up(combination)).stem[:12]
+        """Return the folder of a combination's study or run. Other settings, files or versions get another one."""
+        parent = "runs" if combination.chains else "studies"
+        return self.path / parent / self._path(self._as_looked_up(combination)).stem[:12]
+
+    def _made_from(self, combination: Combination) -> dict[str, JsonValue]:
+        return {**combination.identity, **self._options, **code_versions()}
 
     def _as_looked_up(self, combination: Combination) -> dict[str, JsonValue]:
         """A file may change while the sweep runs. A result belongs to the content that `row` saw before."""
-        return self._looked_up.get(id(combination)) or _made_from(combination)
+        return self._looked_up.get(id(combination)) or self._made_from(combination)
 
     def changes(self, combinations: Iterable[Combination]) -> Counter[str]:
         """Count the saved results that are out of date, grouped by the settings or versions that have changed."""
@@ -96,7 +103,7 @@ class SweepFolder:
             # The first release stored only the row, which includes the parameters.
             parameters = kept.get("parameters", {key: kept.get(key) for key in keys})
             before[_text(parameters)] = kept.get("made_from")
-        wanted = {_text(one.parameters): _made_from(one) for one in combinations}
+        wanted = {_text(one.parameters): self._made_from(one) for one in combinations}
         return Counter(_difference(before[given], now) for given, now in wanted.items() if given in before)
 
     def keep(self, combination: Combination, row: dict[str, JsonValue]) -> None:
@@ -150,10 +157,6 @@ class SweepFolder:
             **more,
         }
         replace_file(self.path / "manifest.json", json.dumps(content, indent=2, ensure_ascii=False).encode() + b"\n")
-
-
-def _made_from(combination: Combination) -> dict[str, JsonValue]:
-    return {**combination.identity, **code_versions()}
 
 
 def _text(values: Mapping[str, JsonValue]) -> str:

@@ -15,14 +15,15 @@ from pydantic import JsonValue
 from actors.cluster.connection import OWN_CLUSTER
 from actors.fleet.errors import FleetError
 from coordinator.commitment.model import CommitmentError
-from coordinator.commitment.stage import Say
+from coordinator.commitment.stage import Say, quiet
 from coordinator.market.errors import CertificateError, OfferError, RoundLimitError, SolverError
 from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.parts.inputs import SentScenario, sent_case
 from gridaccord.studies.parts.jobs import Job, JobRunner
 from gridaccord.studies.study_folder.folder import StudyFolder, StudyFolderError
-from gridaccord.studies.sweep.columns import FOLDER, row_of, table_of
+from gridaccord.studies.sweep.chains import Runs, pool_for, run_rows
+from gridaccord.studies.sweep.columns import FIGURES, FOLDER, row_of, table_of
 from gridaccord.studies.sweep.combinations import Combination, Sweep
 from gridaccord.studies.sweep.hourly import job_of, row_of_job
 from gridaccord.studies.sweep.market_day import run_day
@@ -89,14 +90,15 @@ def sweep(
     address: str | None = None,
     resume: bool = False,
     listener: Callable[[Finished], None] = lambda _: None,
-    notice: Callable[[str], None] = lambda _: None,
+    notice: Callable[[str], None] = quiet,
     workers: int | None = None,
+    runs: Runs | None = None,
 ) -> pa.Table:
     """Run the combinations that have no saved result in `folder`. Return the table of all combinations.
 
     The table is also written to `results.parquet` in the folder. `address` selects a Ray cluster: `local` starts one on
     this machine and stops it at the end, and `auto` finds a running one. The default is the environment variable
-    RAY_ADDRESS, or else `local`. At most `workers` tasks run at a time.
+    RAY_ADDRESS, or else `local`. At most `workers` tasks run at a time. A plan with `chains` needs `runs`.
 
     `listener` is called with each finished combination. `notice` is called with a message when a worker crashes,
     when saved results are out of date, with the time left, and for each warning of a combination.
@@ -104,8 +106,24 @@ def sweep(
     Issues a SweepWarning if any combination fails or has warnings.
     Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
     """
-    with locked_folder(folder, create=True), TaskPool(address, workers, notice) as pool:
-        table = _sweep(plan, SweepFolder(folder), pool, resume, listener, notice)
+    if plan.chains and runs is None:
+        raise ConfigurationError(f"sweep {plan.name}: this function makes no runs on chains; use `gridaccord.sweep`")
+    if runs is None:
+        kept = SweepFolder(folder)
+        pool = TaskPool(address, workers, notice)
+    else:
+        kept = SweepFolder(folder, {"in_process": runs.in_process})
+        pool = pool_for(runs, [one.scenario for one in plan.combinations], address, workers, notice)
+
+    def rows_of(waiting: Mapping[int, Combination]) -> Iterator[tuple[int, Row]]:
+        if runs is not None:
+            return run_rows(runs, waiting, kept.study, pool, address, notice)
+        return _study_rows(waiting, kept, pool, notice) if plan.has_studies else _rows(waiting, pool, notice)
+
+    with locked_folder(folder, create=True), pool:
+        rows = _sweep(plan, kept, rows_of, resume, listener, notice)
+        table = table_of(plan.name, plan.keys, rows, FIGURES if runs is None else runs.columns)
+        kept.finish(plan, table)
     for text in shown_warnings(table.column("warnings").to_pylist()):
         notice(f"warning: {text}")
         warnings.warn(f"sweep {plan.name}: {text}", SweepWarning, stacklevel=2)
@@ -135,45 +153,48 @@ def shown_warnings(by_row: Sequence[str | None]) -> list[str]:
 def _sweep(
     plan: Sweep,
     kept: SweepFolder,
-    pool: TaskPool,
+    rows_of: Callable[[Mapping[int, Combination]], Iterator[tuple[int, Row]]],
     resume: bool,
     listener: Callable[[Finished], None],
     notice: Callable[[str], None],
-) -> pa.Table:
+) -> list[Row]:
     kept.begin(plan, resume=resume)
     rows: dict[int, Row] = {}
     waiting: dict[int, Combination] = {}
     without_row = []
-    has_studies = plan.has_studies
+    has_folders = plan.has_studies or plan.chains
     for number, combination in enumerate(plan.combinations):
         row = kept.row(combination)
         if row is None:
             without_row.append(combination)
-        if row is None or (has_studies and not _is_complete(kept.study(combination))):
+        if row is None or (has_folders and not _is_complete(combination, kept.study(combination))):
             waiting[number] = combination
         else:
             rows[number] = {**row, **combination.parameters}
             listener(Finished(number, rows[number], kept=True))
     for change, count in kept.changes(without_row).items():
         notice(f"{count} of the finished combinations must run again (changed: {change})")
-    for number, row in _study_rows(waiting, kept, pool, notice) if has_studies else _rows(waiting, pool, notice):
+    for number, row in rows_of(waiting):
         rows[number] = {**waiting[number].parameters, **row}
         error = str(row.get("error") or "")
         if not error:
             kept.keep(waiting[number], rows[number])
         listener(Finished(number, rows[number], error))
     ordered: list[Row] = [{"combination": number, **rows[number]} for number in range(len(plan.combinations))]
-    if has_studies:
+    if has_folders:
         for row, combination in zip(ordered, plan.combinations, strict=True):
-            row[FOLDER.name] = None if row.get("error") else kept.study(combination).relative_to(kept.path).as_posix()
-    table = table_of(plan.name, plan.keys, ordered)
-    kept.finish(plan, table)
-    return table
+            folder = kept.study(combination)
+            # The folder of a failed run has the logs of its nodes.
+            is_useful = folder.is_dir() if plan.chains else not row.get("error")
+            row[FOLDER.name] = folder.relative_to(kept.path).as_posix() if is_useful else None
+    return ordered
 
 
-def _is_complete(study: Path) -> bool:
+def _is_complete(combination: Combination, folder: Path) -> bool:
+    if combination.chains:
+        return folder.is_dir()  # The row of a run is stored after all its files.
     try:
-        StudyFolder(study).check()
+        StudyFolder(folder).check()
     except StudyFolderError:
         return False
     return True

@@ -41,7 +41,7 @@ def test_ray_contacts_only_this_machine_and_listens_only_there(program, tmp_path
     isolated = ["unshare", "--net", "--map-root-user", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
     traced = ["strace", "-f", "--seccomp-bpf", "-s200", "-e", "execve,bind,listen,connect,sendto,sendmsg,sendmmsg"]
     command = [*isolated, *traced, "-o", trace, sys.executable, "-c", program]
-    # A local Ray of an earlier test has switched tokens on for this process, but the new home has no token.
+    # The tests may run with tokens switched on, but the new home has no token.
     environment = {name: value for name, value in os.environ.items() if name != "RAY_AUTH_MODE"}
     subprocess.run(command, cwd=ROOT, env=environment | {"HOME": str(tmp_path)}, check=True, timeout=400)
 

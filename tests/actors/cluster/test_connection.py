@@ -1,6 +1,8 @@
 """If Ray cannot start or join a cluster, the user gets one line with the cause and the remedy."""
 
 import os
+import subprocess
+import sys
 
 import pytest
 import ray
@@ -25,3 +27,22 @@ def test_a_failed_start_gives_one_line(monkeypatch, address, failure, line):
     monkeypatch.setattr(ray, "init", init)
     with pytest.raises(ConnectionError if isinstance(failure, ConnectionError) else ServiceError, match=f"^{line}$"):
         connect(address)
+
+
+AFTER_A_LOCAL_CLUSTER = """
+from unittest.mock import patch
+from ray._raylet import AuthenticationTokenLoader
+from actors.cluster.connection import connect
+with patch("ray.init", lambda **_: print(AuthenticationTokenLoader.instance().has_token())):
+    connect("local")
+    connect("auto")
+"""
+
+
+@pytest.mark.slow
+def test_the_token_of_a_local_cluster_is_forgotten_before_joining_another(tmp_path):
+    """A process that kept it would refuse the results of workers that have none."""
+    environment = {name: value for name, value in os.environ.items() if name not in ("RAY_AUTH_MODE", "RAY_ADDRESS")}
+    environment |= {"HOME": str(tmp_path), "RAY_AUTH_TOKEN": "0123456789abcdef"}
+    printed = subprocess.check_output([sys.executable, "-c", AFTER_A_LOCAL_CLUSTER], env=environment, text=True)
+    assert printed.split() == ["True", "False"]

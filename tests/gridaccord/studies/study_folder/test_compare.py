@@ -119,7 +119,8 @@ def test_a_sweep_stands_for_its_rows() -> None:
     Path("ties.yaml").write_text(f"name: ties\nscenario: {scenario}\nparameters:\n  study.tie_line_scale: [1, 1.5]\n")
     sweep = ("sweep", "ties.yaml", "-o", "ties", "--workers", "1")
     assert gridaccord(*sweep).code == 0
-    assert "repeat it with --hourly --resume" in gridaccord("compare", "ties").err
+    assert "repeat the sweep with --hourly --resume" in gridaccord("compare", "ties").out
+    assert "repeat it with --hourly --resume" in gridaccord("compare", "ties", "other").err
     assert gridaccord(*sweep, "--hourly", "--resume").code == 0
     table = pd.read_parquet("ties/results.parquet")
     comparison = gridaccord("compare", "ties", "--json").json

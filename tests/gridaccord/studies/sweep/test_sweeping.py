@@ -120,7 +120,7 @@ def test_a_combination_whose_worker_keeps_crashing_is_a_named_failure(nodes: Ray
 
 @pytest.mark.processes(half=1)
 def test_python_warns_of_failed_combinations(nodes: RayNodes, tmp_path: Path) -> None:
-    """The driver is a new process. One that has had a local Ray may hang when it joins a cluster."""
+    """The driver is a new process, with the environment of the cluster."""
     file = sweep_file(tmp_path, intervals=1, parameters={"market.round_limit": [50, 1]}, seeds=[1])
     command = [sys.executable, "-c", SWEEP_IN_PYTHON, file, tmp_path, nodes.address]
     ran = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=WITHIN_S, check=True)

@@ -1,0 +1,141 @@
+"""Makes one run for a sweep with `chains: true`, and returns its row.
+
+A run with processes needs a Ray cluster of its own, but the task that makes it belongs to the sweep's. So that run is a
+program: this module, which reads the scenario from its standard input.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import pickle
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
+from math import isnan
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import cloudpickle
+
+from gridaccord.api.running import RunListener, run
+from gridaccord.runs.results.overview import run_overview
+from gridaccord.runs.results.performance import run_performance
+from gridaccord.runs.results.tables import MEASURED
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.studies.sweep.chains import Row, Runs
+from gridaccord.studies.sweep.columns import row_of_totals
+from gridaccord_base.errors import GridAccordError
+
+if TYPE_CHECKING:
+    from gridaccord.runs.runner.driver import Run
+    from gridaccord.runs.runner.events import Value
+
+_PROGRAM = "gridaccord.api.sweep_runs"
+_ROW, _OUTPUT = "row.json", "output.log"
+"""The files of the program, beside the folder of its run."""
+_OF_MACHINE = ("RAY_TMPDIR", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER")
+"""The other variables of Ray describe the sweep's cluster and job."""
+
+
+def chain_runs(*, in_process: bool) -> Runs:
+    """Return the maker of runs for a sweep."""
+    return Runs(_run_in_process if in_process else _run_as_program, MEASURED, in_process)
+
+
+class _Warnings(RunListener):
+    """Collects the warnings of a run, and those events that change what it measures."""
+
+    def __init__(self) -> None:
+        self.lines: list[str] = []
+
+    def heading(self, prepared: Run) -> None:
+        self.lines += prepared.warnings
+
+    def warning(self, text: str) -> None:
+        self.lines.append(text)
+
+    def event(self, kind: str, fields: Mapping[str, Value]) -> None:
+        if kind == "validators_absent":
+            self.lines.append(f"the validators of {fields['organization']} had not started with the first interval")
+
+
+def _run_in_process(scenario: Scenario, folder: Path) -> Row:
+    return _row_of_run(scenario, folder, in_process=True)
+
+
+def _row_of_run(scenario: Scenario, folder: Path, *, in_process: bool) -> Row:
+    warnings = _Warnings()
+    try:
+        result = run(scenario, folder, in_process=in_process, listener=warnings)
+    except (GridAccordError, OSError) as error:
+        return {"error": " ".join(str(error).split())}
+    lines = [*warnings.lines, *(f"not checked: {line}" for line in result.verification.unchecked)]
+    if not result.verified:
+        lines.append(f"not verified: {next(result.verification.failures, 'no chain was audited')}")
+    totals = {name: total for name, total in run_overview(folder).totals.items() if not isnan(total)}
+    measured: Row = {**run_performance(folder)}
+    return {"verified": result.verified, **measured, **row_of_totals(totals), "warnings": "\n".join(lines) or None}
+
+
+def _run_as_program(scenario: Scenario, folder: Path) -> Row:
+    row_file = folder.with_name(_ROW)
+    output = folder.with_name(_OUTPUT)
+    with (
+        output.open("wb") as stream,
+        subprocess.Popen(
+            [sys.executable, "-P", "-m", _PROGRAM, str(folder)],
+            bufsize=0,
+            stdin=subprocess.PIPE,
+            stdout=stream,
+            stderr=stream,
+            env=_environment(scenario),
+            start_new_session=True,
+        ) as program,
+    ):
+        assert program.stdin is not None
+        try:
+            with suppress(BrokenPipeError):
+                cloudpickle.dump(scenario, program.stdin)
+            program.wait()
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(program.pid, signal.SIGKILL)
+    if row_file.is_file():
+        row: Row = json.loads(row_file.read_bytes())
+        return row
+    last_line = output.read_text(encoding="utf-8", errors="replace").strip().rpartition("\n")[2]
+    folder.mkdir(exist_ok=True)
+    output.replace(folder / _OUTPUT)
+    return {"error": f"the run ended with exit code {program.returncode} ({last_line}); see {folder / _OUTPUT}"}
+
+
+def _environment(scenario: Scenario) -> dict[str, str]:
+    if scenario.cluster.address is not None:
+        return dict(os.environ)
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("RAY_") or name in _OF_MACHINE}
+    # Without a token of their own, the first runs on a machine would overwrite each other's in `~/.ray`.
+    return kept | {"RAY_AUTH_TOKEN": secrets.token_hex(32)}
+
+
+def _end_with_sweep(folder: Path) -> None:
+    """Wait until the sweep's task is gone, which closes the input. Then leave no file and no process behind."""
+    os.read(sys.stdin.fileno(), 1)
+    shutil.rmtree(folder.parent, ignore_errors=True)
+    os.killpg(0, signal.SIGKILL)
+
+
+def _main(folder: Path) -> None:
+    scenario = pickle.load(sys.stdin.buffer)
+    threading.Thread(target=_end_with_sweep, args=(folder,), daemon=True).start()
+    row = _row_of_run(scenario, folder, in_process=False)
+    folder.with_name(_ROW).write_text(json.dumps(row), encoding="utf-8")
+
+
+if __name__ == "__main__":
+    _main(Path(sys.argv[1]))

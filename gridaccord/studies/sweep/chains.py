@@ -1,0 +1,202 @@
+"""Makes each combination of a sweep a run on chains. Each run is a task that reserves CPUs on one machine.
+
+Studies know nothing of runs, so the caller gives the function that makes one. The task brings the files that the
+scenario names, works in `cluster.folder` of its machine, and returns the whole folder of the run.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import secrets
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import pyarrow as pa
+from pydantic import JsonValue
+
+from actors.cluster.connection import OWN_CLUSTER, is_own_cluster
+from actors.cluster.machines import disk
+from actors.cluster.settings import Cluster
+from coordinator.commitment.stage import Say
+from gridaccord.figures.columns import Column
+from gridaccord.scenario.scenario import HeldCase, Scenario
+from gridaccord.studies.parts.inputs import sent_case
+from gridaccord.studies.sweep.columns import OWN_COLUMNS, TOTALS
+from gridaccord.studies.sweep.combinations import Combination
+from gridaccord.studies.tasks.pool import Crash, TaskPool, reserved_cpus, usable_cores
+from gridaccord.studies.tasks.progress import Progress
+from gridaccord_base.settings import read_settings
+from topology.case_files import regions_file
+
+Row = dict[str, JsonValue]
+_Files = dict[Path, tuple[bytes, int]]
+"""The content and the permissions of each file of a folder."""
+_CPUS_BESIDE_NODES = 2
+"""One is for the driver and the audits, and one for gateways and devices."""
+
+VERIFIED = Column("verified", pa.bool_(), "", "whether the run has passed every check")
+PLACEMENT = (
+    Column("validators", pa.int64(), "", "number of organizations"),
+    Column("machine", pa.string(), "", "name of the machine that made the run"),
+    Column("cpus", pa.float64(), "", "cores that no other task of the cluster could use; null if none were reserved"),
+    Column("cpus_needed", pa.int64(), "", "one for each process of validators, and two for all else"),
+    Column(
+        "shared_cpus", pa.bool_(), "", "whether `cpus` is less, or the run had one process. Its times are then longer"
+    ),
+    Column("seconds", pa.float64(), "s", "duration of the run, with its start and its verification"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Runs:
+    """The maker of runs. `make` fills a new folder, and returns a row with `verified` or with `error`.
+
+    The row may also have the `measured` columns, the market's figures and `warnings`.
+    """
+
+    make: Callable[[Scenario, Path], Row]
+    measured: Sequence[Column]
+    in_process: bool
+
+    @property
+    def columns(self) -> tuple[Column, ...]:
+        warnings = (column for column in OWN_COLUMNS if column.name == "warnings")
+        return (VERIFIED, *self.measured, *PLACEMENT, *TOTALS, *warnings)
+
+    def cpus_wanted(self, scenario: Scenario) -> int:
+        """Return the CPUs to reserve for a run. A run in one process can use no more than those beside the nodes."""
+        return _CPUS_BESIDE_NODES if self.in_process else _cpus_needed(scenario)
+
+
+def _cpus_needed(scenario: Scenario) -> int:
+    return len(scenario.organizations) * (scenario.cluster.processes or 1) + _CPUS_BESIDE_NODES
+
+
+def places_itself(scenario: Scenario) -> bool:
+    """Return whether a scenario names machines or ports, so that its run is not free to go anywhere."""
+    cluster = scenario.cluster
+    return any(
+        getattr(cluster, key) != getattr(Cluster(), key) for key in ("address", "host", "hosts", "port", "spread")
+    )
+
+
+def pool_for(runs: Runs, scenarios: Sequence[Scenario], address: str | None, workers: int | None, say: Say) -> TaskPool:
+    """Return the pool for these runs. This process starts them one by one, if no two can run side by side."""
+    is_small = is_own_cluster(address) and usable_cores() < 2 * min(map(runs.cpus_wanted, scenarios))
+    if any(map(places_itself, scenarios)):
+        say("the key `cluster` names machines or ports, so the runs start from here, one after the other")
+    elif not is_small:
+        return TaskPool(address, workers, say, is_timed=True)
+    return TaskPool(OWN_CLUSTER, 1, say)
+
+
+def run_rows(
+    runs: Runs,
+    combinations: Mapping[int, Combination],
+    folder_of: Callable[[Combination], Path],
+    pool: TaskPool,
+    address: str | None,
+    say: Say,
+) -> Iterator[tuple[int, Row]]:
+    """Make the runs, and store their folders. Yield the number and the row of each."""
+    inputs: dict[str, _Inputs] = {}
+    for number, combination in combinations.items():
+        scenario = combination.scenario
+        files = _named_files(scenario)
+        key = repr(
+            (scenario.case, scenario.plan, scenario.allow_unread, scenario.commitment, scenario.day_ahead, files)
+        )
+        if key not in inputs:
+            inputs[key] = pool.shared(_read_inputs(scenario))
+        # The pool is this process if the runs place themselves. Without an address, they use the sweep's cluster.
+        cluster_address = address or os.environ.get("RAY_ADDRESS") if pool.is_in_process else None
+        sent = _placed(scenario, cluster_address).holding(None)
+        arguments = (runs, sent, inputs[key], pool.is_in_process)
+        pool.submit(number, f"combination {number}", _make_run, *arguments, cpus=runs.cpus_wanted(scenario))
+    progress = Progress(len(combinations), "runs", say)
+    for done, (number, result) in enumerate(pool.results(), start=1):
+        row, run_files = ({"error": f"{result.reason}; {result.remedy}"}, {}) if isinstance(result, Crash) else result
+        _store(run_files, folder_of(combinations[number]))
+        yield number, row
+        progress.show(done)
+
+
+def _placed(scenario: Scenario, address: str | None) -> Scenario:
+    """Return the scenario with the cluster that it joins, or with as many processes as it has reserved CPUs for."""
+    cluster = scenario.cluster
+    if places_itself(scenario):
+        cluster = cluster.model_copy(update={"address": cluster.address or address})
+    else:
+        cluster = cluster.model_copy(update={"processes": cluster.processes or 1})
+    return scenario.model_copy(update={"cluster": cluster})
+
+
+@dataclass(frozen=True, slots=True)
+class _Inputs:
+    """The case of a scenario before its series and changes, and the other files that the scenario names."""
+
+    case: HeldCase
+    files: Mapping[Path, bytes]
+
+
+def _named_files(scenario: Scenario) -> list[Path]:
+    files = (regions_file(scenario.regions), *(entry.file for entry in scenario.series))
+    return [file for file in files if file and file.is_file()]
+
+
+def _read_inputs(scenario: Scenario) -> _Inputs:
+    case = HeldCase(sent_case(scenario, scenario.read_bare_case()), scenario.case_hashes)
+    return _Inputs(case, {file: file.read_bytes() for file in _named_files(scenario)})
+
+
+def _make_run(runs: Runs, scenario: Scenario, inputs: _Inputs, is_alone: bool) -> tuple[Row, _Files]:
+    """Make a run on this machine. If it `is_alone`, no other task runs here."""
+    started_s = time.monotonic()
+    cpus = None if places_itself(scenario) and not runs.in_process else usable_cores() if is_alone else reserved_cpus()
+    work = disk.create_folder(Path(scenario.cluster.folder) / f"sweep-{secrets.token_hex(8)}")
+    folder = work / "run"
+    try:
+        copies = {file: work / str(number) / file.name for number, file in enumerate(inputs.files)}
+        for file, copy in copies.items():
+            disk.write_part(copy, 0, inputs.files[file], 0o600)
+        here = scenario.with_series_at(lambda file: copies.get(file, file)).holding(inputs.case)
+        regions = str(copies.get(Path(scenario.regions), scenario.regions))
+        row = runs.make(here.model_copy(update={"regions": regions}), folder)
+        _restore_regions(folder / "scenario.yaml", scenario.regions)
+        files = {
+            name: ((folder / name).read_bytes(), (folder / name).stat().st_mode) for name in disk.file_sizes(folder)
+        }
+    finally:
+        disk.remove_folder(work)
+    if "error" in row:
+        error = str(row["error"]).replace(f"{folder}{os.sep}", f"the run's folder{os.sep}")
+        for file, copy in copies.items():
+            error = error.replace(str(copy), str(file))
+        row["error"] = error
+    needed = _cpus_needed(scenario)
+    placement: Row = {
+        "validators": len(scenario.organizations),
+        "machine": platform.node(),
+        "cpus": cpus,
+        "cpus_needed": needed,
+        "shared_cpus": runs.in_process or cpus is None or cpus < needed,
+        "seconds": time.monotonic() - started_s,
+    }
+    return row | placement, files
+
+
+def _restore_regions(stored: Path, regions: str) -> None:
+    """Let the stored scenario name the user's file of regions, because its copy is about to be deleted."""
+    if regions_file(regions) and stored.is_file():
+        scenario = read_settings(stored, Scenario).model_copy(update={"regions": regions})
+        stored.write_text(scenario.resolved, encoding="utf-8")
+
+
+def _store(files: _Files, folder: Path) -> None:
+    """Replace the folder of a run. A failed run may have left no files."""
+    disk.remove_folder(folder)
+    for name, (data, mode) in files.items():
+        disk.write_part(folder / name, 0, data, mode)

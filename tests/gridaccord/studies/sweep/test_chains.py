@@ -1,0 +1,142 @@
+"""A sweep with `chains: true` makes a verified run for each combination."""
+
+import shutil
+from pathlib import Path
+
+import pandas as pd
+import pytest
+import yaml
+
+import gridaccord as ga
+from gridaccord.runs.results.overview import production_totals
+from gridaccord.studies.sweep.combinations import read_sweep
+from gridaccord.studies.sweep.sweeping import SweepWarning
+from gridaccord.studies.tasks.pool import TaskPool
+from tests.gridaccord.runs.runner.support import scenario_file
+from tests.gridaccord.support import gridaccord, two_buses
+from tests.gridaccord.test_report import Shown, in_a_browser, opened
+from topology.grid import CostRow, Resource
+
+HERE = ("--in-process", "--workers", "1")
+
+
+@pytest.fixture(autouse=True)
+def in_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("RAY_ADDRESS", raising=False)
+
+
+def write_sweep(parameters, **keys):
+    settings = {"organizations": 1, "batteries": [], "cluster": {"folder": str(Path.cwd() / "work")}, **keys}
+    scenario_file(Path.cwd(), intervals=1, **settings)
+    sweep = {"name": "runs", "scenario": "scenario.yaml", "chains": True, "parameters": parameters}
+    Path("sweep.yaml").write_text(yaml.safe_dump(sweep, sort_keys=False))
+
+
+def results():
+    return pd.read_parquet("out/results.parquet")
+
+
+def test_a_number_of_organizations_stands_for_their_names():
+    write_sweep({"organizations": [4, 7, 27], "pace.idle_ms": [0]})
+    names = [one.scenario.organizations for one in read_sweep(Path("sweep.yaml")).combinations]
+    assert names[0] == ("alpha", "bravo", "charlie", "delta")
+    assert names[1][4:] == ("echo", "foxtrot", "golf")
+    assert names[2][25:] == ("zulu", "organization-27")
+
+
+@pytest.mark.parametrize(
+    ("parameters", "line"),
+    [
+        ({"organizations": [0]}, "a chain cannot have 0 validators; give 1 to 1024"),
+        ({"study.tie_line_scale": [2]}, "study.tie_line_scale: a run on chains has only the keys of its scenario"),
+        ({"pricing": ["zonal"]}, "does not work with a run on chains"),
+        ({"cluster.delay": [5]}, "cluster.delay: there is no delay"),
+    ],
+)
+def test_a_wrong_parameter_is_refused_before_any_run(parameters, line):
+    write_sweep(parameters)
+    ran = gridaccord("sweep", "sweep.yaml", "-o", "out")
+    assert (ran.code, len(ran.err.splitlines())) == (1, 1)
+    assert line in ran.err
+    assert not Path("out").exists()
+
+
+def test_only_a_sweep_with_chains_takes_their_keys_and_options():
+    write_sweep({})
+    scenario = ga.read_scenario("scenario.yaml")
+    with pytest.raises(ga.GridAccordError, match=r"organizations: .* add `chains: true`"):
+        ga.make_sweep("market", scenario, {"organizations": [4]})
+    with pytest.raises(ga.GridAccordError, match="--in-process needs a sweep with `chains: true`"):
+        ga.sweep(ga.make_sweep("market", scenario, {}), "out", in_process=True)
+
+
+@pytest.mark.slow
+def test_rows_have_the_figures_of_the_market_and_a_resumed_sweep_makes_only_the_missing_runs():
+    write_sweep({"devices.meters": [10, 20]}, devices={"flexible_share": 0})
+    assert gridaccord("sweep", "sweep.yaml", "-o", "out", *HERE).code == 0
+    before = results()
+    market = ga.Study("scenario.yaml").simulate().totals
+    assert before["verified"].all()
+    assert before["shared_cpus"].all()
+    assert before["total_cost"].tolist() == pytest.approx([market["total_cost"]] * 2)
+    assert before["readings"][1] > before["readings"][0] > 0
+    assert not [*Path("work").iterdir()]
+
+    shutil.rmtree(Path("out", before["folder"][1]))
+    assert gridaccord("sweep", "sweep.yaml", "-o", "out", "--resume", "--json", *HERE).json["kept"] == 1
+    assert (results()["seconds"] == before["seconds"]).tolist() == [True, False]
+    assert gridaccord("report", Path("out", before["folder"][1])).code == 0
+
+
+@pytest.mark.slow
+def test_a_run_needs_none_of_the_files_of_its_scenario_and_is_still_the_run_of_that_scenario(monkeypatch):
+    Path("regions.csv").write_text("bus,region\na,hills\nb,coast\n")
+    Path("demand.csv").write_text("time,mw\n2035-05-01T00:00:00+00:00,30\n2035-05-01T01:00:00+00:00,30\n")
+    series = [{"file": "demand.csv", "element": "demand", "id": "b", "unit": "MW"}]
+    write_sweep({"intervals": [1]}, regions="regions.csv", series=series, devices={"meters": 10, "flexible_share": 0})
+    files = [Path("case"), Path("regions.csv"), Path("demand.csv")]
+    finished = TaskPool.results
+
+    def without_files(pool):
+        hidden = [file.rename(f"{file}.away") for file in files]
+        yield from finished(pool)
+        for away, file in zip(hidden, files, strict=True):
+            away.rename(file)
+
+    monkeypatch.setattr(TaskPool, "results", without_files)
+    with pytest.warns(SweepWarning, match="series of the case that files replace"):
+        (row,) = ga.sweep("sweep.yaml", "out", in_process=True, workers=1).to_pylist()
+    assert row["verified"]
+    assert row["total_cost"] == pytest.approx(30 * 10), "the cheap unit serves the demand of the series"
+    assert gridaccord("report", Path("out", row["folder"])).code == 0
+    assert production_totals(Path("out", row["folder"]))["total_cost_eur"] == pytest.approx(300)
+
+
+@pytest.mark.slow
+def test_a_failed_run_is_a_row_and_is_left_out_of_the_charts():
+    write_sweep({"faults": [[], [{"kind": "kill_validators", "validators": "alpha", "interval": 0}]]})
+    with pytest.warns(SweepWarning, match="1 of 2 combinations failed"):
+        good, failed = ga.sweep("sweep.yaml", "out", in_process=True, workers=1).to_pylist()
+    assert (good["verified"], failed["verified"]) == (True, None)
+    assert "this fault needs separate processes" in failed["error"]
+    assert Path("out", failed["folder"], "logs/alpha.log").is_file()
+    compared = gridaccord("compare", "out", "--json").json
+    assert [row["combination"] for row in compared["rows"]] == [0]
+    assert compared["warnings"][0].startswith("1 of 2 combinations failed")
+
+
+@pytest.mark.slow
+@in_a_browser
+def test_compare_plots_the_mean_of_the_seeds_against_each_parameter(tmp_path):
+    parameters = {"study.tie_line_scale": [1, 2], "load_profile.factors": [[0.5], [1]]}
+    profile = {"start": "2035-05-01T00:00:00+00:00", "factors": [1]}
+    two_buses(Path("flat"), units=[Resource("G", "a", 0, 90)], demand_mw=40, costs=[CostRow("G", polynomial=(0, 10))])
+    study = ga.Study("flat", load_profile=profile)
+    ga.sweep(ga.make_sweep("market", study, parameters, seeds=[1, 2]), "out", workers=1)
+    assert "8 combinations against study.tie_line_scale, load_profile.factors" in gridaccord("compare", "out").out
+    text, complaints = opened(Path("comparison.html"), tmp_path)
+    assert complaints == []
+    shown = Shown(text).figures
+    assert float(shown["total_cost/2/load_profile.factors: [0.5]"]) == pytest.approx(20 * 10)
+    assert float(shown["total_cost/1/load_profile.factors: [1]"]) == pytest.approx(40 * 10)
