@@ -89,7 +89,8 @@ class Recorder:
         self._size_bytes += size_bytes
         for (chain_id, kind), count in messages.items():
             host = self._node.hosts.get(chain_id)
-            yield Sent(host and host.genesis.name, kind if host else _SIGNATURE, count, size_bytes[chain_id, kind])
+            chain = host.genesis.name if host else None
+            yield Sent(chain, kind if host else _SIGNATURE, count, size_bytes[chain_id, kind])
 
     def _new_usage(self) -> Usage | None:
         if not self._has_process:
