@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 
 import pyarrow as pa
 
+from coordinator.interval.chain.region.books import RegionIntervals
+from coordinator.interval.chain.region.loss_surplus import refund_loss_surplus
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import OfferBook
 from gridaccord.billing.readings.importing import first_interval
 from gridaccord.billing.readings.own_meters import OwnMeters
@@ -29,3 +34,10 @@ def books(market: ScenarioMarket) -> Iterator[OfferBook]:
 
 def market_interval_s(own: OwnMeters) -> int:
     return first_interval(own).duration_s
+
+
+def take_loss_refunds(books: RegionIntervals, interval: Interval, positions: Iterable[Position]) -> dict[str, int]:
+    withdrawn_wh = Counter[str]()
+    for position in positions:
+        withdrawn_wh[position.owner] += max(0, -position.metered_wh)
+    return refund_loss_surplus(books, interval, withdrawn_wh)

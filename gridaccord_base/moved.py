@@ -358,6 +358,7 @@ NAMES = {
         "decode_session": "coordinator.interval.chain.hub_state:Session.decode",
     },
     "coordinator.interval.chain.region": {"BILLED_UNDER": "coordinator.interval.chain.region:BILLING_PREFIXES"},
+    "coordinator.interval.chain.region.loss_surplus": {"take_loss_refunds": "gridaccord.retired"},
     "coordinator.interval.chain.region_records": {
         "decode_parameters": "coordinator.interval.chain.region_records:Parameters.decode",
         "decode_position": "coordinator.interval.chain.region_records:Position.decode",

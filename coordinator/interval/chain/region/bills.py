@@ -19,7 +19,7 @@ from coordinator.interval.chain.region.books import (
     RegionIntervals,
 )
 from coordinator.interval.chain.region.charges import Charge, Reason, follow_withdrawals, note, pay, withdrawals_wh
-from coordinator.interval.chain.region.loss_surplus import take_loss_refunds
+from coordinator.interval.chain.region.loss_surplus import refund_loss_surplus
 from coordinator.interval.chain.region.suspension import ship_bill
 from coordinator.interval.chain.region_records import (
     Position,
@@ -74,7 +74,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         paid += amount - before.credited
     _keep_flows(books, interval, bill)
     withdrawn_wh = withdrawals_wh(books, interval, positions)
-    if refunds := take_loss_refunds(books, interval, withdrawn_wh):
+    if refunds := refund_loss_surplus(books, interval, withdrawn_wh):
         for owner, amount in refunds.items():
             pay(books, owner, amount)
             note(books, Reason.LOSS_REFUND, interval, owner, Charge(amount, interval.start_s, withdrawn_wh[owner]))

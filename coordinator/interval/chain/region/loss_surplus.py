@@ -21,7 +21,7 @@ def keep_loss_surplus(books: RegionIntervals, interval: Interval, surplus_micro:
     set_sum(books.records, LOSS_SURPLUS_KEY + interval.encode(), max(0, surplus_micro))
 
 
-def take_loss_refunds(books: RegionIntervals, interval: Interval, withdrawn_wh: Counter[str]) -> dict[str, int]:
+def refund_loss_surplus(books: RegionIntervals, interval: Interval, withdrawn_wh: Counter[str]) -> dict[str, int]:
     """Return each owner's part of an interval's surplus, and forget the surplus."""
     key = LOSS_SURPLUS_KEY + interval.encode()
     surplus_micro = money(books.records, key)
