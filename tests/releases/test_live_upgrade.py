@@ -8,6 +8,9 @@ import pytest
 
 from benchmarks.processes import ROOT
 from coordinator.economy.contracts import RegionContracts
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, charges
+from coordinator.interval.chain.region.suspension import unsettled
 from coordinator.ledger.machine.versions import Rule, in_force
 from coordinator.market.offers import MICRO
 from gridaccord.runs.results.checks.contract_rules import settled_intervals
@@ -71,6 +74,21 @@ def measured_bills(pilot):
     return {at: bill for at, bill in pilot.bills("load-e2").items() if not bill.substituted}
 
 
+def whole_bills(pilot, intervals):
+    """Return all that the owners in both regions have paid or got for some intervals."""
+    books = {region: RegionIntervals.of(pilot.view(region)) for region in OWNERS}
+    return {
+        (region, at): (own.positions(at), [charges(own, reason, at) for reason in Reason])
+        for region, own in books.items()
+        for at in intervals
+    }
+
+
+def stated_deviations(pilot):
+    books = RegionIntervals.of(pilot.view("east"))
+    return [at for at in books.scheduled() if (sums := unsettled(books, at)) and sums.deviation_wh]
+
+
 def propose_daily_charge(pilot):
     """Propose a contract that needs two rules of version 2. It pays 7 in each interval."""
     begins = datetime.fromtimestamp(int(time.time()) + 3 * DURATION_S, UTC).isoformat()
@@ -106,6 +124,9 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
         if brings_suspension:
             assert price_while_west_is_off(pilot, released) == pytest.approx(10_000)
         old_bills = pilot.until(lambda: measured_bills(pilot))
+        if brings_deviations := version == Rule.DEVIATIONS.since:
+            pilot.until(lambda: all(map(pilot.history("west").bills_of, old_bills)))
+            old_whole_bills = whole_bills(pilot, old_bills)
 
         # With two nodes of each release, every block and every statement needs both releases to agree.
         for name in MEMBERS[:2]:
@@ -119,6 +140,7 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
             pilot.serve(name)
         for region in OWNERS:
             pilot.gateway(region)
+        last_old_gate = RegionIntervals.of(pilot.view("east")).gate
 
         # Each chain switches at its own moment, and the market goes on in between.
         for chain, seats in (("east", MEMBERS[:3]), ("hub", MEMBERS[:3]), ("west", ["rival"])):
@@ -134,10 +156,15 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
         if brings_suspension:
             assert price_while_west_is_off(pilot) == pytest.approx(90)
             couple(pilot)
+        if brings_deviations:
+            # The load has taken a fifth more than its bid all along.
+            assert min(pilot.until(lambda: stated_deviations(pilot))) > last_old_gate
         for name in (*OWNERS, *MEMBERS):
             pilot.stop(name)
 
     assert {at: pilot.bills("load-e2")[at] for at in old_bills} == old_bills
+    if brings_deviations:
+        assert whole_bills(pilot, old_bills) == old_whole_bills
     audit_all(pilot)
     assert sum(payments(pilot, "fee")) == -sum(one.metered_wh for one in pilot.bills("load-e2").values()) > 0
     check, history = Check("contracts", 0.0, ""), pilot.history("east")
