@@ -30,6 +30,7 @@ from topology.grid import (
     Case,
     ControllableLink,
     Converter,
+    Grid,
     Output,
     Ratings,
     ReactiveCurve,
@@ -45,7 +46,7 @@ LOSSES = ":losses"
 _MOST_CIRCUITS = 100
 _CURVE_ERROR = 0.002
 """Straight pieces follow a curve of power factors within about this share of its largest power."""
-_POWER_OF_CIRCUITS = {"rating": -1, "reverse_rating": -1, "reactance": 1, "shift": 0, "branch_in_service": 0}
+POWER_OF_CIRCUITS = {"rating": -1, "reverse_rating": -1, "reactance": 1, "shift": 0, "branch_in_service": 0}
 """A circuit has the series of its line, times the number of circuits to this power."""
 
 
@@ -131,7 +132,7 @@ def with_single_circuits(case: Case) -> Case:
                 taps[name] = taps[line.id]
             if line.id in ratios:
                 ratios[name] = ratios[line.id]
-            for quantity, power in _POWER_OF_CIRCUITS.items():
+            for quantity, power in POWER_OF_CIRCUITS.items():
                 if (quantity, line.id) in columns:
                     columns[quantity, name] = case.table.columns[quantity, line.id] * count**power
     return replace(
@@ -156,7 +157,13 @@ def _circuit(line: Branch, name: str) -> Branch:
         ratings=shared(line.ratings),
         reverse=line.reverse and shared(line.reverse),
         circuits=1,
+        circuit_of=line.id if line.circuits > 1 else line.circuit_of,
     )
+
+
+def circuits_named(grid: Grid, name: str) -> list[Branch]:
+    """Return the branches that an id means: all circuits of a line, or the one branch with this id."""
+    return [line for line in grid.branches if name in (line.id, line.circuit_of)]
 
 
 def power_factor_curve(points: Sequence[tuple[float, float]], max_mw: float) -> ReactiveCurve:

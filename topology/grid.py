@@ -27,6 +27,8 @@ from topology.units import W_PER_MW
 if TYPE_CHECKING:
     import networkx as nx
 
+_LOAD_SHEDDING = re.compile(r"(?i)load[ _-]?shed|lost[ _-]load|unserved|(?<![a-z])(voll|shedding)(?![a-z])")
+
 
 class Ratings(NamedTuple):
     """Thermal ratings in MW: normal, long-term and short-term emergency. None is no limit; 0 allows no flow."""
@@ -152,6 +154,8 @@ class Branch:
     """The share of time in forced outage."""
     repair_h: float | None = None
     """The mean length of a forced outage."""
+    circuit_of: str = field(default="", compare=False)
+    """The line of the file, if that has several circuits."""
 
     @property
     def label(self) -> str:
@@ -232,6 +236,12 @@ class Resource:
     """The share of time in forced outage."""
     repair_h: float | None = None
     """The mean length of a forced outage."""
+
+    @property
+    def sheds_load(self) -> bool:
+        """Whether its power stands for unserved demand, by the kinds and names that PyPSA's users give such units."""
+        is_named = self.kind.lower() == "load" or _LOAD_SHEDDING.search(f"{self.kind} {self.id}")
+        return bool(is_named) and self.min_mw >= 0 and self.max_mw > 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -381,7 +391,8 @@ class CostRow(NamedTuple):
 class StoreRow(NamedTuple):
     """A store of any carrier. Charging and discharging are measured at the bus; `inflow_mw` enters the store directly.
 
-    `loss_per_h` is the share of the stored energy that is lost each hour.
+    `loss_per_h` is the share of the stored energy that is lost each hour. A `cyclic` store ends a study with its first
+    energy, which the study chooses instead of `initial_mwh`.
     """
 
     id: str
@@ -395,6 +406,7 @@ class StoreRow(NamedTuple):
     initial_mwh: float = 0.0
     min_mwh: float = 0.0
     inflow_mw: float = 0.0
+    cyclic: bool = False
 
     @property
     def resource(self) -> str:
@@ -739,6 +751,8 @@ class Case:
     actual: Actual | None = field(default=None, compare=False)
     batteries: tuple[StoreRow, ...] = ()
     """The stores that replace the units with their ids, once the case has several intervals."""
+    refilled: frozenset[str] = frozenset()
+    """The stores that must end with their `initial_mwh`. A study turns cyclic stores into such ones."""
 
     @property
     def unit_stores(self) -> tuple[UnitStore, ...]:

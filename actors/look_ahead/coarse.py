@@ -42,27 +42,8 @@ class CoarsePlan:
         first_values: FloatArray | None = None,
     ) -> None:
         """With `first_values` per MWh, the stores may buy any first energy. Raises SolverError."""
-        stores = [site.store for site in sites]
-        first = period_of(numbers.start)
-        per_day = max(round(_HOURS_PER_DAY / first.hours), 1)
-        affordable = _MOST_COLUMNS // (len(_QUANTILES) * columns_of(first, sites))
-        blocks = min(max(affordable, _LEAST_BLOCKS), _MOST_BLOCKS)
-        length = -(-max(len(numbers) // blocks, _LEAST_INTERVALS) // per_day) * per_day
-        is_sampled = len(numbers) * first.steps.count > _MOST_STEPS_READ and not any(map(lasts_a_day, sites))
-        periods: list[Period] = []
-        limits = []
-        lasts = []
-        self._ends = [*numbers[::length], numbers.stop]
-        for start, stop in pairwise(self._ends):
-            stride = _STRIDE if is_sampled else 1
-            read = [period_of(number) for number in range(start, stop, stride)]
-            fine = [read[place // stride] for place in range(stop - start)]
-            groups = _by_scarcity(fine)
-            periods += (_merged([fine[place] for place in group]) for group in groups)
-            limits.append(_limits_of_block(StoreLimits.of(stores, range(start, stop)), groups, len(fine) / per_day))
-            lasts.append(len(periods) - 1)
-        initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
-        program = LookAhead(periods, sites, StoreLimits.joined(limits), initial_wh, terminal, rules)
+        program, self._ends, lasts = coarse_program(numbers, period_of, sites, terminal, rules)
+        initial_wh = np.array([site.store.stored_wh for site in sites], dtype=np.float64)
         if first_values is not None:
             buy_first_energy(program, first_values, sites, numbers.start)
         plan = program.plan()
@@ -76,6 +57,37 @@ class CoarsePlan:
         tables = self._level_wh, self._reserved_wh, self._value_per_mwh
         level_wh, reserved_wh, value = (float(np.interp(number, self._ends, table[:, column])) for table in tables)
         return level_wh, reserved_wh, value
+
+
+def coarse_program(
+    numbers: range,
+    period_of: Callable[[int], Period],
+    sites: Sequence[StoreSite],
+    terminal: Sequence[Worth],
+    rules: MarketRules,
+) -> tuple[LookAhead, list[int], list[int]]:
+    """Return the program of the merged periods, the edges of its blocks in intervals, and each block's last period."""
+    stores = [site.store for site in sites]
+    first = period_of(numbers.start)
+    per_day = max(round(_HOURS_PER_DAY / first.hours), 1)
+    affordable = _MOST_COLUMNS // (len(_QUANTILES) * columns_of(first, sites))
+    blocks = min(max(affordable, _LEAST_BLOCKS), _MOST_BLOCKS)
+    length = -(-max(len(numbers) // blocks, _LEAST_INTERVALS) // per_day) * per_day
+    is_sampled = len(numbers) * first.steps.count > _MOST_STEPS_READ and not any(map(lasts_a_day, sites))
+    periods: list[Period] = []
+    limits = []
+    lasts = []
+    ends = [*numbers[::length], numbers.stop]
+    for start, stop in pairwise(ends):
+        stride = _STRIDE if is_sampled else 1
+        read = [period_of(number) for number in range(start, stop, stride)]
+        fine = [read[place // stride] for place in range(stop - start)]
+        groups = _by_scarcity(fine)
+        periods += (_merged([fine[place] for place in group]) for group in groups)
+        limits.append(_limits_of_block(StoreLimits.of(stores, range(start, stop)), groups, len(fine) / per_day))
+        lasts.append(len(periods) - 1)
+    initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
+    return LookAhead(periods, sites, StoreLimits.joined(limits), initial_wh, terminal, rules), ends, lasts
 
 
 def columns_of(period: Period, sites: Sequence[StoreSite]) -> int:

@@ -19,7 +19,7 @@ from actors.fleet.plan import Target
 from actors.fleet.storage import UNITS_PER_WH, lowest_levels, stored_after
 from actors.fleet.store_offers import daily_energy
 from actors.look_ahead.bound import selling_at, stage_cost
-from actors.look_ahead.coarse import CoarsePlan, columns_of, lasts_a_day
+from actors.look_ahead.coarse import CoarsePlan, coarse_program, columns_of, lasts_a_day
 from actors.look_ahead.periods import Period, Spreads, StoreLimits, StoreSite
 from actors.look_ahead.program import LookAhead, Plan
 from actors.look_ahead.targets import Trajectory, targets_of
@@ -55,6 +55,23 @@ class SeamState(NamedTuple):
 
     levels_wh: Sequence[int]
     values_per_mwh: Sequence[float]
+
+
+def cyclic_levels_wh(
+    numbers: range,
+    period_of: Callable[[int], Period],
+    sites: Sequence[StoreSite],
+    rules: MarketRules,
+    is_cyclic: BoolArray,
+) -> FloatArray:
+    """Return the first level of each store, if the marked ones choose it and end with it. Raises SolverError."""
+    stores = [site.store for site in sites]
+    terminal = [Worth(store.limits_in(numbers[-1]).least_wh) for store in stores]
+    if len(numbers) * columns_of(period_of(numbers.start), sites) > _WHOLE_COLUMNS:
+        return coarse_program(numbers, period_of, sites, terminal, rules)[0].cyclic_levels_wh(is_cyclic)
+    initial_wh = np.array([store.stored_wh for store in stores], dtype=np.float64)
+    program = LookAhead([*map(period_of, numbers)], sites, StoreLimits.of(stores, numbers), initial_wh, terminal, rules)
+    return program.cyclic_levels_wh(is_cyclic)
 
 
 class Outlook:

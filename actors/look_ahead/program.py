@@ -25,7 +25,7 @@ from coordinator.market.central import MAXIMUM_ROUNDS
 from coordinator.market.linear_program import LinearProgram, Solution
 from coordinator.market.offers import MICRO, MarketRules, StepKind
 from coordinator.market.sites import injection_at_buses
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.units import W_PER_MW
 
 OUTAGE_DOUBT = 0.5
@@ -34,6 +34,8 @@ _WEAR_PER_MWH = 2e-6
 _HOLDING_PER_MWH = 1e-6
 _LEAVING_PER_MWH = 1e-5
 """These tiny costs choose among equal plans: no needless cycles, stores full early, and the preferred powers."""
+_NUDGE_PER_MWH = 1e-3
+"""This price for the first energy finds the lowest of equally good levels, and its negative the highest."""
 _SPARE_W = 0.1
 """Levels may fall this far below their limits. Energy that just suffices then lacks the price of lost load."""
 _OVERDRAWN_W = 6
@@ -200,6 +202,31 @@ class LookAhead:
             bound = self._columns.low[self._initial] / self._unit_w
             self._model.set_column_bounds(self._initial, bound, bound)
         return np.asarray(self._water_values(self._solve(is_estimate=True))[0] * self._limits.kept[0])
+
+    def cyclic_levels_wh(self, is_cyclic: BoolArray) -> FloatArray:
+        """Return the best first levels, if the marked stores may begin at any level with which they also end.
+
+        Often a range of levels is equally good. Its middle leaves the most room to a plan with more detail.
+        Call this instead of `plan`. Raises SolverError.
+        """
+        limits = self._limits
+        most_wh = np.where(is_cyclic, np.minimum(limits.most_wh[0], limits.most_wh[-1]), self._initial_wh)
+        least_wh = np.where(is_cyclic, np.minimum(limits.least_wh[-1], most_wh), self._initial_wh)
+        # cycle: last level - first level >= 0
+        rows = np.arange(np.count_nonzero(is_cyclic))
+        terms = [(rows, self._level[-1, is_cyclic], 1.0), (rows, self._initial[is_cyclic], -1.0)]
+        bounds_wh = np.zeros(len(rows)), np.full(len(rows), np.inf)
+        penalty = self._columns.cost[self._missing[-1, is_cyclic]]
+        self._soft_rows.append(_SoftRows(self._matrix(len(rows), terms), *bounds_wh, penalty, np.full(len(rows), -1)))
+        ends_wh = []
+        for price_per_mwh in (_NUDGE_PER_MWH, -_NUDGE_PER_MWH):
+            self.trade_initial_energy(least_wh, most_wh, np.full(len(most_wh), price_per_mwh))
+            if self._is_loaded:
+                low, high = (limit[self._initial] / self._unit_w for limit in (self._columns.low, self._columns.high))
+                self._model.change_columns(self._initial, self._columns.cost[self._initial], high)
+                self._model.set_column_bounds(self._initial, low, high)
+            ends_wh.append(self._solve(is_estimate=True).columns[self._initial] * self._unit_w + self._initial_wh)
+        return np.asarray(np.mean(ends_wh, axis=0).clip(least_wh, most_wh))
 
     def _water_values(self, solution: Solution) -> FloatArray:
         return -solution.duals[: self._level.size].reshape(self._level.shape) / self._energy_weight

@@ -348,4 +348,5 @@ def stores_of(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval
     """Return the stores of a scenario, then those of its case, with their series in these intervals."""
     changes = [one.changes for one in intervals]
     rows = () if scenario.idle_stores and not scenario.commitment else case.stores
-    return [*scenario.stores.values(), *(CaseStore.of(row, changes) for row in rows)]
+    of_case = (CaseStore.of(row, changes, is_refilled=row.id in case.refilled) for row in rows)
+    return [*scenario.stores.values(), *of_case]

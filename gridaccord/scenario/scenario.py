@@ -543,7 +543,8 @@ class Scenario(Strict):
         early = {number: change for number, change in enumerate(self.changes) if change.add and change.id in named}
         late = {number: change for number, change in enumerate(self.changes) if number not in early}
         period = Period(self.start, self.intervals, hours)
-        return with_changes(with_series_files(with_changes(case, early), self.series, period), late)
+        case = with_series_files(with_changes(case, early), self.series, period, self.market.asset)
+        return with_changes(case, late)
 
     @property
     def file_states(self) -> dict[str, JsonValue]:

@@ -314,7 +314,7 @@ class CaseStore(Store):
         return (UnitStore(*self.row) if self.is_named_as_unit else self.row).resource
 
     @staticmethod
-    def of(row: StoreRow, changes: Sequence[Values] = ()) -> CaseStore:
+    def of(row: StoreRow, changes: Sequence[Values] = (), *, is_refilled: bool = False) -> CaseStore:
         """Return the device for a row of the case. `changes` has the values of the series in each interval."""
         fields = [name for name in row._fields if changes and (name, row.id) in changes[0]]
         own: list[dict[str, Any]] = [{name: one[name, row.id] for name in fields} for one in changes if fields]
@@ -323,6 +323,7 @@ class CaseStore(Store):
             name=row.id,
             bus=row.bus,
             initial=row.initial_mwh / row.max_mwh,
+            min_final=row.initial_mwh / row.max_mwh if is_refilled else 0.0,
             row=row,
             rows=rows,
             is_named_as_unit=isinstance(row, UnitStore),

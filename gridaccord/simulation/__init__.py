@@ -7,6 +7,7 @@ market       the coupling of all regions in one process
 book         the offers of an interval, as arrays
 operation    the costs and energies that follow from offers and their dispatch
 offers       the offers of all intervals: from tables, or from stores and strategies
+cycles       the energy with which cyclic stores begin and end
 briefing     what strategies know in advance: a forecast of prices, and the costs of their firm
 clearing     the optimal dispatch and its LMPs
 flow_based   the margins of lines, and how the exports of zones use them

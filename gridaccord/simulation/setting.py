@@ -33,6 +33,7 @@ from gridaccord.scenario.market_stages import DayPlanner
 from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario, tree_of
 from gridaccord.scenario.units import has_quadratic_costs
 from gridaccord.simulation.briefing import Foreknowledge
+from gridaccord.simulation.cycles import with_closed_cycles
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import (
     FlowBased,
@@ -113,6 +114,7 @@ class Setting:
         """
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing, scenario.min_margin)
+        case = with_closed_cycles(scenario, case, intervals)
         market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
         market = cut(market) if cut else market
         self.say = say if DayPlanner(market).takes_long else quiet

@@ -56,7 +56,7 @@ LAYOUTS: Mapping[str, Layout] = {
         "id from_bus max_mw to_bus efficiency",
         "min_mw saved_mw co2_t_per_mwh",
     ),
-    "stores.csv": _layout(" ".join(StoreRow._fields), "id bus max_mwh charge_mw discharge_mw"),
+    "stores.csv": _layout(" ".join(StoreRow._fields[:-1]), "id bus max_mwh charge_mw discharge_mw", "cyclic"),
     "costs.csv": _layout("unit power_mw cost_per_h", "unit power_mw cost_per_h"),
     "cost_polynomials.csv": _layout("unit c0 c1 c2", "unit c0"),
     "series.csv": _layout("time element id value_mw", "time element id value_mw"),

@@ -195,8 +195,8 @@ def _shared_limit(rows: Iterable[Row], column: str) -> float | None:
 def _stores(grid: Grid, rows: Iterable[Row]) -> tuple[StoreRow, ...]:
     found: dict[str, StoreRow] = {}
     for row in rows:
-        numbers = (row.number(column, StoreRow._field_defaults.get(column)) for column in StoreRow._fields[2:])
-        store = StoreRow(row.text("id"), row.text("bus"), *numbers)
+        numbers = (row.number(column, StoreRow._field_defaults.get(column)) for column in StoreRow._fields[2:-1])
+        store = StoreRow._make((row.text("id"), row.text("bus"), *numbers, row.flag("cyclic", False)))
         if remedy := "give each store its own id" if store.id in found else store_remedy(store, grid):
             raise row.error(f"store {store.id} is not valid", remedy)
         found[store.id] = store

@@ -21,7 +21,7 @@ from topology.pypsa.stores import Stores
 
 STORAGE, COMMITMENT, RAMPS, SHIFT = "storage", "commitment", "ramp limits", "phase shift"
 _RAMPS = ("ramp_limit_up", "ramp_limit_down", "ramp_limit_start_up", "ramp_limit_shut_down")
-_STORE_RULES = ("cyclic_state_of_charge", "e_cyclic", "marginal_cost", "marginal_cost_quadratic")
+_STORE_RULES = ("marginal_cost", "marginal_cost_quadratic")
 _STORE_RULES_OF_CONTENT = ("cyclic_state_of_charge_per_period", "e_cyclic_per_period", "marginal_cost_storage")
 _STORE_SCHEDULES = ("p_set", "p_dispatch_set", "p_store_set", "state_of_charge_set", "e_set")
 _TIME_LIMIT_S = 600.0

@@ -42,7 +42,7 @@ from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.plan import COMMITMENT, RAMPS, STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
 from topology.pypsa.reactive import ReactiveReader
 from topology.pypsa.snapshots import Snapshots
-from topology.pypsa.stores import Stores
+from topology.pypsa.stores import Stores, is_cyclic
 from topology.validation import counted, store_remedy, validate
 from topology.varying import CO2, COSTS, EFFICIENCIES
 
@@ -132,6 +132,8 @@ class _Reader:
         """Return the case, with its warnings."""
         for one in self._elements.of("generators"):
             unit = self._add_at_bus(one, self._operation(one), "generator")
+            if self._units[unit].sheds_load:
+                self._named["generators for load shedding, whose energy is not reported as shed demand"].append(unit)
             if not self._plan and has_rules(one):
                 self._commitment.add(one, self._units[unit])
         for one in self._elements.of(*CONVERTERS):
@@ -210,8 +212,7 @@ class _Reader:
     def _co2_t_per_mwh(self, element: Element, *, bids: bool = False) -> FloatArray:
         """Return the emission as in PyPSA's limits on primary energy. A store emits by the content that it loses."""
         carrier, efficiency = self._carriers.get(element.text("carrier")), element.optional("efficiency", 1.0)
-        is_cyclic = element["e_cyclic"].any() or element["cyclic_state_of_charge"].any()
-        if carrier is None or not (emitted := carrier.result("co2_emissions")).any() or is_cyclic:
+        if carrier is None or not (emitted := carrier.result("co2_emissions")).any() or is_cyclic(element):
             return np.zeros(1)
         per_mwh = efficiency * element["sign"]
         is_linear = (np.abs(per_mwh) > 0).all() and not (

@@ -7,6 +7,7 @@ with a fixed schedule, and those that can get neither full nor empty, such as an
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from typing import Any
 
 import numpy as np
 
@@ -77,4 +78,9 @@ class Stores:
         widest = {
             field: one.min() if field == "min_mwh" or one.min() < 0 else one.max() for field, one in fields.items()
         }
-        return StoreRow(name, bus, **{field: float(value) for field, value in widest.items()}), fields
+        sizes: dict[str, Any] = {field: float(value) for field, value in widest.items()}
+        return StoreRow(name, bus, **sizes, cyclic=is_cyclic(store)), fields
+
+
+def is_cyclic(store: Element) -> bool:
+    return bool(store["e_cyclic"].any() or store["cyclic_state_of_charge"].any())

@@ -124,7 +124,7 @@ def _bus(bus: Bus) -> _Row:
 
 
 def _storage_unit(store: StoreRow, series: Series) -> _Row:
-    own = {field: _values(series, field, store.id, getattr(store, field)) for field in store._fields[2:]}
+    own = {field: _values(series, field, store.id, getattr(store, field)) for field in store._fields[2:-1]}
     limits = _limits(-own["charge_mw"], own["discharge_mw"])
     return limits | {
         "bus": store.bus,
@@ -133,6 +133,7 @@ def _storage_unit(store: StoreRow, series: Series) -> _Row:
         "efficiency_dispatch": own["discharge_efficiency"],
         "standing_loss": own["loss_per_h"],
         "state_of_charge_initial": store.initial_mwh,
+        "cyclic_state_of_charge": store.cyclic,
         "inflow": own["inflow_mw"],
     }
 

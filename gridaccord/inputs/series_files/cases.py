@@ -6,17 +6,18 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from functools import lru_cache
+from functools import lru_cache, partial, reduce
 from typing import NamedTuple
 
 import numpy as np
 
 from gridaccord.inputs.meter_files.units import unit_in
 from gridaccord.inputs.series_files.column import Column, open_download, read_column
-from gridaccord.inputs.series_files.curves import Curve, curve_of
+from gridaccord.inputs.series_files.curves import Curve, curve_of, joined
 from gridaccord.inputs.series_files.keys import SeriesFile
 from gridaccord.inputs.series_files.units import (
     PER_MWH,
+    currencies_of,
     energies_mwh,
     likely_powers,
     likely_prices,
@@ -27,6 +28,7 @@ from gridaccord.inputs.series_files.units import (
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import printable, suggestion
 from topology.arrays import FloatArray
+from topology.composites import POWER_OF_CIRCUITS, circuits_named
 from topology.csv_folder.batteries import with_batteries_as_stores
 from topology.csv_folder.layout import SERIES
 from topology.csv_folder.series import is_power
@@ -39,6 +41,7 @@ from topology.varying import QUANTITIES, series_ids
 
 _HOW_TO_SET = "add `{key}: {value}` to its entry under `series`"
 _PRICE = "marginal_cost"
+_ROUNDING = 1e-9
 _TINY_SHARE = 0.01
 """A unit that never has this share of its power probably got the profile of one kW."""
 
@@ -63,6 +66,12 @@ class Period(NamedTuple):
 _WHOLE_TIME = Period()
 
 
+class _Reading(NamedTuple):
+    curve: Curve
+    warnings: Sequence[str]
+    currencies: frozenset[str]
+
+
 class _Source(NamedTuple):
     """The values of an entry, and the share of them that each series gets."""
 
@@ -72,22 +81,29 @@ class _Source(NamedTuple):
     warnings: Sequence[str]
 
 
-def with_series_files(case: Case, entries: Sequence[SeriesFile], period: Period = _WHOLE_TIME) -> Case:
+def with_series_files(
+    case: Case, entries: Sequence[SeriesFile], period: Period = _WHOLE_TIME, currency: str | None = None
+) -> Case:
     """Return the case with these series, for the time that all cover. Raises ConfigurationError, GridError.
 
-    A file may have gaps outside the `period`. The case then ends at the nearest ones.
+    A file may have gaps outside the `period`. The case then ends at the nearest ones. Entries for the same series are
+    joined. Prices that state another currency than the market's get a warning.
     """
     if not entries:
         return case
-    sources: list[_Source] = []
+    pieces: dict[frozenset[Key], list[_Source]] = {}
     taken: set[Key] = set()
     for number, entry in enumerate(entries):
         shares = _shares(case, entry, f"series[{number}]")
-        for element, name in sorted(taken & shares.keys()):
+        for element, name in () if frozenset(shares) in pieces else sorted(taken & shares.keys()):
             raise ConfigurationError(f"series[{number}]: {element} of {name} is given twice; keep one of the entries")
         taken |= shares.keys()
-        curve, warnings = _read(entry)
-        sources.append(_Source(entry.file.name, curve, shares, warnings))
+        curve, warnings, currencies = _read(entry)
+        if currency and entry.scale == 1 and (others := sorted(currencies - {currency})):
+            problem = f"its prices are in {' and '.join(others)}, but were taken as {currency}"
+            warnings = (*warnings, f"{entry.file.name}: {problem}; give the exchange rate as `scale`")
+        pieces.setdefault(frozenset(shares), []).append(_Source(entry.file.name, curve, shares, warnings))
+    sources = [reduce(_joined, sorted(own, key=lambda piece: piece.curve.edges_s[0])) for own in pieces.values()]
     timed = _in_common_time(case, sources, taken)
     if any(source.curve.gaps for source in sources):
         sources = [_unbroken(source, *period.edges_s(timed.table)) for source in sources]
@@ -99,7 +115,7 @@ def with_series_files(case: Case, entries: Sequence[SeriesFile], period: Period 
     for source in sources:
         means = source.curve.means(from_s, until_s)
         columns |= {key: means * share for key, share in source.shares.items()}
-        notes += [*source.warnings, *_use_warnings(timed, source)]
+        notes += [*source.warnings, *_use_warnings(timed, source, means)]
         if source.curve.is_finer(from_s, until_s):
             notes.append(f"{source.name}: its values were averaged over the longer intervals of the case")
     if replaced := sorted(map(":".join, taken & case.table.columns.keys())):
@@ -113,12 +129,23 @@ def with_series_files(case: Case, entries: Sequence[SeriesFile], period: Period 
 
 def described(entry: SeriesFile) -> str:
     """Return a line with which a user can check how a file was read. Raises GridError."""
-    curve, _ = _read(entry)
+    curve = _read(entry).curve
     owner = entry.id if entry.area is None else f"area {entry.area}"
     span = f"{curve.span} with gaps" if curve.gaps else curve.span
     line = f"{entry.element} of {owner}: {span}, {np.nanmin(curve.values):,g} to {np.nanmax(curve.values):,g}"
     energy_mwh = float(np.nan_to_num(curve.values) @ np.diff(curve.edges_s)) / SECONDS_PER_HOUR
     return f"{line} MW, {energy_mwh:,.10g} MWh" if is_power(entry.element) else line
+
+
+def _joined(earlier: _Source, later: _Source) -> _Source:
+    """Raise ConfigurationError if the two overlap."""
+    spans = f"{earlier.name} has {earlier.curve.span}, and {later.name} has {later.curve.span}"
+    if later.curve.edges_s[0] < earlier.curve.edges_s[-1]:
+        element, name = min(later.shares)
+        raise ConfigurationError(f"series: {element} of {name} is given twice ({spans}); give each time only once")
+    refusal = partial(GridError, "series", "", f"there is a gap between two files: {spans}", "add an entry for it")
+    curve = joined(earlier.curve, later.curve, refusal)
+    return _Source(f"{earlier.name} + {later.name}", curve, later.shares, (*earlier.warnings, *later.warnings))
 
 
 def _unbroken(source: _Source, from_s: int, until_s: int) -> _Source:
@@ -139,7 +166,9 @@ def _shares(case: Case, entry: SeriesFile, place: str) -> dict[Key, float]:
         if entry.id not in ids[entry.element]:
             known = suggestion(entry.id, sorted(ids[entry.element]))
             raise ConfigurationError(f"{place}.id: there is no {QUANTITIES[entry.element].owner} {entry.id}{known}")
-        return {(entry.element, entry.id): 1.0}
+        circuits = circuits_named(case.grid, entry.id) if entry.element in POWER_OF_CIRCUITS else []
+        shares = {(entry.element, line.id): len(circuits) ** POWER_OF_CIRCUITS[entry.element] for line in circuits}
+        return shares or {(entry.element, entry.id): 1.0}
     loads = [bus for bus in case.grid.buses if bus.demand_mw > 0 and bus.carrier == ELECTRICITY]
     inside = [bus for bus in loads if entry.area in (bus.area, WHOLE_CASE)]
     if not inside:
@@ -149,14 +178,14 @@ def _shares(case: Case, entry: SeriesFile, place: str) -> dict[Key, float]:
     return {(entry.element, bus.id): bus.demand_mw / total_mw for bus in inside}
 
 
-def _read(entry: SeriesFile) -> tuple[Curve, Sequence[str]]:
+def _read(entry: SeriesFile) -> _Reading:
     keys = entry.model_dump_json(exclude={"scale", "shift_years"})
-    curve, warnings = _parsed(read_bytes(entry.file), keys)
-    return replace(curve, values=curve.values * entry.scale).shifted(entry.shift_years), warnings
+    curve, warnings, currencies = _parsed(read_bytes(entry.file), keys)
+    return _Reading(replace(curve, values=curve.values * entry.scale).shifted(entry.shift_years), warnings, currencies)
 
 
 @lru_cache(16)
-def _parsed(content: bytes, keys: str) -> tuple[Curve, Sequence[str]]:
+def _parsed(content: bytes, keys: str) -> _Reading:
     """A sweep and a report ask for the same column many times."""
     entry = SeriesFile.model_validate_json(keys)
     download = open_download(content, str(entry.file), entry, _HOW_TO_SET)
@@ -170,7 +199,8 @@ def _parsed(content: bytes, keys: str) -> tuple[Curve, Sequence[str]]:
             raise column.table.error(None, f"covers no whole step of {entry.minutes} minutes", "leave out `minutes`")
         if np.ptp(curve.edges_s) < np.ptp(stated.edges_s):
             notes.append(f"only {curve.span} is used, which has whole steps of {entry.minutes} minutes")
-    return curve, (*column.warnings, *unit_warnings(column, entry), *(f"{entry.file.name}: {note}" for note in notes))
+    warnings = (*column.warnings, *unit_warnings(column, entry), *(f"{entry.file.name}: {note}" for note in notes))
+    return _Reading(curve, warnings, currencies_of(column) if entry.element == _PRICE else frozenset())
 
 
 def _converted(column: Column, entry: SeriesFile) -> FloatArray:
@@ -228,14 +258,20 @@ def _lasting(series: Series, durations_s: Sequence[int]) -> Series:
     return Series(series.times, {**series.columns, DURATION: np.array(durations_s) / SECONDS_PER_HOUR})
 
 
-def _use_warnings(case: Case, source: _Source) -> Iterator[str]:
+def _use_warnings(case: Case, source: _Source, means: FloatArray) -> Iterator[str]:
     used_h = sum(case.table.durations_s) / SECONDS_PER_HOUR
     whole_h = np.ptp(source.curve.edges_s) / SECONDS_PER_HOUR
     if used_h < whole_h:
         yield f"{source.name}: only {used_h:,g} of its {whole_h:,g} hours are used, because other series lack the rest"
     peak_mw = source.curve.values.max()
     for unit in case.grid.resources:
-        if ("available", unit.id) in source.shares and 0 < peak_mw < _TINY_SHARE * unit.max_mw:
+        if ("available", unit.id) not in source.shares:
+            continue
+        if means.max() > unit.max_mw * (1 + _ROUNDING):
+            cut_mwh = np.maximum(means - unit.max_mw, 0) @ np.array(case.table.durations_s) / SECONDS_PER_HOUR
+            problem = f"it reaches {means.max():,g} MW, but {unit.id} has {unit.max_mw:,g}"
+            yield f"{source.name}: {problem}, so {cut_mwh:,g} MWh are cut off; raise its `max_mw`, or add a `scale`"
+        if 0 < peak_mw < _TINY_SHARE * unit.max_mw:
             problem = f"it gives {unit.id} at most {peak_mw:g} of its {unit.max_mw:g} MW"
             yield f"{source.name}: {problem}; if the file is for a smaller plant, add a `scale`"
 

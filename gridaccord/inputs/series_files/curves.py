@@ -90,6 +90,17 @@ class Curve:
         return replace(self, edges_s=self.edges_s + shift_s, gaps=(*gaps,))
 
 
+def joined(earlier: Curve, later: Curve, refusal: Callable[[], GridError]) -> Curve:
+    """Return one curve from two that do not overlap. `refusal` returns the error for a gap between them."""
+    gap = [Gap(earlier.edges_s[-1], later.edges_s[0], refusal)] if earlier.edges_s[-1] < later.edges_s[0] else []
+    return Curve(
+        np.union1d(earlier.edges_s, later.edges_s),
+        np.concatenate([earlier.values, np.full(len(gap), np.nan), later.values]),
+        np.concatenate([earlier.offsets_s, earlier.offsets_s[-1:][: len(gap)], later.offsets_s]),
+        (*earlier.gaps, *gap, *later.gaps),
+    )
+
+
 def _spelled(time_s: int, offset_s: int) -> str:
     return datetime.fromtimestamp(time_s, timezone(timedelta(seconds=offset_s))).isoformat()
 

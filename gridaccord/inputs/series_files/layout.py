@@ -17,6 +17,8 @@ NO_VALUE = MISSING | {"n/e"}
 RANGE = re.compile(r" [-\u2013] ")
 """Stands between the start and the end in one cell."""
 _LIKE_A_ROW = re.compile(r"^\W*\d|\d:\d\d|\d[-./]\w+[-./]\d|\d{8}")
+_ZONE_WITHOUT_CELLS = re.compile(r'^(\W*MTU .*(?:Currency|MWh\])"?)[,;]"?BZN\|[^,;]*$')
+"""ENTSO-E's earlier exports of prices name the bidding zone as a last heading."""
 _NAMED_SCORE = 10
 """A separator that gives times and values beats one that gives only usual names."""
 _PADDING = ' \t\r\n,;|"'
@@ -34,7 +36,7 @@ class Portal(NamedTuple):
 _PORTALS = {
     "SMARD": Portal(r"\] (Originalauflösungen|Berechnete Auflösungen)", "Europe/Berlin", decimal=","),
     "SMARD in English": Portal(r"\] (Original|Calculated) resolutions", "Europe/Berlin", decimal="."),
-    "ENTSO-E": Portal(r"^MTU \(", date_order="dmy"),
+    "ENTSO-E": Portal(r"^MTU \(|^Area MTU ", date_order="dmy"),
     "EIA": Portal(r"Timestamp \(Hour Ending\)|UTC Time at End of Hour", date_order="mdy"),
 }
 
@@ -51,6 +53,7 @@ def parse_download(content: bytes, source: str, notation: Notation) -> Download:
     """Read the content of a file. Raises GridError."""
     encoding, warnings = encoding_of(content, source, notation)
     lines = re.split(r"\r\n?|\n", content.decode(encoding))
+    lines[0] = _ZONE_WITHOUT_CELLS.sub(r"\1", lines[0])
     end = _end_of_table(lines)
     table = parse_table("\n".join(lines[:end]).encode(), source, _find_header, notation)
     if len(table) and not re.search(r"\d", "".join(units := table.row(0))):

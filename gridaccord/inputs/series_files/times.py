@@ -29,6 +29,8 @@ _HAS_CLOCK = re.compile(r"(?i)\d[:T]\d|\d ?[ap]\.?m\b|\d{9}")
 _UTC = re.compile(r"(?:UTC|GMT|(?<![a-z])(?:[Uu]tc|[Gg]mt))(?![A-Za-z/])(?: ?([-+]\d\d?(?::?\d\d)?))?")
 _ZONE_NAME = re.compile(r"\b(?:Africa|America|Asia|Atlantic|Australia|Europe|Indian|Pacific|Etc)/[-+\w/]+")
 _EUROPEAN_ZONES = {"WET/WEST": "Europe/Lisbon", "CET/CEST": "Europe/Brussels", "EET/EEST": "Europe/Athens"}
+_ZONE_OF_PERIOD = re.compile(r"^([^(]+ - [^(]+ \d\d:\d\d)( \((?:UTC|([WCE])ET(?:/\3EST)?)\))$")
+"""ENTSO-E's earlier exports state the zone after each period."""
 _LONGEST_STEP_S = 12 * SECONDS_PER_HOUR
 _AROUND_CHANGE_S = 3 * SECONDS_PER_HOUR
 
@@ -86,6 +88,8 @@ def stated_zone(download: Download, columns: TimeColumns) -> str | None:
     table = download.table
     first = table.row(0)[columns.time[0]]
     label = " ".join(download.labels[place] for place in columns.time)
+    if suffix := _ZONE_OF_PERIOD.search(first):
+        label += suffix[2]
     for place, key in enumerate(table.keys):
         if key in ZONE and len(zones := table.labels(place).texts) == 1:
             label += f" {zones[0]}"
@@ -103,7 +107,7 @@ def stated_zone(download: Download, columns: TimeColumns) -> str | None:
 def time_cells(table: Table, columns: TimeColumns) -> tuple[Cells, Cells | None]:
     """Return the time of each row, and its end if the row has both."""
     cells = table.labels(*columns.time)
-    parts = [RANGE.split(text, 1) for text in cells.texts]
+    parts = [RANGE.split(_ZONE_OF_PERIOD.sub(r"\1", text), 1) for text in cells.texts]
     times = cells._replace(texts=[_PVGIS_TIME.sub(r"\1T\2", part[0]) for part in parts])
     if all(len(part) == 2 and not is_time_of_day(part[1]) for part in parts):
         return times, cells._replace(texts=[part[1] for part in parts])

@@ -18,6 +18,13 @@ _PER_MW = {"w": 1e6, "kw": 1e3, "mw": 1.0, "gw": 1e-3}
 _RATIO = re.compile(r"(?i)(?<![a-z])((eur|usd|gbp|per)[ _][kmg]?w|[kmg]?wh? ?/ ?m)|/ ?[kmg]?wh\b")
 """A price, or a power for each square metre."""
 _PRICE = re.compile("price|preis|prix|prijs|pris|[km]wh")
+_CURRENCIES = frozenset(
+    re.findall(
+        "[A-Z]+",
+        "EUR GBP CHF PLN CZK HUF RON BGN HRK RSD BAM MKD MDL UAH GEL TRY DKK NOK SEK ISK"
+        " USD CAD MXN BRL CLP AUD NZD SGD JPY CNY KRW INR ILS ZAR",
+    )
+)
 _CENTS = re.compile(r"(?<![a-z])(c|ct|cents?|p|pence|rp|[øö]re|¢)[^a-z]*(per[ _])?kwh")
 
 
@@ -42,6 +49,15 @@ def price_unit_in(label: str) -> str | None:
     if _CENTS.search(label):
         return "cents_per_kwh"
     return "per_kwh" if "kwh" in label else None
+
+
+def currencies_of(column: Column) -> frozenset[str]:
+    """Return the currencies that a column of prices states: in its name, or else in a column `Currency`."""
+    label = column.label.upper().replace("€", " EUR").replace("£", " GBP")
+    if codes := {*re.findall("[A-Z]+", label)} & _CURRENCIES:
+        return frozenset(codes)
+    place = column.table.find("currency")
+    return frozenset(() if place is None else filter(None, column.table.labels(place).texts))
 
 
 def powers_mw(column: Column, form: PowerFormat, usual_unit: str | None = None) -> FloatArray:

@@ -7,11 +7,27 @@ from dataclasses import replace
 from gridaccord.inputs.variants.columns import Factors, with_columns
 from gridaccord.inputs.variants.elements import original_of, refusal, scaled, size_factor, with_ac_data, with_element
 from gridaccord.inputs.variants.keys import Change
+from topology.composites import circuits_named
 from topology.grid import Branch, Case, ControllableLink, Interface, Ratings
 
 
 def with_line(case: Case, change: Change) -> Case:
-    """Return the case after an entry about a line. Raises GridError."""
+    """Return the case after an entry about a line. Its values are those of all circuits together. Raises GridError."""
+    circuits = circuits_named(case.grid, change.original) if change.original else []
+    circuits = [line for line in circuits if line.in_service] or circuits
+    if not circuits:
+        return _with_circuit(case, change)
+    powers = {"rating_mw": -1, "reactance_pu": 1, "resistance_pu": 1}
+    own = {key: value * len(circuits) ** powers[key] for key, value in change.values.items() if key in powers}
+    for number, circuit in enumerate(circuits, start=1):
+        ids = {"id": circuit.id}
+        if change.add:
+            ids = {"like": circuit.id, "id": change.id if number == 1 else f"{change.id}:{number}"}
+        case = _with_circuit(case, change.model_copy(update=own | ids), change.id if len(circuits) > 1 else "")
+    return case
+
+
+def _with_circuit(case: Case, change: Change, circuit_of: str = "") -> Case:
     grid = case.grid
     values = change.values
     factors: Factors = {}
@@ -23,7 +39,7 @@ def with_line(case: Case, change: Change) -> Case:
         factors["reactance"] = None
     line = replace(line, id=change.id, in_service=not change.remove, **values)
     if change.add:
-        line = replace(line, outage_group="")
+        line = replace(line, outage_group="", circuit_of=circuit_of)
         factors["branch_in_service"] = None
         case = with_ac_data(case, change, "charging_pu", "conductance_pu", "taps", "ratios")
         case = _with_line_in_interfaces(case, line)

@@ -43,6 +43,7 @@ from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.day_ahead.planning import plan_warnings
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
 from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
+from gridaccord.simulation.cycles import with_closed_cycles
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
 from topology.grid import Branch, ControllableLink
@@ -66,7 +67,7 @@ def prepare(
     if resume:
         scenario = folder.with_kept_series(scenario, only_missing=True)
     has_begun = resume and folder.has_chains(scenario)
-    case = None if has_begun else scenario.read_case()
+    case = None if has_begun else with_closed_cycles(scenario, scenario.read_case())
     market = stored_market(folder, scenario) if case is None else market_of(scenario, case)
     for fleet in market.plans.values():
         check_strategies(fleet)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -61,7 +62,13 @@ def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
     file = folder.path / _FILE
     as_before = _FORMAT.check(json.loads(file.read_bytes()).get(KEY), file) < 2
     case = read_case(path, allow_unread=scenario.allow_unread, as_before=as_before, is_before_0_5=choices.is_before_0_5)
-    return scenario.completed(case)
+    return scenario.completed(_as_before_0_6(case))
+
+
+def _as_before_0_6(case: Case) -> Case:
+    """Those releases knew no cyclic stores, and applied `changes` and `series` to the first circuit of a line."""
+    grid = replace(case.grid, branches=tuple(replace(line, circuit_of="") for line in case.grid.branches))
+    return replace(case, grid=grid, stores=tuple(store._replace(cyclic=False) for store in case.stores))
 
 
 def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:

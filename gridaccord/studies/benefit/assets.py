@@ -10,7 +10,8 @@ from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH
 from gridaccord.inputs.variants.keys import Change
 from gridaccord.simulation.result import line_columns
 from gridaccord.studies.study_folder.overview import StoredStudy
-from topology.grid import Case
+from topology.composites import circuits_named
+from topology.grid import Branch, Case
 
 _FULL_SHARE = 0.999
 
@@ -54,12 +55,13 @@ def use_of(change: Change, case: Case, study: StoredStudy) -> Use:
     hours = study.intervals["hours"]
     if change.kind in ("line", "link"):
         from_bus, to_bus, size_mw = _line(change, case)
-        column = line_columns(case.grid)[1][change.id] if change.kind == "link" else change.id
-        flow_mw = study.table("flows")[column]
+        is_link = change.kind == "link"
+        columns = [line_columns(case.grid)[1][change.id]] if is_link else [line.id for line in _circuits(change, case)]
+        flow_mw = study.table("flows")[columns].sum(axis=1)
         lmp = study.table("lmp")
         earnings = (flow_mw * (lmp[to_bus] - lmp[from_bus]) * hours).sum()
         power_mw = flow_mw.abs()
-        is_full = study.shadow_prices[column] >= LEAST_SHADOW_PRICE_PER_MWH
+        is_full = (study.shadow_prices[columns] >= LEAST_SHADOW_PRICE_PER_MWH).any(axis=1)
     else:
         dispatch = study.table("dispatch")
         column, size_mw = _resource(change, case, dispatch.columns)
@@ -77,8 +79,13 @@ def _line(change: Change, case: Case) -> tuple[str, str, float | None]:
     if change.kind == "link":
         link = next(link for link in case.grid.links if link.id == change.id)
         return link.from_bus, link.to_bus, max(link.max_mw, -link.min_mw)
-    line = next(line for line in case.grid.branches if line.id == change.id)
-    return line.from_bus, line.to_bus, line.ratings.normal_mw
+    circuits = _circuits(change, case)
+    return circuits[0].from_bus, circuits[0].to_bus, sum(line.ratings.normal_mw or 0 for line in circuits) or None
+
+
+def _circuits(change: Change, case: Case) -> list[Branch]:
+    circuits = circuits_named(case.grid, change.id)
+    return [line for line in circuits if line.in_service] or circuits
 
 
 def _resource(change: Change, case: Case, columns: pd.Index) -> tuple[str, float]:

@@ -12,6 +12,7 @@ from actors.fleet.plan import PlannedStore
 from actors.fleet.storage import UNITS_PER_WH, stored_after
 from gridaccord.scenario.day_ahead.store_outlook import Levels, StoreOutlook, WaterValues
 from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.simulation.cycles import cyclic_levels_mwh, with_cycles_at
 from gridaccord.simulation.offers import OfferTables
 from gridaccord.simulation.pricing import nodal, pricing_rule
 from gridaccord.simulation.setting import Setting
@@ -38,6 +39,8 @@ class Span:
     days: int
     levels_wh: Levels = field(default_factory=dict)
     seam_values: WaterValues = field(default_factory=dict)
+    cycles_mwh: Mapping[str, float] = field(default_factory=dict)
+    """The energy with which each cyclic store begins and ends the whole study."""
 
     @property
     def is_last(self) -> bool:
@@ -80,6 +83,8 @@ class Span:
 def divide(inputs: Inputs, case: Case) -> list[Span]:
     """Return the parts of a study. Without `part_days`, there is one. Raises the errors of `Setting`, SolverError."""
     with inputs.scenario.opened() as scenario:
+        cycles_mwh = cyclic_levels_mwh(scenario, case)
+        case = with_cycles_at(case, cycles_mwh)
         market = market_of(scenario, case, on_chains=False, with_plans=False).reshaped(inputs.reshapes)
     market = market.ahead or market
     days = market.days
@@ -99,7 +104,8 @@ def divide(inputs: Inputs, case: Case) -> list[Span]:
     for first, stop in pairwise([*firsts, len(days)]):
         times_s = midnights_s[max(first - 1, 0)], midnights_s[first], midnights_s[stop], midnights_s[: stop + 2][-1]
         own_wh = {time_s: levels_wh[time_s] for time_s in times_s if time_s in levels_wh}
-        spans.append(Span(*times_s, stop - first, own_wh, {at: values[at] for at in own_wh if at in values}))
+        own_values = {at: values[at] for at in own_wh if at in values}
+        spans.append(Span(*times_s, stop - first, own_wh, own_values, cycles_mwh))
     return spans
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, Protocol, TypedDict
 
+from gridaccord.simulation.cycles import with_cycles_at
 from gridaccord.simulation.outcome import ClearedOutcome
 from gridaccord.simulation.result import Recorder
 from gridaccord.simulation.setting import Setting
@@ -49,6 +50,7 @@ class Notes(TypedDict):
 
 def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) -> Generator[float, None, Part]:
     """Yield the number of days that are done, and return the results. Raises the errors of a simulation."""
+    case = with_cycles_at(case, span.cycles_mwh)
     with inputs.scenario.opened() as scenario:
         setting = Setting(scenario, case, (), inputs.groups, rule=inputs.rule, reshapes=inputs.reshapes, cut=span.cut)
     simulation = Simulation(setting, memoryless_strategies(setting), coupled=inputs.coupled)

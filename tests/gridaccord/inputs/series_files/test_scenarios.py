@@ -90,6 +90,56 @@ def test_a_wrong_entry_is_refused(series, message):
         ga.Study(CASE, series=series)
 
 
+def read(content, **keys):
+    Path("export.csv").write_text(content)
+    return ga.Study(CASE, series=[{"file": "export.csv", **keys}]).case
+
+
+@pytest.mark.parametrize(("zone", "offset"), [("CET/CEST", "+02:00"), ("CET", "+02:00"), ("UTC", "+00:00")])
+def test_an_earlier_export_of_generation_has_its_zone_in_each_cell(zone, offset):
+    rows = (f'"BZN|XX","03.07.2022 0{at}:00 - 03.07.2022 0{at + 1}:00 ({zone})","n/e","{at}0"\n' for at in (1, 2, 3))
+    header = '"Area","MTU","Solar  - Actual Aggregated [MW]","Wind Onshore  - Actual Aggregated [MW]"\n'
+    case = read(header + "".join(rows), column="Wind Onshore", element="available", id="pv")
+    assert case.table.columns["available", "pv"].tolist() == [10, 20, 30]
+    assert case.table.times[0] == f"2022-07-03T01:00:00{offset}"
+
+
+def prices(header, currency):
+    return f"{header}\n" + "".join(
+        f'"15.01.2022 0{at}:00 - 15.01.2022 0{at + 1}:00","4{at}.50","{currency}"\n' for at in (0, 1)
+    )
+
+
+def test_an_earlier_export_of_prices_has_a_heading_without_cells():
+    export = prices('"MTU (CET/CEST)","Day-ahead Price [EUR/MWh]","Currency","BZN|XX"', "EUR")
+    case = read(export, element="marginal_cost", id="gas")
+    assert case.table.columns["marginal_cost", "gas"].tolist() == [40.5, 41.5]
+    assert not case.warnings
+
+
+@pytest.mark.parametrize("name", ["Day-ahead Price (PLN/MWh)", "Day-ahead Price [Currency/MWh]"])
+def test_another_currency_is_named_unless_it_is_converted(name):
+    export = prices(f'"MTU (CET/CEST)","{name}","Currency"', "PLN")
+    assert "prices are in PLN, but were taken as EUR" in read(export, element="marginal_cost", id="gas").warnings[0]
+    assert not read(export, element="marginal_cost", id="gas", scale=0.23).warnings
+
+
+def test_a_series_above_the_size_of_its_unit_is_named():
+    (warning,) = read(plain("UTC,MW", "11:00,80 12:00,40 13:00,55"), element="available", id="pv").warnings
+    assert "it reaches 80 MW, but pv has 50, so 35 MWh are cut off" in warning
+
+
+def test_a_series_may_come_from_a_file_for_each_year():
+    hours = {"2030": "2030-12-31 22:00,1\n2030-12-31 23:00,2", "2031": "2031-01-01 00:00,3\n2031-01-01 01:00,4"}
+    for year, rows in (hours | {"later": "2031-01-01 05:00,5\n2031-01-01 06:00,6"}).items():
+        Path(f"{year}.csv").write_text(f"UTC,MW\n{rows}\n")
+    series = [HALVES | {"file": f"{year}.csv"} for year in ("2031", "2030", "later")]
+    assert ga.Study(CASE, series=series[:2]).case.table.columns["demand", "b"].tolist() == [1, 2, 3, 4]
+    assert ga.Study(CASE, series=series, intervals=3).case.table.columns["demand", "b"].tolist() == [1, 2, 3, 4]
+    with pytest.raises(ga.GridAccordError, match=r"gap between two files: .* later\.csv has"):
+        ga.Study(CASE, series=series)
+
+
 def test_commands_show_and_convert_the_series():
     assert "80 to 120 MW, 300 MWh" in gridaccord("validate", "study.yaml").err
     gridaccord("convert", "study.yaml", "whole")
