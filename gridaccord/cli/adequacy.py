@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import calendar
 import json
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -14,11 +15,14 @@ from gridaccord.studies.tasks.options import INTERRUPTED, Address, Workers
 from gridaccord.terminal import echo
 
 if TYPE_CHECKING:
+    import pandas as pd
+
     from gridaccord.studies.adequacy.result import Adequacy, Estimate
 
 _TOGETHER = {"lole_h": "LOLE h", "eens_mwh": "EENS MWh"}
 _ALONE = {"alone_lole_h": "LOLE h alone", "alone_eens_mwh": "EENS MWh alone"}
 _MOST_DECIMALS = 6
+_MOST_TIMES = 5
 
 
 def adequacy(
@@ -88,7 +92,20 @@ def _lines(result: Adequacy) -> Iterator[str]:
     for name, *cells in rows:
         yield "   ".join([name.ljust(name_width), *map(str.rjust, cells, widths)])
     yield f"Figures are means for these {result.hours:,g} h, with their standard errors."
+    if result.lole_h:
+        lole_h = result.when()
+        yield f"Shortages by month: {_largest(lole_h.sum(axis=1), lambda month: calendar.month_abbr[month])}"
+        yield f"Shortages by hour: {_largest(lole_h.sum(), lambda hour: f'{hour:02}:00')}"
     yield from (f"warning: {doubt}" for doubt in result.doubts())
+
+
+def _largest(lole_h: pd.Series[float], name_of: Callable[[int], str]) -> str:
+    """Return the largest shares of the hours with a shortage."""
+    shares = (lole_h[lole_h > 0] / lole_h.sum()).sort_values(ascending=False, kind="stable")
+    named = [f"{name_of(key)} {100 * shares[key]:.0f} %" for key in shares.index[:_MOST_TIMES]]
+    if len(shares) > _MOST_TIMES:
+        named.append(f"others {100 * shares.iloc[_MOST_TIMES:].sum():.0f} %")
+    return ", ".join(named)
 
 
 def _shown(estimate: Estimate) -> str:

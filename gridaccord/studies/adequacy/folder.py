@@ -1,8 +1,9 @@
 """Keeps the samples in the subfolder `adequacy`, so that they can share a folder with a study.
 
 manifest.json     the names of regions and weather years, and all that the samples depend on
-done/<first>.npy  the records of a finished task, from which an interrupted study resumes
+done/<first>.npy  the records and the shortages of a finished task, from which an interrupted study resumes
 samples.parquet   the figures of each sample, once all are finished
+shortages.parquet each interval in which a region sheds demand
 earlier/1/        the same files, as other versions had stored them before the samples were resumed
 """
 
@@ -22,7 +23,7 @@ from actors.cluster.sources import code_versions
 from coordinator.commitment.stage import Say, quiet
 from coordinator.ledger.storage.files import replace_file
 from gridaccord.studies.adequacy.inputs import USED_KEYS
-from gridaccord.studies.adequacy.result import FIGURES, Adequacy, Records, empty_records
+from gridaccord.studies.adequacy.result import FIGURES, SHORTAGE, Adequacy, Records, empty_records
 from gridaccord.studies.study_folder.folder import EARLIER, StudyFolder, set_aside
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.stamps import Format
@@ -39,6 +40,7 @@ class AdequacyFolder:
         self.path = output / SUBFOLDER
         self._manifest = self.path / "manifest.json"
         self._table = self.path / "samples.parquet"
+        self._shortages = self.path / "shortages.parquet"
         self._done = self.path / "done"
 
     def begin(self, result: Adequacy, made_from: Mapping[str, JsonValue], *, resume: bool, say: Say = quiet) -> None:
@@ -69,20 +71,25 @@ class AdequacyFolder:
     def made_from(self) -> dict[str, Any]:
         return dict(_FORMAT.read_json(self._manifest).get("made_from", {}))
 
-    def kept(self, samples: range) -> Records | None:
-        """Return the records of a task, or None if they are missing or damaged."""
+    def kept(self, samples: range) -> tuple[Records, Records] | None:
+        """Return the records and the shortages of a task, or None if they are missing or damaged."""
         try:
-            records: Records = np.load(self._done / f"{samples.start}.npy", allow_pickle=False)
+            with (self._done / f"{samples.start}.npy").open("rb") as file:
+                records, shortages = (np.load(file, allow_pickle=False) for _ in range(2))
         except (FileNotFoundError, EOFError, ValueError):
             return None
-        return records[: len(samples)] if len(records) >= len(samples) else None
+        if len(records) < len(samples):
+            return None
+        return records[: len(samples)], shortages[shortages["sample"] < samples.stop]
 
-    def keep(self, samples: range, records: Records) -> None:
+    def keep(self, samples: range, records: Records, shortages: Records) -> None:
         content = io.BytesIO()
         np.save(content, records)
+        np.save(content, shortages)
         replace_file(self._done / f"{samples.start}.npy", content.getvalue())
 
     def finish(self, result: Adequacy) -> None:
+        replace_file(self._shortages, result.shortages.to_parquet(index=False))
         replace_file(self._table, result.samples.to_parquet(index=True))
 
     def read(self) -> Adequacy:
@@ -100,9 +107,18 @@ class AdequacyFolder:
             records["is_overloaded"] = table["is_overloaded"]
             for figure in FIGURES:
                 records[figure] = table[[figure, *(f"{figure}:{region}" for region in regions)]]
+            shortages = self._read_shortages(regions) if self._shortages.exists() else None
         except (KeyError, ValueError):
             raise ConfigurationError(f"{self.path}: the result is damaged; {remedy}") from None
-        return Adequacy(name, seed, hours, tuple(regions), tuple(years), tuple(warnings), records)
+        return Adequacy(name, seed, hours, tuple(regions), tuple(years), tuple(warnings), records, shortages)
+
+    def _read_shortages(self, regions: list[str]) -> Records:
+        table = pd.read_parquet(self._shortages)
+        table["region"] = [*map(regions.index, table["region"])]
+        shortages = np.zeros(len(table), dtype=SHORTAGE)
+        for column in SHORTAGE.names or ():
+            shortages[column] = table[column]
+        return shortages
 
 
 def read_adequacy(output: Path) -> Adequacy | None:

@@ -17,13 +17,14 @@ from gridaccord.inputs.series_files.keys import SeriesFile
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import STORE_KEYS, Devices, Market, Scenario
+from gridaccord.simulation.cycles import with_closed_cycles
 from gridaccord.studies.adequacy.year import Year
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
 from gridaccord_base.settings import Strict, read_settings
 from topology.csv_folder.reading import with_files_used
 from topology.errors import GridError, counted
-from topology.grid import ELECTRICITY, Case, Grid
+from topology.grid import ELECTRICITY, Case
 from topology.validation import outage_rate_problem
 
 USED_KEYS = (
@@ -42,6 +43,7 @@ _OF_A_PLAIN_CASE = {"devices": Devices(flexible_share=0), "market": Market(round
 SHORTEST_YEAR_H = 364 * 24
 LONGEST_YEAR_H = 366 * 24
 _USUAL_LINE_OUTAGE_RATE = 0.1
+_LOST_LOAD_PER_MWH = 3000
 _USUAL_DEMAND_RATIO = 2
 """Weather alone does not change the demand of a region by more than this factor."""
 
@@ -74,12 +76,12 @@ class Inputs:
 def inputs_of(scenario: Scenario, case: Case, weather: WeatherSource | None = None) -> Inputs:
     """Return the weather years of a scenario, whose `case` has its series and changes. Raises GridAccordError."""
     scenario, warnings = _with_used_keys(scenario)
-    warnings += _checked(case.grid)
+    warnings += _checked(case)
     years = []
     in_weather = {}
     for name, varied, content in [("", scenario, case)] if weather is None else in_each_weather(scenario, weather):
         try:
-            market = market_of(varied, content, on_chains=False, with_plans=False)
+            market = market_of(varied, with_closed_cycles(varied, content), on_chains=False, with_plans=False)
         except (ConfigurationError, GridError) as error:
             if weather is None:
                 raise
@@ -116,14 +118,17 @@ def _with_used_keys(scenario: Scenario) -> tuple[Scenario, list[str]]:
     return scenario.model_copy(update=defaults | {"saved": False}), warnings
 
 
-def _checked(grid: Grid) -> Iterator[str]:
+def _checked(case: Case) -> Iterator[str]:
     """Yield warnings about a grid. Raises ConfigurationError or GridError if it cannot be sampled."""
+    grid = case.grid
     if error := outage_rate_problem(grid):
         raise error
-    for bus in grid.buses:
-        if bus.carrier != ELECTRICITY:
-            problem = f"bus {bus.id} carries {bus.carrier}, but `adequacy` knows only electricity"
-            raise ConfigurationError(f"{grid.name}: {problem}; give a case without other carriers")
+    _check_carriers(case)
+    if shedding := [unit.id for unit in grid.resources if unit.in_service and unit.sheds_load]:
+        yield counted("units for load shedding, which do not count as supply", shedding)
+    costly = {cost.resource for cost in case.costs if sum(cost.polynomial[1:2]) >= _LOST_LOAD_PER_MWH}
+    if doubtful := [unit.id for unit in grid.resources if unit.in_service and unit.id in costly - {*shedding}]:
+        yield counted("units that cost as much as lost load, but count as supply unless their kind is `load`", doubtful)
     consumers = [unit for unit in grid.resources if unit.in_service and unit.min_mw < min(unit.max_mw, 0)]
     for unit in consumers:
         if unit.bus not in grid.bus_position:
@@ -137,6 +142,21 @@ def _checked(grid: Grid) -> Iterator[str]:
         )
     if grid.named_outages:
         yield counted("contingencies that are not drawn", [outage.id for outage in grid.named_outages])
+
+
+def _check_carriers(case: Case) -> None:
+    """Raise ConfigurationError unless each other carrier only stores electricity, as hydrogen in PyPSA-Eur does."""
+    grid = case.grid
+    carrier_of = {bus.id: bus.carrier for bus in grid.buses}
+    stored = {carrier_of[store.bus] for store in case.stores}
+    # A by-product that nobody takes would keep its converter from running.
+    joint = {output.bus for converter in grid.converters if len(converter.outputs) > 1 for output in converter.outputs}
+    used = joint.union(case.load_buses)
+    for bus in grid.buses:
+        if bus.carrier != ELECTRICITY and (bus.carrier not in stored or bus.id in used):
+            problem = f"bus {bus.id} carries {bus.carrier}, but `adequacy` knows other carriers only as storage"
+            remedy = "give them a store and no demand, and converters with one output, or leave them out"
+            raise ConfigurationError(f"{grid.name}: {problem}; {remedy}")
 
 
 def in_each_weather(scenario: Scenario, source: WeatherSource) -> Iterator[tuple[str, Scenario, Case]]:

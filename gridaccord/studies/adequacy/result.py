@@ -20,6 +20,10 @@ FIGURES = ("lole_h", "eens_mwh", "alone_lole_h", "alone_eens_mwh")
 """The hours with a shortage and the unserved energy: with the lines and links between regions, and without them."""
 Records = NDArray[np.void]
 """A record for each sample. Each of the `FIGURES` has a value for the whole grid, and then one for each region."""
+SHORTAGE = np.dtype(
+    [("sample", np.int32), ("time", "datetime64[s]"), ("region", np.int32), ("hours", float), ("unserved_mwh", float)]
+)
+"""An interval in which a region sheds demand despite its neighbours. `region` is a place among their names."""
 _FEW_SAMPLES = 100
 """Fewer samples with a shortage often lack the rare, long ones. Both the mean and its error are then too small."""
 _CONFIDENCE = 0.95
@@ -54,6 +58,8 @@ class Adequacy:
     weather_years: tuple[str, ...]
     input_warnings: tuple[str, ...]
     records: Records
+    shortage_records: Records | None = None
+    """All of the type `SHORTAGE`. Releases before 0.6.0 kept none."""
 
     def __repr__(self) -> str:
         return (
@@ -99,6 +105,28 @@ class Adequacy:
         return pd.DataFrame(columns).rename_axis("sample")
 
     @property
+    def shortages(self) -> pd.DataFrame:
+        """A row for each sample, interval and region with a shortage. Raises ConfigurationError for an old folder."""
+        if self.shortage_records is None:
+            raise ConfigurationError(f"{self.name} has no times of shortages; repeat `gridaccord adequacy`")
+        table = pd.DataFrame(self.shortage_records)
+        return table.assign(region=np.array(self.region_names)[table["region"]])
+
+    def when(self, region: str | None = None) -> pd.DataFrame:
+        """Return the LOLE in hours by month and by the hour of the day in which an interval begins."""
+        self.values("lole_h", region)  # This refuses an unknown region.
+        table = self.shortages
+        if region is None:
+            # An hour may occur twice as the clocks go back.
+            repetition = table.groupby(["sample", "time", "region"]).cumcount()
+            table = table.assign(repetition=repetition).drop_duplicates(["sample", "time", "repetition"])
+        else:
+            table = table[table["region"] == region]
+        lole_h = np.zeros((12, 24))
+        np.add.at(lole_h, (table["time"].dt.month - 1, table["time"].dt.hour), table["hours"] / self.sample_count)
+        return pd.DataFrame(lole_h, pd.RangeIndex(1, 13, name="month"), pd.RangeIndex(24, name="hour"))
+
+    @property
     def warnings(self) -> tuple[str, ...]:
         """The warnings about the input, and about figures that rest on too few shortages."""
         return (*self.input_warnings, *self.doubts())
@@ -138,7 +166,8 @@ class Adequacy:
             "hours": self.hours,
             "weather_years": [name for name in self.weather_years if name],
             **self._figures(None),
-            "regions": {region: self._figures(region) for region in self.region_names},
+            **self._times(None),
+            "regions": {region: self._figures(region) | self._times(region) for region in self.region_names},
             "cleared_intervals": float(self.records["cleared_intervals"].mean()),
             "warnings": list(self.warnings),
         }
@@ -148,6 +177,12 @@ class Adequacy:
         for figure in FIGURES:
             figures[figure], figures[f"{figure}_error"] = self.estimate(figure, region)
         return figures | {"samples_with_shortage": self._short_samples("lole_h", region)}
+
+    def _times(self, region: str | None) -> dict[str, Any]:
+        if self.shortage_records is None:
+            return {}
+        lole_h = self.when(region)
+        return {"lole_h_by_month": lole_h.sum(axis=1).tolist(), "lole_h_by_hour": lole_h.sum().tolist()}
 
     def _short_samples(self, figure: str, region: str | None = None) -> int:
         return int(np.count_nonzero(self.values(figure, region)))

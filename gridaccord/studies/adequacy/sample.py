@@ -8,24 +8,26 @@ import numpy as np
 
 from gridaccord.studies.adequacy.draws import weather_year
 from gridaccord.studies.adequacy.networks import Networks, NetworkState
-from gridaccord.studies.adequacy.result import Records, empty_records
+from gridaccord.studies.adequacy.result import SHORTAGE, Records, empty_records
 from gridaccord.studies.adequacy.screen import Screen
-from gridaccord.studies.adequacy.shortage import Shortage, ShortageClearing
+from gridaccord.studies.adequacy.shedding import Shortage
+from gridaccord.studies.adequacy.shortage import ShortageClearing
 from gridaccord.studies.adequacy.year import Year
 from topology.arrays import BoolArray, FloatArray
 from topology.series import Key
 from topology.units import W_PER_MW
 
 
-def sampled(years: Sequence[Year], seed: int, samples: range, screen: bool) -> Records:
-    """Return the records of these samples. Raises GridError, SolverError."""
+def sampled(years: Sequence[Year], seed: int, samples: range, screen: bool) -> tuple[Records, Records]:
+    """Return the records of these samples, and their shortages. Raises GridError, SolverError."""
     records = empty_records(len(samples), len(years[0].regions))
     records["weather_year"] = [weather_year(seed, sample, len(years)) for sample in samples]
+    shortages = {}
     for position in np.unique(records["weather_year"]).tolist():
         sampler = _Sampler(years[position], screen)
         for row in np.flatnonzero(records["weather_year"] == position).tolist():
-            sampler.fill(records[row : row + 1], seed, samples[row])
-    return records
+            shortages[row] = sampler.fill(records[row : row + 1], seed, samples[row])
+    return records, np.concatenate([shortages[row] for row in range(len(samples))])
 
 
 class _Sampler:
@@ -35,8 +37,8 @@ class _Sampler:
         self._screen = Screen(year, networks) if screen else None
         self._clearing = ShortageClearing(year, networks)
 
-    def fill(self, record: Records, seed: int, sample: int) -> None:
-        """Draw a sample, and write its figures into an empty record."""
+    def fill(self, record: Records, seed: int, sample: int) -> Records:
+        """Draw a sample, write its figures into an empty record, and return its shortages."""
         year = self._year
         supply_w = year.drawn_supply_w(seed, sample)
         outages = year.drawn_outages(seed, sample)
@@ -47,6 +49,13 @@ class _Sampler:
         record["alone_lole_h"], record["alone_eens_mwh"] = self._totals(alone)
         record["cleared_intervals"] = len(together.keys() | alone.keys())
         record["is_overloaded"] = any(shortage.is_overloaded for shortage in (*together.values(), *alone.values()))
+        shortages = [
+            (sample, year.times[number], region, year.weights_h[number], year.weights_h[number] * power_w / W_PER_MW)
+            for number, shortage in together.items()
+            for region, power_w in enumerate(shortage.unserved_w.tolist())
+            if power_w
+        ]
+        return np.array(shortages, dtype=SHORTAGE)
 
     def _cleared(self, supply_w: FloatArray, outages: Mapping[Key, BoolArray]) -> dict[int, Shortage]:
         """Return the outcome of each interval that needs a clearing."""

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from numbers import Integral
 from pathlib import Path
 from statistics import fmean
+
+import numpy as np
 
 from actors.cluster.sources import code_versions
 from coordinator.commitment.stage import Say, quiet
@@ -14,7 +17,7 @@ from gridaccord.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.studies.adequacy.folder import AdequacyFolder
 from gridaccord.studies.adequacy.inputs import WeatherSource, inputs_of
-from gridaccord.studies.adequacy.result import Adequacy, empty_records
+from gridaccord.studies.adequacy.result import Adequacy, Records, empty_records
 from gridaccord.studies.adequacy.sample import sampled
 from gridaccord.studies.adequacy.year import Year
 from gridaccord.studies.tasks.pool import Crash, TaskPool
@@ -64,32 +67,36 @@ def assess(
         records=empty_records(samples, len(years[0].regions)),
     )
     if output is None:
-        _fill(result, years, screen, pool, None, say)
-        return result
+        return _filled(result, years, screen, pool, None, say)
     folder = AdequacyFolder(output)
     with locked_folder(folder.path, create=True):
         folder.begin(result, {**inputs.identity(), "screen": screen, **code_versions()}, resume=resume, say=say)
-        _fill(result, years, screen, pool, folder, say)
+        result = _filled(result, years, screen, pool, folder, say)
         folder.finish(result)
     return result
 
 
-def _fill(
+def _filled(
     result: Adequacy, years: Sequence[Year], screen: bool, pool: TaskPool, folder: AdequacyFolder | None, say: Say
-) -> None:
-    """Fill the records of the result, from the folder as far as it has them."""
+) -> Adequacy:
+    """Return the result with its records and shortages, from the folder as far as it has them."""
     total = result.sample_count
     missing = []
+    shortages: dict[int, Records] = {}
+
+    def completed() -> Adequacy:
+        return replace(result, shortage_records=np.concatenate([shortages[first] for first in sorted(shortages)]))
+
     for first in range(0, total, _SAMPLES_IN_TASK):
         samples = range(first, min(first + _SAMPLES_IN_TASK, total))
         if folder and (kept := folder.kept(samples)) is not None:
-            result.records[samples.start : samples.stop] = kept
+            result.records[samples.start : samples.stop], shortages[first] = kept
         else:
             missing.append(samples)
     done = total - sum(map(len, missing))
     say(f"drawing {total - done:,} samples" + (f"; {done:,} are kept from before" if done else ""))
     if not missing:
-        return
+        return completed()
     with pool:
         shared = pool.shared(years)
         progress = Progress(total, "samples", say, done)
@@ -98,11 +105,12 @@ def _fill(
         for samples, records in pool.results():
             if isinstance(records, Crash):
                 raise ServiceError(f"{_task_name(samples)}: {records.reason}; {records.remedy}")
-            result.records[samples.start : samples.stop] = records
+            result.records[samples.start : samples.stop], shortages[samples.start] = records
             if folder:
-                folder.keep(samples, records)
+                folder.keep(samples, *records)
             done += len(samples)
             progress.show(done)
+    return completed()
 
 
 def _task_name(samples: range) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
 from typing import NamedTuple
 
 import numpy as np
@@ -45,6 +46,9 @@ class Year:
         self.region_of_bus = np.array([self.regions.index(market.region_of_site[bus.id]) for bus in grid.buses])
         self.ties = frozenset(switches_between_regions(grid, market.region_of_site))
         self.weights_h = np.array([interval.hours for interval in intervals])
+        clock = (datetime.fromisoformat(interval.time or "1970-01-01").replace(tzinfo=None) for interval in intervals)
+        self.times = np.array([*clock], dtype="datetime64[s]")
+        """The start of each interval, on the clock of the case."""
         interval_h = intervals[0].duration_s / SECONDS_PER_HOUR
         self.stores = Stores(market.parameters.stores, grid.bus_position, numbers, interval_h)
         series = Row.columns([interval.changes for interval in intervals])
@@ -85,7 +89,7 @@ class Year:
         link_series = (values for (quantity, _), values in series.items() if quantity in ("link_min", "link_max"))
         widest_link_mw = max((np.abs(values).max() for values in link_series), default=0.0)
         for unit in self.grid.resources:
-            if not unit.in_service:
+            if not unit.in_service or unit.sheds_load:
                 continue
             # The converter that deducts a link's losses must never be the narrower of the two.
             max_mw = max(unit.max_mw, widest_link_mw) if unit.kind == LINK_LOSSES else unit.max_mw

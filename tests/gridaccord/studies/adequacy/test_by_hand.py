@@ -1,8 +1,10 @@
 """Shortages that can be worked out by hand: with line limits, islands, stores and neighbours."""
 
+import pandas as pd
 import pytest
 
 from gridaccord import Battery, Study
+from gridaccord.studies.adequacy.folder import read_adequacy
 from tests.gridaccord.studies.adequacy.support import adequacy, frames
 
 TRIANGLE = {
@@ -95,9 +97,10 @@ def test_the_store_that_lasts_longest_discharges_first():
     ("demand_mw", "unserved_mwh"),
     [
         ((100, 130, 110), [0, 30, 10]),  # No region sheds in order to export.
-        ((85, 130, 110), [0, 25, 0]),  # The smaller deficit gets help first.
-        ((85, 110, 130), [0, 0, 25]),
-        ((85, 110, 110), [0, 5, 0]),
+        ((85, 130, 110), [0, 18.75, 6.25]),  # Each keeps five eighths of its deficit.
+        ((85, 110, 130), [0, 6.25, 18.75]),
+        ((85, 110, 110), [0, 2.5, 2.5]),
+        ((20, 200, 140), [0, 50, 10]),  # The tie-line cannot carry an equal share.
         ((10, 190, 110), [0, 40, 0]),  # The tie-line is full.
     ],
 )
@@ -113,6 +116,39 @@ def test_regions_share_only_their_surplus(demand_mw, unserved_mwh):
     assert result.regions.eens_mwh.tolist() == unserved_mwh
     assert result.regions.alone_eens_mwh.tolist() == [max(power_mw - 100, 0) for power_mw in demand_mw]
     assert (result.lole_h, result.eens_mwh) == (1, sum(unserved_mwh))
+
+
+def test_a_region_does_not_shed_to_make_room_for_a_transit():
+    # The line ab lets a send 160 MW if b adds its spare 10. Each MW that b shed would give c two.
+    case = frames(
+        {"demand:b": [100], "demand:c": [300]},
+        buses=["aa", "bb", "cc"],
+        units=[("coal", "a", 1000), ("gas", "b", 110)],
+        branches=[("ab", "a", "b", 50), ("bc", "b", "c", 500), ("ac", "a", "c", 500)],
+    )
+    assert adequacy(case).regions.eens_mwh.tolist() == pytest.approx([0, 0, 130], abs=1e-5)
+
+
+def test_a_region_sheds_more_than_alone_if_a_loop_leaves_no_other_way():
+    # A third of the flow from a to b takes the weak line through the neighbour c.
+    branches = [("ab", "a", "b", 500), ("ac", "a", "c", 20), ("cb", "c", "b", 500)]
+    case = frames({"demand:b": [90]}, buses=["aa", "ba", "cc"], units=[("coal", "a", 500)], branches=branches)
+    regions = adequacy(case).regions
+    assert regions.eens_mwh.tolist() == pytest.approx([30, 0], abs=1e-5)
+    assert regions.alone_eens_mwh.tolist() == [0, 0]
+
+
+def test_shortages_have_their_times(tmp_path):
+    series = {"demand:a": [50, 110, 130, 50], "demand:b": [50, 50, 105, 120]}
+    case = frames(series, buses=["aa", "bb"], units=[("coal", "a", 100), ("gas", "b", 100)])
+    case["series"].index = pd.date_range("2030-01-31 22:00", periods=4, freq="h", tz="Asia/Tokyo")
+    for result in (adequacy(case, output=tmp_path), read_adequacy(tmp_path)):
+        first = result.shortages.query("sample == 0")
+        rows = zip(first["time"].dt.hour, first["region"], first["unserved_mwh"], strict=True)
+        assert list(rows) == [(23, "a", 10), (0, "a", 30), (0, "b", 5), (1, "b", 20)]
+        summary = result.summary()
+        assert summary["lole_h_by_month"] == [1, 2] + [0] * 10
+        assert summary["regions"]["b"]["lole_h_by_hour"] == [1, 1] + [0] * 22
 
 
 def test_a_limit_that_nothing_can_keep_is_reported():

@@ -35,25 +35,36 @@ def random_case(seed, **tables):
 
 
 def least_unserved_mw(case, sample, hour):
-    """Solve for outputs, shedding and angles."""
+    """Return the least shedding with which no region is worse off than alone, as far as that is possible."""
+    return unserved_mw(case, sample, hour, unserved_mw(case, sample, hour)).sum()
+
+
+def unserved_mw(case, sample, hour, alone_mw=None):
+    """Solve for outputs, shedding, angles, and shedding beyond `alone_mw`. Without that, there are no tie-lines."""
+    area = case["buses"].set_index("id")["area"]
+    members = np.array([area == name for name in "xyz"], dtype=float)
 
     def works(kind, row):
         return not Failures(f"{kind} {row.id}", row.outage_rate, row.repair_h).is_out(0, sample, np.array([hour]))[0]
 
     values = case["series"].iloc[hour]
     lines = [line for line in case["branches"].itertuples() if works("line", line)]
+    lines = [line for line in lines if alone_mw is not None or area[line.from_bus] == area[line.to_bus]]
     incidence = np.array([[(bus == line.from_bus) - (bus == line.to_bus) for bus in BUSES] for line in lines])
     flows = incidence / np.array([[line.reactance_pu] for line in lines])
     demand_mw = [values[f"demand:{bus}"] for bus in BUSES]
     supply_mw = [unit.max_mw * works("unit", unit) for unit in case["units"].itertuples()]
-    return linprog(
-        np.repeat([0, 1, 0], 6),
-        A_ub=np.pad(np.vstack([flows, -flows]), ((0, 0), (12, 0))),
-        b_ub=[values.get(f"rating:{line.id}", line.rating_a_mw) for line in lines] * 2,
-        A_eq=np.hstack([np.eye(6), np.eye(6), -incidence.T @ flows]),
+    regions = np.hstack([np.zeros((3, 6)), members, np.zeros((3, 6)), -np.eye(3)])
+    ratings_mw = [values.get(f"rating:{line.id}", line.rating_a_mw) for line in lines]
+    solution = linprog(
+        np.repeat([0, 1, 0, 1e5], [6, 6, 6, 3]),
+        A_ub=np.vstack([np.pad(np.vstack([flows, -flows]), ((0, 0), (12, 3))), regions]),
+        b_ub=[*ratings_mw, *ratings_mw, *(members @ demand_mw if alone_mw is None else alone_mw)],
+        A_eq=np.hstack([np.eye(6), np.eye(6), -incidence.T @ flows, np.zeros((6, 3))]),
         b_eq=demand_mw,
-        bounds=[*((0, power_mw) for power_mw in (*supply_mw, *demand_mw)), *[(None, None)] * 6],
-    ).fun
+        bounds=[*((0, power_mw) for power_mw in (*supply_mw, *demand_mw)), *[(None, None)] * 6, *[(0, None)] * 3],
+    )
+    return members @ solution.x[6:12]
 
 
 def assert_screen_changes_nothing(source, samples, intervals):
@@ -66,7 +77,7 @@ def assert_screen_changes_nothing(source, samples, intervals):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_a_meshed_grid_sheds_the_least(seed):
+def test_a_meshed_grid_sheds_the_least_that_own_demand_first_allows(seed):
     case = random_case(seed)
     result = adequacy(case)
     least_mw = np.array([[least_unserved_mw(case, sample, hour) for hour in range(HOURS)] for sample in range(2)])

@@ -1,0 +1,153 @@
+"""PyPSA's usual networks give their right values without editing. Each value is worked out by hand."""
+
+import json
+
+import pandas as pd
+import pytest
+
+import gridaccord as ga
+from actors.look_ahead import outlook
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import CASE_FILES, RunFolder
+from gridaccord.runs.runner.run_market import stored_case
+from topology.csv_folder import write_csv_folder
+from topology.pypsa.reading import pypsa_library
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+
+
+def town(demand_mw=100, periods=4, step_h=1):
+    network = pypsa_library("test").Network()
+    network.set_snapshots(pd.date_range("2030-01-01", periods=periods, freq=f"{step_h}h"))
+    network.snapshot_weightings.loc[:, :] = float(step_h)
+    network.add("Bus", "town", v_nom=380)
+    network.add("Load", "homes", bus="town", p_set=demand_mw)
+    return network
+
+
+def with_dam(network, inflow_mw, max_hours=10):
+    network.add("Generator", "gas", bus="town", p_nom=60, marginal_cost=50)
+    sizes = {"p_nom": 50, "p_min_pu": 0, "max_hours": max_hours, "inflow": inflow_mw}
+    network.add("StorageUnit", "dam", bus="town", cyclic_state_of_charge=True, **sizes)
+    return network
+
+
+def with_double_line(network):
+    network.add("Bus", "coast", v_nom=380)
+    network.add("Line", "double", bus0="coast", bus1="town", x=10, s_nom=40, num_parallel=2)
+    network.add("Generator", "cheap", bus="coast", p_nom=200, marginal_cost=10)
+    network.add("Generator", "dear", bus="town", p_nom=200, marginal_cost=60)
+    return network
+
+
+def cost_and_shed(study, **options):
+    totals = study.simulate(**options).totals
+    return pytest.approx((totals["net_cost"], totals["shed_mwh"]), rel=1e-5, abs=0.01)
+
+
+def test_wind_at_a_token_cost_is_curtailed():
+    network = town()
+    wind = {"carrier": "onwind", "p_nom": 300, "p_max_pu": [1, 0.9, 0.8, 0.7], "marginal_cost": 0.015}
+    network.add("Generator", "wind", bus="town", **wind)
+    assert ga.Study(network).simulate().totals["curtailed_mwh"] == pytest.approx(620)
+
+
+@pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True, "commitment": True}])
+def test_a_cyclic_reservoir_uses_its_later_inflow_and_no_more(keys):
+    assert cost_and_shed(ga.Study(with_dam(town(), [0, 0, 80, 80]), **keys)) == (240 * 50, 0)
+
+
+def test_a_cyclic_reservoir_avoids_a_shortage_in_adequacy():
+    assert ga.Study(with_dam(town(), [0, 0, 80, 80])).adequacy(2, workers=1).lole_h == 0
+
+
+def test_the_cycle_is_the_studied_period():
+    assert cost_and_shed(ga.Study(with_dam(town(80), [0, 50, 80, 80]), intervals=2)) == ((160 - 50) * 50, 0)
+
+
+@pytest.mark.parametrize("is_coarse", [False, True])
+@pytest.mark.parametrize("part_days", [None, 4])
+def test_the_last_days_fill_a_reservoir_for_the_first_ones(part_days, is_coarse, monkeypatch):
+    if is_coarse:
+        monkeypatch.setattr(outlook, "_WHOLE_COLUMNS", 0)
+    network = with_dam(town(80, periods=48, step_h=6), [0] * 32 + [90] * 16, max_hours=200)
+    assert cost_and_shed(ga.Study(network, part_days=part_days), workers=1) == (288 * (80 - 30) * 50, 0)
+
+
+def test_a_case_in_csv_files_keeps_its_cyclic_stores(tmp_path):
+    write_csv_folder(ga.Study(with_dam(town(), [0, 0, 80, 80])).case, tmp_path)
+    assert cost_and_shed(ga.Study(tmp_path)) == (240 * 50, 0)
+
+
+@pytest.mark.parametrize(
+    ("change", "imported_mw"),
+    [
+        ({"change": "line", "id": "double", "rating_mw": 80}, 80),
+        ({"remove": "line", "id": "double"}, 0),
+        ({"remove": "line", "id": "double:2"}, 20),
+        ({"add": "line", "id": "new", "like": "double"}, 80),
+    ],
+)
+def test_a_change_means_all_circuits_of_a_line(change, imported_mw):
+    study = ga.Study(with_double_line(town()), changes=[change])
+    assert cost_and_shed(study) == (4 * (10 * imported_mw + 60 * (100 - imported_mw)), 0)
+
+
+def test_the_benefit_and_the_use_of_a_line_count_all_its_circuits():
+    study = ga.Study(with_double_line(town()), changes=[{"change": "line", "id": "double", "rating_mw": 80}])
+    result = study.benefit(workers=1)
+    assert result.benefit == pytest.approx(8000)
+    assert result.assets[["energy_mwh", "utilization", "earnings"]].iloc[0].tolist() == pytest.approx([320, 1, 16_000])
+
+
+def test_a_file_rates_all_circuits_of_a_line(tmp_path):
+    (tmp_path / "rating.csv").write_text("UTC,MW\n" + "".join(f"2030-01-01 0{hour}:00,80\n" for hour in range(4)))
+    series = [{"file": tmp_path / "rating.csv", "element": "rating", "id": "double"}]
+    assert cost_and_shed(ga.Study(with_double_line(town()), series=series)) == (8000, 0)
+
+
+def test_a_run_closes_the_cycle_but_one_of_an_earlier_release_keeps_its_case(tmp_path):
+    with_dam(with_double_line(town()), [0, 0, 80, 80]).export_to_netcdf(tmp_path / "town.nc")
+    file = tmp_path / "town.yaml"
+    file.write_text(
+        "name: town\ncase: town.nc\ndevices: {meters: 20}\nchanges: [{change: line, id: double, rating_mw: 80}]"
+    )
+    scenario = ga.read_scenario(file)
+    folder = RunFolder(tmp_path / "run")
+    prepare(scenario, folder, resume=False)
+    case = stored_case(folder, scenario)
+    assert [line.ratings.normal_mw for line in case.grid.branches] == [40, 40]
+    assert (case.refilled, case.stores[0].initial_mwh > 0) == ({"dam"}, True)
+    manifest = {key: value for key, value in folder.manifest().items() if key != CASE_FILES}
+    (folder.path / "manifest.json").write_text(json.dumps(manifest))
+    case = stored_case(folder, scenario)
+    assert [line.ratings.normal_mw for line in case.grid.branches] == [80, 20]
+    assert (case.refilled, case.stores[0].initial_mwh, case.stores[0].cyclic) == (set(), 0, False)
+
+
+@pytest.mark.parametrize(
+    "shedding",
+    [{"carrier": "load", "p_nom": 1e5, "marginal_cost": 1e4}, {"carrier": "load", "sign": 1e-3, "p_nom": 1e9}],
+)
+def test_a_generator_for_load_shedding_is_no_supply(shedding):
+    network = town()
+    network.add("Generator", "gas", bus="town", p_nom=60, marginal_cost=50)
+    network.add("Generator", "town load", bus="town", **shedding)
+    result = ga.Study(network).adequacy(2, workers=1)
+    assert (result.lole_h, result.eens_mwh) == (4, 160)
+    assert "units for load shedding, which do not count as supply: 1 (town load)" in result.warnings
+
+
+def test_hydrogen_is_storage_in_adequacy():
+    network = town([20, 80, 130, 130])
+    network.add("Generator", "gas", bus="town", p_nom=100, marginal_cost=50)
+    network.add("Bus", "cavern", carrier="H2")
+    network.add("Store", "cavern", bus="cavern", e_nom=1000)
+    network.add("Link", "electrolysis", bus0="town", bus1="cavern", p_nom=50, efficiency=0.6)
+    network.add("Link", "fuel cell", bus0="cavern", bus1="town", p_nom=40, efficiency=0.5)
+    # 50 and 20 MW make 42 MWh of hydrogen. That gives 20 MW, and then the last 1.
+    result = ga.Study(network).adequacy(2, workers=1)
+    assert (result.lole_h, result.eens_mwh) == pytest.approx((2, 10 + 29), abs=1e-4)
+    network.add("Load", "steel", bus="cavern", p_set=1)
+    with pytest.raises(ga.GridAccordError, match="bus cavern carries H2"):
+        ga.Study(network).adequacy(2, workers=1)
