@@ -17,6 +17,8 @@ from coordinator.economy.supply.module import SKIPPED_MAX
 from coordinator.economy.supply.records import ENERGIES, PERIOD, Invoice, Item, Line, Month, meter_of_part
 from coordinator.economy.terms import PPM
 from coordinator.market.offers import MICRO
+from gridaccord.billing.documents.ordered import paid_although_cancelled, record_orders
+from gridaccord.billing.documents.outbox import Outbox
 from gridaccord.billing.documents.writing import check_pages, write_documents, write_drafts
 from gridaccord.billing.invoices.ledger import (
     InvoiceError,
@@ -44,6 +46,7 @@ def invoice(
     chain: str = "",
     progress: Callable[[str], None] = lambda text: None,
     after_number: int = 0,
+    customers: Collection[str] = (),
 ) -> dict[str, Any]:
     """Do what `gridaccord invoice` does for a month such as 2030-01, and return what it prints with `--json`."""
     if not PERIOD.fullmatch(month) or not "1971" <= month < "9998":
@@ -56,10 +59,9 @@ def invoice(
     check_pages(Path(folder), tariffs)
     if node is not None:
         use_node(Path(folder), Path(node), chain)
-    work = _invoice(
-        Path(folder), tariffs, tariffs.month(month), Wishes(preview, estimate, reprice, after_number), progress
-    )
-    return run_to_end(work)
+    chosen = (customers,) if isinstance(customers, str) else tuple(sorted({*customers}))
+    wishes = Wishes(preview, estimate, reprice, after_number, chosen)
+    return run_to_end(_invoice(Path(folder), tariffs, tariffs.month(month), wishes, progress))
 
 
 def run_to_end(work: Coroutine[Any, Any, dict[str, Any]]) -> dict[str, Any]:
@@ -80,7 +82,11 @@ async def _invoice(
     after = wishes.after_number
     async with preview_ledger(folder, after) if wishes.preview else open_ledger(folder, after, progress) as ledger:
         importing = partial(_import, folder, ledger, tariffs, month, progress)
+        outbox = Outbox(folder)
+        await ledger.until_idle()
+        await record_orders(outbox, ledger, tariffs.time_zone)
         result = await invoice_month(folder, ledger, tariffs, month, wishes, importing, progress)
+        result.warnings += paid_although_cancelled(outbox, ledger)
         progress("writing the pages")
         new = [document for document in result.documents if document.number >= result.first_new]
         drafts = write_drafts(folder, new, result.warnings, progress) if wishes.preview else {}

@@ -10,8 +10,9 @@ from typing import Any
 
 from coordinator.market.offers import MICRO
 from gridaccord.api.invoicing import run_to_end
+from gridaccord.billing.documents.ordered import paid_although_cancelled, record_orders
 from gridaccord.billing.documents.outbox import Order
-from gridaccord.billing.documents.writing import INSTALL_EXTRA
+from gridaccord.billing.documents.writing import INSTALL_EXTRA, write_open_items
 from gridaccord.billing.invoices.ledger import InvoiceError, ledger_path, open_ledger
 from gridaccord.billing.invoices.payments import record_payments
 from gridaccord.billing.invoices.tariffs import read_tariffs
@@ -24,16 +25,24 @@ def send(
     whole_balance: bool = False,
     cancel: Collection[str] = (),
     progress: Callable[[str], None] = lambda text: None,
+    again: int | None = None,
 ) -> dict[str, Any]:
     """Do what `gridaccord send` does, and return what it prints with `--json`. It only writes files."""
-    if not (find_spec("sepaxml") and find_spec("reportlab")):
+    if not all(map(find_spec, ("sepaxml", "reportlab", "holidays"))):
         raise InvoiceError(f"e-mails and files for the bank need more packages; {INSTALL_EXTRA}")
     names = [cancel] if isinstance(cancel, str) else cancel
-    return run_to_end(_send(Path(folder), since, whole_balance, names, progress))
+    if again is not None and (since is not None or whole_balance or names):
+        raise InvoiceError("--again only writes e-mails; give --since, --whole-balance or --cancel in another run")
+    return run_to_end(_send(Path(folder), since, whole_balance, names, again, progress))
 
 
 async def _send(
-    folder: Path, since: int | None, whole_balance: bool, cancel: Collection[str], progress: Callable[[str], None]
+    folder: Path,
+    since: int | None,
+    whole_balance: bool,
+    cancel: Collection[str],
+    again: int | None,
+    progress: Callable[[str], None],
 ) -> dict[str, Any]:
     from gridaccord.billing.sending.batch import Sender
 
@@ -45,7 +54,12 @@ async def _send(
         warnings = await record_payments(folder, ledger, settings)
         sender = Sender(folder, ledger, settings, warnings)
         cancelled = sender.cancel(cancel)
-        batch = await sender.write(since, whole_balance, progress)
+        warnings += paid_although_cancelled(sender.outbox, ledger)
+        batch = await (
+            sender.write(since, whole_balance, progress) if again is None else sender.write_again(again, progress)
+        )
+        await record_orders(sender.outbox, ledger, settings.time_zone)
+        write_open_items(folder, ledger)
         waiting = [order for orders in sender.pending_orders().values() for order in orders]
     path = sender.outbox.path / batch.name if batch else None
 
@@ -56,8 +70,8 @@ async def _send(
         "batch": str(path) if path else None,
         "emails": files("*.eml"),
         "to_print": files("print-*"),
-        "bank_files": files("*.xml"),
-        "orders": list(map(_fields, batch.orders)) if batch else [],
+        "bank_files": files("*.xml") if again is None else [],
+        "orders": list(map(_fields, batch.orders)) if batch and again is None else [],
         "pending": list(map(_fields, waiting)),
         "cancelled": list(map(_fields, cancelled)),
         "warnings": warnings,
@@ -71,4 +85,5 @@ def _fields(order: Order) -> dict[str, Any]:
         "amount": order.amount / MICRO,
         "reference": order.reference,
         "file": order.file,
+        "invoices": order.invoices,
     }

@@ -3,27 +3,26 @@
 const LAST_S = 253370764800;
 let periods, chosenPeriod;
 
-// Return the invoices, newest first, each with its `open` amount. Payments and credits settle the oldest invoices first.
+// Return the invoices, newest first, each with its amounts from the server's open items. These must add up to the proven account.
 function ledgerOf(own) {
   const invoices = own("supply/invoice/").map(({ value }) => record(value, layouts.INVOICE)).sort((one, other) => Number(other.number - one.number));
   const payments = own("supply/payment/").map(({ value }) => record(value, "_:t reference:t at:u8 amount:i8 isInstalment:+u1")).sort((one, other) => Number(other.at - one.at));
   const [entry] = own("supply/account/"), { invoiced, paid } = entry ? record(entry.value, "invoiced:i16 paid:i16") : { invoiced: 0n, paid: 0n };
   Proof.need(total(invoices, "total") === invoiced && total(payments, "amount") === paid, "entries: an invoice or a payment is missing");
-  let left = invoiced - paid;
+  const items = about.open_items.map(({ number, open, due }) => ({ number: BigInt(number), open: BigInt(open), due: BigInt(due) })), instalments = BigInt(about.instalments);
+  Proof.need(total(items, "open") - instalments === invoiced - paid, "entries: the open amounts differ from your account; load the page again");
   for (const one of invoices) {
-    one.isCancelled = invoices.some((other) => other.cancels === one.number);
-    one.open = one.cancels || one.isCancelled || one.total * left <= 0n ? 0n : abs(one.total) < abs(left) ? one.total : left;
-    one.figures = Proof.figures(one);
-    left -= one.open;
+    const { open = 0n, due = 0n } = items.find((other) => other.number === one.number) ?? {};
+    Object.assign(one, { open, due, isCancelled: invoices.some((other) => other.cancels === one.number), figures: Proof.figures(one) });
   }
-  return { invoices, payments, owed: invoiced - paid };
+  return { invoices, payments, owed: total(items, "due"), pending: total(items, "open") - total(items, "due"), instalments };
 }
 
 function statusOf(one) {
+  if (one.due > 0n) return pill("bad", one.due === one.total ? "to pay" : `${Proof.money(one.due, one.currency)} to pay`);
   if (one.cancels || one.isCancelled) return pill("", one.cancels ? `cancels invoice ${one.cancels}` : "cancelled");
-  if (one.open < 0n) return pill("good", "in your favour");
-  if (!one.open) return pill("good", "settled");
-  return pill("bad", one.open === one.total ? "to pay" : `${Proof.money(one.open, one.currency)} to pay`);
+  if (one.due < 0n) return pill("good", "in your favour");
+  return one.open ? pill("", one.open > 0n ? "direct debit under way" : "transfer under way") : pill("good", "settled");
 }
 
 function invoiceDetails(shown, one) {
@@ -40,11 +39,13 @@ function invoiceDetails(shown, one) {
   ];
 }
 
-function showMoney(shown, { invoices, payments, owed }) {
+function showMoney(shown, { invoices, payments, owed, pending, instalments }) {
   const currency = invoices[0]?.currency ?? "", [amount] = Proof.money(abs(owed), "").split(" ");
   const [last] = invoices.filter((one) => !one.cancels && !one.isCancelled).sort((one, other) => Number(other.start - one.start));
   const energy = (name, item, more = "") => (last?.figures[`energy.${item}`] ? tile(name, ...last.figures[`energy.${item}`].split(" "), `${more}in ${last.figures.month}`) : []);
-  put("tiles", tile(owed > 0n ? "You owe" : owed ? "Your supplier owes you" : "Nothing to pay", amount, currency, "after the payments below", owed > 0n),
+  const apart = (name, micro, text) => (micro > 0n ? tile(name, Proof.money(micro, "").split(" ")[0], currency, text) : []);
+  put("tiles", tile(owed > 0n ? "You owe" : owed ? "Your supplier owes you" : "Nothing to pay", amount, currency, pending ? "after the payments below and those under way" : "after the payments below", owed > 0n),
+    apart("Direct debit under way", pending, "please do not transfer it"), apart("Transfer under way", -pending, "to your bank account"), apart("Instalments", instalments, "for your next invoice"),
     energy("From the community", 2, `${last?.figures.share} of your use `), energy("From the grid", 1), energy("To the community", 4), energy("To the grid", 5));
   put("invoices", invoices.length ? invoices.map((one) => item([
     [one.figures.month, " ", el("small", {}, [one.figures.title, one.lines.some((line) => line[5]) ? " · with estimates" : ""])], statusOf(one), el("b", {}, one.figures.total),

@@ -19,7 +19,7 @@ from starlette.exceptions import HTTPException
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy import consent
 from coordinator.economy.consent import Act, Consents, Grant, Holder
-from coordinator.economy.supply.books import CONNECTION, SupplyBooks
+from coordinator.economy.supply.books import CONNECTION, Receivables, SupplyBooks
 from coordinator.economy.supply.records import DAY_S, Connection
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.ledger.formats.codec import Height, Record, Uint32
@@ -93,7 +93,16 @@ class Visit:
             for meter in self._meters()
             for one in self._consents.supplies(holder, meter)
         ]
-        return found | {"name": address.name if address else "", "contracts": contracts}
+        return found | {"name": address.name if address else "", "contracts": contracts} | self._open_items(books)
+
+    def _open_items(self, books: SupplyBooks) -> Json:
+        """Return the amounts as texts, because JavaScript rounds large numbers. The page checks their sum."""
+        account = Receivables(books, self.holder.supplier).of(self.holder.customer)
+        items = [
+            {"number": item.document.number if item.document else 0, "open": str(item.open), "due": str(item.due)}
+            for item in account.items.values()
+        ]
+        return {"open_items": items, "instalments": str(account.instalments)}
 
     def _meters(self) -> list[str]:
         """Return the meters that may be the customer's. Only connections that contain its id are worth decoding."""

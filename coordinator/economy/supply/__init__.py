@@ -5,6 +5,7 @@ its own copy of the readings. Once a quorum has signalled the same energy, the c
 
 records     connections, invoices and payments
 tariffs     the records of prices: tariffs and communities, and their components
+open_items  what is left of each invoice after payments, credits and bank orders
 books       their keys in the state
 courses     a register's readings and log, with its operator's amendments
 profiles    the energy of a connection in each quarter-hour, with estimates for gaps

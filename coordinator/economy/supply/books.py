@@ -9,6 +9,9 @@ connection/<meter>                         Connection
 amendment/<device> <from_s>                the marks of an Amendment
 invoice/<supplier> <customer> <number>     Invoice: an invoice or a credit note. One proof covers all that it shows
 payment/<supplier> <customer> <hash>       Payment, by the hash of its reference
+order/<supplier> <customer> <reference>    BankOrder, unless it is cancelled
+deduction/<supplier> <customer> <number>   Deduction of an invoice
+partial/<supplier> <month>                 a mark while only chosen customers have been invoiced for a period
 account/<supplier> <customer>              CustomerAccount
 valid/<supplier> <month> <customer>        the number of the invoice that no credit note has cancelled, in 4 bytes
 issued/<supplier>                          the number of the supplier's last invoice or credit note, in 4 bytes
@@ -18,12 +21,18 @@ run                                        Run
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
 
+from coordinator.economy.supply.open_items import OpenItems, within_supply
 from coordinator.economy.supply.records import (
     FOREVER_S,
+    BankOrder,
     Connection,
     CustomerAccount,
+    Deduction,
     HourlyShares,
     Invoice,
     Payment,
@@ -41,6 +50,9 @@ INVOICE, PAYMENT, ACCOUNT, VALID = b"invoice/", b"payment/", b"account/", b"vali
 AMENDMENT = b"amendment/"
 ISSUED, RUN = b"issued/", b"run"
 SERIES = b"series/"
+ORDER = b"order/"
+DEDUCTION = b"deduction/"
+PARTIAL = b"partial/"
 
 
 def key_of(kind: bytes, *names: str) -> bytes:
@@ -58,6 +70,10 @@ def series_key(owner: str, name: str, from_s: int) -> bytes:
 
 def invoice_key(supplier: str, customer: str, number: int) -> bytes:
     return key_of(INVOICE, supplier, customer) + number.to_bytes(4)
+
+
+def deduction_key(invoice: Invoice) -> bytes:
+    return key_of(DEDUCTION, invoice.supplier, invoice.customer) + invoice.number.to_bytes(4)
 
 
 def payment_key(supplier: str, payment: Payment) -> bytes:
@@ -108,8 +124,15 @@ class SupplyBooks:
     def supplies_in(self, run: Run) -> list[tuple[str, Supply]]:
         """Return the contracts on which a run depends: its supplier's, and all others in their communities."""
         current = [one for one in self.supplies() if one[1].overlaps(run.month.from_s, run.month.until_s)]
-        communities = {supply.community for _, supply in current if supply.supplier == run.supplier} - {""}
-        return [(meter, one) for meter, one in current if one.supplier == run.supplier or one.community in communities]
+        own = [entry for entry in current if entry[1].supplier == run.supplier and run.covers(entry[1].customer)]
+        communities = {supply.community for _, supply in own} - {""}
+        until_s = max((supply.until_s for _, supply in own), default=0) if run.customers else FOREVER_S
+        return [
+            (meter, replace(one, until_s=until_s) if one.until_s > until_s else one)
+            for meter, one in current
+            if (one.community in communities or (one.supplier == run.supplier and run.covers(one.customer)))
+            and one.from_s < until_s
+        ]
 
     def invoice(self, supplier: str, customer: str, number: int) -> Invoice | None:
         """Return an invoice or credit note, or None."""
@@ -155,6 +178,54 @@ class SupplyBooks:
         found = (Payment.decode(value) for _, value in self.records.items(key_of(PAYMENT, supplier, *customer)))
         return sorted(found, key=lambda payment: (payment.paid_s, payment.reference))
 
+    def orders(self, supplier: str, *customer: str) -> list[BankOrder]:
+        """Return the bank orders of one customer or of all. Those of a customer come oldest first."""
+        return [BankOrder.decode(value) for _, value in self.records.items(key_of(ORDER, supplier, *customer))]
+
+    def is_partial(self, supplier: str, month: str) -> bool:
+        """Return whether only chosen customers have been invoiced for a period."""
+        return self.records.get(key_of(PARTIAL, supplier, month)) is not None
+
     def account(self, supplier: str, customer: str) -> CustomerAccount:
         """Return a customer's account. One that was never used is empty."""
         return self.records.find(key_of(ACCOUNT, supplier, customer), CustomerAccount) or CustomerAccount()
+
+
+class Receivables:
+    """Reads the open items of a supplier's customers. Its contracts must not change meanwhile."""
+
+    def __init__(self, books: SupplyBooks, supplier: str) -> None:
+        self._books = books
+        self._supplier = supplier
+        self._supplies: Callable[[], dict[str, list[Supply]]] = cache(self._read_supplies)
+
+    def _read_supplies(self) -> dict[str, list[Supply]]:
+        supplies = defaultdict[str, list[Supply]](list)
+        for _, supply in self._books.supplies():
+            if supply.supplier == self._supplier:
+                supplies[supply.customer].append(supply)
+        return supplies
+
+    def customers(self) -> list[str]:
+        """Return the customers who have an account."""
+        start = key_of(ACCOUNT, self._supplier)
+        return [key[len(start) : -1].decode() for key, _ in self._books.records.items(start)]
+
+    def payments(self, *customer: str) -> list[Payment]:
+        """Return the payments of one customer or of all. Each instalment is dated within its customer's supply."""
+        return [
+            within_supply(payment, self._supplies()[payment.customer]) if payment.is_instalment else payment
+            for payment in self._books.payments(self._supplier, *customer)
+        ]
+
+    def of(self, customer: str, orders: Sequence[BankOrder] | None = None, draft: Invoice | None = None) -> OpenItems:
+        """Return a customer's list. `orders` stand in for the chain's, and `draft` counts as the newest invoice."""
+        books = self._books
+        documents = books.invoices(self._supplier, customer)
+        deductions = books.records.items(key_of(DEDUCTION, self._supplier, customer))
+        return OpenItems(
+            [*documents, replace(draft, number=0)] if draft else documents,
+            self.payments(customer),
+            books.orders(self._supplier, customer) if orders is None else orders,
+            [set_off for _, value in deductions for set_off in Deduction.decode(value).set_offs],
+        )

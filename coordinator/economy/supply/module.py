@@ -6,6 +6,8 @@ Transactions  price_list     a supplier's tariffs (`PriceList`)
               hourly_shares  the shares of some members, from the manager (`Shares`)
               connections    replaces the supplier's contracts for some connections (`Connections`)
               invoice_month  asks for the invoices of a `Month`. Asking again corrects those that have become wrong
+              invoice_customers  the same for some customers (`Chosen`)
+              bank_orders    records `BankOrders`. One without parts is cancelled
               payments       records payments from outside (`Payments`)
               correct_payments  replaces recorded `Payments`. An amount of 0 removes one
               amendments     amends the courses of the signer's meters (`Amendments`)
@@ -26,9 +28,12 @@ from coordinator.economy.supply.books import (
     AMENDMENT,
     COMMUNITY,
     CONNECTION,
+    DEDUCTION,
     INVOICE,
     ISSUED,
     NAME,
+    ORDER,
+    PARTIAL,
     PAYMENT,
     PRICES,
     RUN,
@@ -37,6 +42,7 @@ from coordinator.economy.supply.books import (
     VALID,
     SupplyBooks,
     dated_key,
+    deduction_key,
     invoice_key,
     key_of,
     payment_key,
@@ -48,9 +54,11 @@ from coordinator.economy.supply.rates import covers_week
 from coordinator.economy.supply.records import (
     DAY_S,
     MONTH,
+    BankOrder,
     Connection,
     CustomerAccount,
     HourlyShares,
+    Id,
     Invoice,
     Item,
     Month,
@@ -76,6 +84,8 @@ SET_SERIES = "price_series"
 CORRECT_PAYMENTS = "correct_payments"
 AMEND = "amendments"
 SKIP_NUMBERS = "skip_numbers"
+INVOICE_CUSTOMERS = "invoice_customers"
+SET_ORDERS = "bank_orders"
 SKIPPED_MAX = 10**9
 AT_ONCE = 250
 """The most entries in one transaction. This bounds the time that a block takes."""
@@ -102,6 +112,17 @@ class Connections(Record):
 @dataclass(frozen=True, slots=True)
 class Payments(Record):
     payments: Annotated[tuple[Payment, ...], Size(1, AT_ONCE)]
+
+
+@dataclass(frozen=True, slots=True)
+class BankOrders(Record):
+    orders: Annotated[tuple[BankOrder, ...], Size(1, AT_ONCE)]
+
+
+@dataclass(frozen=True, slots=True)
+class Chosen(Record):
+    month: Month
+    customers: Annotated[tuple[Id, ...], Size(1, AT_ONCE)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,9 +242,12 @@ def needed_consent(books: SupplyBooks, supply: Supply, known: tuple[Supply, ...]
     return [supply.operator, *([_manager_of(books, supply.community)] if supply.community else [])]
 
 
-def new_run(view: View, supplier: str, month: Month, height: int, until_ms: int = 0) -> Run:
+def new_run(
+    view: View, supplier: str, month: Month, height: int, until_ms: int = 0, customers: tuple[str, ...] = ()
+) -> Run:
     """Return a run under the rules that are in force."""
-    return Run(supplier, month, height, until_ms, Rule.TARIFF_COMPONENTS.applies(view))
+    rules = Rule.TARIFF_COMPONENTS.applies(view), Rule.OPEN_ITEMS.applies(view)
+    return Run(supplier, month, height, until_ms, *rules, customers)
 
 
 def check_period(books: SupplyBooks, supplier: str, period: str) -> None:
@@ -234,10 +258,16 @@ def check_period(books: SupplyBooks, supplier: str, period: str) -> None:
             raise Rejected("overlaps", f"{period} overlaps {other}, which is invoiced; {remedy}")
 
 
+def end_of(books: SupplyBooks, run: Run) -> int:
+    """Return the time up to which a run needs readings."""
+    ends_s = [supply.until_s for _, supply in books.supplies_in(run)] if run.customers else []
+    return min(run.month.until_s, max(ends_s, default=run.month.until_s))
+
+
 def check_month(view: View, run: Run, now_s: int) -> None:
     """Raise Rejected unless the validators can compute the invoices of a run."""
     books, month, rules = SupplyBooks.of(view), run.month, reading_rules(view)
-    if month.until_s > now_s + rules.early_limit_s:
+    if end_of(books, run) > now_s + rules.early_limit_s:
         raise Rejected("too_early", f"{month.name} is not over; wait until it is")
     if month.from_s - DAY_S < now_s - rules.late_limit_s:
         days = rules.late_limit_s // DAY_S
@@ -254,11 +284,25 @@ def check_month(view: View, run: Run, now_s: int) -> None:
 
 
 def _invoice_month(context: Context, content: bytes) -> None:
+    _begin_run(context, Month.decode(content))
+
+
+def _invoice_customers(context: Context, content: bytes) -> None:
+    chosen = Chosen.decode(content)
+    _begin_run(context, chosen.month, chosen.customers)
+
+
+def _begin_run(context: Context, month: Month, customers: tuple[str, ...] = ()) -> None:
     block = context.block
-    run = new_run(context.view, context.signer, Month.decode(content), block.height, block.time_ms + _RUN_MS)
+    run = new_run(context.view, context.signer, month, block.height, block.time_ms + _RUN_MS, customers)
     _refuse_before_components(context.view, not MONTH.fullmatch(run.month.name))
     check_month(_idle_books(context).records.view, run, block.time_ms // 1000)
     context.records.put(RUN, run.encode())
+    books = SupplyBooks(context.records)
+    if customers and month.name not in books.periods(run.supplier):
+        context.records.put(key_of(PARTIAL, run.supplier, month.name), b"\x01")
+    elif not customers and books.is_partial(run.supplier, month.name):
+        context.records.delete(key_of(PARTIAL, run.supplier, month.name))
 
 
 def _issue(context: Context, content: bytes) -> None:
@@ -269,8 +313,11 @@ def _issue(context: Context, content: bytes) -> None:
         raise Rejected("no_run", "these invoices are not asked for any more")
     pricing = Pricing(books, run)
     for usage in part.usages:
-        for invoice in pricing.documents(usage, books.last_number(run.supplier) + 1, now_ms // 1000):
+        documents, deduction = pricing.issue(usage, books.last_number(run.supplier) + 1, now_ms // 1000)
+        for invoice in documents:
             _add(books, invoice)
+        if deduction is not None:
+            context.records.put(deduction_key(documents[-1]), deduction.encode())
     if part.is_last:
         context.records.delete(RUN)
     else:
@@ -330,6 +377,16 @@ def _correct_payments(context: Context, content: bytes) -> None:
         _book(books, context.signer, payment.customer, CustomerAccount(paid=difference))
 
 
+def _set_orders(context: Context, content: bytes) -> None:
+    records = _idle_books(context).records
+    for order in BankOrders.decode(content).orders:
+        key = key_of(ORDER, context.signer, order.customer) + order.reference.encode()
+        if order.parts:
+            records.put(key, order.encode())
+        else:
+            records.delete(key)
+
+
 def _amend(context: Context, content: bytes) -> None:
     records = _idle_books(context).records
     for amendment in Amendments.decode(content).amendments:
@@ -379,12 +436,15 @@ _HANDLERS = {
 _CORRECTIONS = {CORRECT_PAYMENTS: _correct_payments, AMEND: _amend, SKIP_NUMBERS: _skip_numbers}
 SUPPLY = Module(
     name=NAME,
-    handlers=_HANDLERS | _CORRECTIONS | {SET_SERIES: _set_series},
+    handlers=_HANDLERS
+    | _CORRECTIONS
+    | {SET_SERIES: _set_series, SET_ORDERS: _set_orders, INVOICE_CUSTOMERS: _invoice_customers},
     agreements={SET_CONNECTIONS: _set_connections},
     changes={INVOICES: _issue},
     check=_check,
     since=dict.fromkeys((*_HANDLERS, INVOICES), Rule.INVOICES.since)
     | dict.fromkeys(_CORRECTIONS, Rule.AMENDMENTS.since)
-    | {SET_SERIES: Rule.TARIFF_COMPONENTS.since},
-    dated=(AMENDMENT, INVOICE, PAYMENT, VALID, SHARES, SERIES),
+    | {SET_SERIES: Rule.TARIFF_COMPONENTS.since}
+    | {SET_ORDERS: Rule.OPEN_ITEMS.since, INVOICE_CUSTOMERS: Rule.FINAL_INVOICES.since},
+    dated=(AMENDMENT, INVOICE, PAYMENT, VALID, SHARES, SERIES, ORDER, DEDUCTION),
 )

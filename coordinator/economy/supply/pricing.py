@@ -14,11 +14,13 @@ from itertools import product
 from statistics import median_low
 from typing import Annotated, ClassVar, NamedTuple
 
-from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.books import Receivables, SupplyBooks, deduction_key
+from coordinator.economy.supply.open_items import instalments_of
 from coordinator.economy.supply.profiles import Calendar
 from coordinator.economy.supply.records import (
     FOREVER_S,
     Day,
+    Deduction,
     Id,
     Invoice,
     Item,
@@ -122,6 +124,7 @@ class Pricing:
         if prices is None:
             raise Rejected("no_prices", f"{run.supplier} has no prices for {run.month.name}; send a price list first")
         self.prices: PriceList = prices
+        self._receivables = Receivables(books, run.supplier)
         self.community = cache(self._community)
         self.components = cache(self._components)
         self.charges = cache(self._charges)
@@ -181,20 +184,36 @@ class Pricing:
         return (self.tariff(tariff).credit_vat if tariff else ()) or (VatRate(0, 0),)
 
     def documents(self, usage: Usage, number: int, issued_s: int) -> list[Invoice]:
-        """Return the credit note and the invoice that are due for a customer, numbered from `number` on.
+        """Return the credit note and the invoice that are due for a customer, numbered from `number` on."""
+        return self.issue(usage, number, issued_s)[0]
 
-        An invoice stays valid as long as its amounts are right, and it says rightly whether it has estimates.
+    def issue(self, usage: Usage, number: int, issued_s: int) -> tuple[list[Invoice], Deduction | None]:
+        """Return the `documents`, and what the last one deducts.
+
+        An invoice stays valid as long as its amounts and instalments are right, and it says rightly whether it has
+        estimates.
         """
         old = self._books.valid_invoice(self._run.supplier, self._run.month.name, usage.customer)
         new = self._invoice(usage, number, issued_s) if usage.days else None
-        if old is not None and new is not None and self._essence(old) == self._essence(new):
-            return []
-        if new is not None and self._run.has_components:
-            new = replace(new, paid=self._paid(usage.customer, old))
+        if old and new and self._essence(old) == self._essence(new) and self._has_its_instalments(old):
+            return [], None
+        deduction = None
+        if new is not None and self._run.has_open_items:
+            paid, set_offs = self._receivables.of(usage.customer, draft=new).deduct(new, old)
+            deduction = Deduction(instalments_of(new, self._receivables.payments(usage.customer)), set_offs)
+            new = replace(new, paid=paid)
+        elif new is not None and self._run.has_components:
+            new = replace(new, paid=self._paid_in_version_4(usage.customer, old))
         if old is None:
-            return [] if new is None else [new]
+            return [] if new is None else [new], deduction
         note = _credit_note(old, number, issued_s)
-        return [note] if new is None else [note, replace(new, number=number + 1, replaces=old.number)]
+        return [note] if new is None else [note, replace(new, number=number + 1, replaces=old.number)], deduction
+
+    def _has_its_instalments(self, invoice: Invoice) -> bool:
+        deduction = self._books.records.find(deduction_key(invoice), Deduction)
+        if deduction is None:
+            return True
+        return deduction.instalments == instalments_of(invoice, self._receivables.payments(invoice.customer))
 
     def _essence(self, invoice: Invoice) -> object:
         lines = [
@@ -205,7 +224,7 @@ class Pricing:
         content = (sorted(lines), invoice.sender) if self._run.has_components else lines
         return invoice.from_s, invoice.until_s, content, invoice.vat, invoice.is_estimated
 
-    def _paid(self, customer: str, replaced: Invoice | None) -> int:
+    def _paid_in_version_4(self, customer: str, replaced: Invoice | None) -> int:
         """Return the payments that count towards a new invoice."""
         supplier = self._run.supplier
         account = self._books.account(supplier, customer)
@@ -305,7 +324,7 @@ class Pricing:
 
 
 def paid_towards(period: Month, payments: Sequence[Payment], invoiced_before: int, replaced_total: int | None) -> int:
-    """Return how much of a customer's payments an invoice deducts.
+    """Return how much of a customer's payments an invoice deducts in protocol version 4, whose blocks must replay.
 
     These are the period's instalments. If it has none, it is the credit at its end, after all earlier invoices.
     A replacement also counts the money that has settled the replaced invoice.

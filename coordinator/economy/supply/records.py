@@ -286,6 +286,49 @@ class Payment(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Part(Record):
+    """The part of a payment or an order that belongs to the invoice of a period."""
+
+    period: Annotated[str, Size(0, 7)]
+    amount: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class SetOff(Record):
+    """A credit from the period `source` that settles a debt of the period `target`."""
+
+    source: Annotated[str, Size(0, 7)]
+    target: Annotated[str, Size(0, 7)]
+    amount: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class BankOrder(Record):
+    """A direct debit, or a transfer if it is negative. `set_offs` are the credits by which it is smaller."""
+
+    customer: Id
+    reference: Id
+    due_s: Height
+    parts: Annotated[tuple[Part, ...], Size(0, 1024)]
+    set_offs: Annotated[tuple[SetOff, ...], Size(0, 1024)]
+
+    @property
+    def amount(self) -> int:
+        return sum(part.amount for part in self.parts)
+
+    def check(self) -> None:
+        check_ids(self.customer, self.reference)
+
+
+@dataclass(frozen=True, slots=True)
+class Deduction(Record):
+    """The instalments and the credits that are in an invoice's `paid`."""
+
+    instalments: Int128
+    set_offs: tuple[SetOff, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class CustomerAccount(Record):
     """The sum of a customer's invoices and credit notes, and the sum of its payments."""
 
@@ -325,10 +368,17 @@ class Run(Record):
     The request lapses at `until_ms`. Until it is done or has lapsed, no terms of supply can change.
     """
 
-    ADDED: ClassVar[int] = 1
+    ADDED: ClassVar[int] = 3
     supplier: str
     month: Month
     height: Height
     until_ms: Height
     has_components: bool = False
     """Whether `Rule.TARIFF_COMPONENTS` applied when the run began."""
+    has_open_items: bool = False
+    """The same for `Rule.OPEN_ITEMS`."""
+    customers: tuple[str, ...] = ()
+    """If any are given, the others get no invoice."""
+
+    def covers(self, customer: str) -> bool:
+        return not self.customers or customer in self.customers

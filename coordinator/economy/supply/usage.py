@@ -104,10 +104,12 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
     measuring = Measuring(books, pricing)
     flows = list(_flows(view, books.supplies_in(run), run, calendar, registers))
     members: defaultdict[str, list[_Flows]] = defaultdict(list)
-    by_customer: dict[str, list[_Flows]] = {name: [] for name in books.valid_numbers(run.supplier, month.name)}
+    by_customer: dict[str, list[_Flows]] = {
+        name: [] for name in books.valid_numbers(run.supplier, month.name) if run.covers(name)
+    }
     for one in flows:
         members[one.supply.community].append(one)
-        if one.supply.supplier == run.supplier:
+        if one.supply.supplier == run.supplier and run.covers(one.supply.customer):
             by_customer.setdefault(one.supply.customer, []).append(one)
     for name in sorted(members.keys() - {""}):
         _share(books, name, members[name], calendar, measuring)

@@ -91,6 +91,8 @@ class Rule(Enum):
     RENT_BY_LINE = 5, "With day-ahead prices too, a region keeps the rent of its lines, and shares that of tie-lines."
     DEVIATIONS = 5, "Without tie meters, coupled regions settle their deviations by the sums of their bills."
     LATER_METERS_AND_CLOCK = 5, "New terms can set `tie_meters`, and a quorum can change or remove a `stepper`."
+    OPEN_ITEMS = 5, "An invoice deducts its own payments, pending bank orders and free credit, and follows instalments."
+    FINAL_INVOICES = 5, "A supplier can invoice some customers before the others, such as those who leave."
     REPLAY = 5, "A region that has dropped blocks in a recovery applies again what the hub has settled."
 
     def __init__(self, since: int, meaning: str) -> None:

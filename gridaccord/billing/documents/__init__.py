@@ -3,6 +3,7 @@
 links.key                 the secret from which all links follow
 invoices/<month>/*        the pages and PDFs of invoices and credit notes
 invoices/invoices.csv     all of them, for accounting
+invoices/open-items.csv   what is left of them
 drafts/draft-*            the pages of a preview
 outbox/<batch>/*          e-mails, and files for the bank
 permissions/<hash>.json   the name and purpose of each permission
@@ -11,6 +12,7 @@ links       the link that opens a customer's page
 notes       the names and purposes of permissions
 proving     the proof of an invoice
 outbox      the batches of `gridaccord send`, and their journal
+ordered     brings the journal's bank orders to the chain
 accounting  the tables for accounting
 language    the words of a language, from `languages/`
 chart       the bars of an invoice's chart

@@ -12,6 +12,7 @@ from decimal import Decimal
 from operator import attrgetter
 from zoneinfo import ZoneInfo
 
+from coordinator.economy.supply.open_items import OpenItems
 from coordinator.economy.supply.records import ENERGIES, Invoice, Item, Line
 from gridaccord.billing.documents.outbox import Order
 from gridaccord.billing.invoices.customers import Address
@@ -57,6 +58,25 @@ def _further_amounts(invoice: Invoice, *, by_rate: bool) -> Counter[str]:
         amounts[f"{side}_net_{_percent(tax.vat_ppm)}"] = tax.net
         amounts[f"{side}_vat_{_percent(tax.vat_ppm)}"] = tax.vat
     return amounts
+
+
+def open_items_table(lists: Iterable[tuple[str, OpenItems]], addresses: Mapping[str, Address]) -> bytes:
+    """Return a row for each item that is not settled. A customer's `open` amounts add up to its account."""
+    rows: list[tuple[object, ...]] = []
+    for customer, account in lists:
+        who = customer, addresses[customer].name if customer in addresses else ""
+        for item in (item for item in account.items.values() if item.open or item.pending):
+            what: tuple[object, ...] = "payments", "", "", ""
+            if document := item.document:
+                kind = "credit_note" if document.cancels else "invoice"
+                what = kind, document.number, local_day(document, document.issued_s), item.period
+            amounts = item.total, item.paid, item.set_off, item.open, item.pending, item.due
+            orders = (order for order in account.pending if any(part.period == item.period for part in order.parts))
+            rows.append((*who, *what, *map(_money, amounts), " ".join(order.reference for order in orders)))
+        if paid := account.instalments:
+            rows.append((*who, "instalments", "", "", "", *map(_money, (0, paid, 0, -paid, 0, 0)), ""))
+    amount_columns = "total", "paid", "set_off", "open", "pending", "due"
+    return _table(("customer", "name", "type", "number", "date", "month", *amount_columns, "orders"), rows)
 
 
 def payments_table(orders: Iterable[Order]) -> bytes:

@@ -17,6 +17,7 @@ from gridaccord.billing.invoices.tariffs import SupplierSettings, TariffFile
 from gridaccord.ledgers.verify import ITEMS, MONTHS, SLOT
 
 Look = Literal["span", "strong", "small", "mark"]
+WE_COLLECT = "We collect the open amount by direct debit, on {date} or later."
 _SOURCES = (Item.FROM_COMMUNITY, Item.FROM_GRID)
 _SINKS = (Item.TO_COMMUNITY, Item.TO_GRID)
 
@@ -96,6 +97,11 @@ def mandate_text(say: Language, address: Address, supplier: SupplierSettings) ->
     return ", ".join(f"{name} {value}" for name, value in parts if value) + "."
 
 
+def is_collected(invoice: Invoice, address: Address) -> bool:
+    """Return whether an invoice announces a direct debit."""
+    return bool(address.mandate) and invoice.currency == "EUR" and invoice.due > 0 and not invoice.cancels
+
+
 def content_of(
     invoice: Invoice, address: Address, settings: TariffFile, say: Language, link: str = "", *, is_draft: bool = False
 ) -> Content:
@@ -162,8 +168,8 @@ class _Parts:
             yield self.phrase("You need not pay anything for this invoice.")
             return
         day = Text(self._say.date(local_day(invoice, invoice.issued_s) + timedelta(settings.pay_within_days)), "strong")
-        if address.mandate and invoice.currency == "EUR":
-            yield self.phrase("We collect the open amount by direct debit, on {date} or later.", date=day)
+        if is_collected(invoice, address):
+            yield self.phrase(WE_COLLECT, date=day)
             yield [Text(mandate_text(self._say, address, settings.supplier))]
             return
         yield self.phrase("Please pay by {date}, with the reference “{title}”.", date=day, title=self.figure("title"))

@@ -8,17 +8,20 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterable
-from datetime import date
+from datetime import date, datetime, time
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, ValidationError
 
+from coordinator.economy.supply.records import BankOrder, Part, SetOff
 from coordinator.ledger.storage.files import replace_file, sync_folder
 from gridaccord.billing.invoices.ledger import InvoiceError
 from gridaccord_base.stamps import Format
 
 OUTBOX = "outbox"
 JOURNAL = "sent.json"
+EXPECTED = "expected-payments.csv"
 _FORMAT = Format("sent")
 
 
@@ -31,6 +34,15 @@ class Order(BaseModel):
     day: date
     file: str
     is_cancelled: bool = False
+    parts: dict[str, int] = {}
+    """The amount for each period. Journals of 0.5.0 lack it."""
+    invoices: list[int] = []
+    set_offs: list[tuple[str, str, int]] = []
+
+    def record(self, zone: str) -> BankOrder:
+        due_s = int(datetime.combine(self.day, time(), ZoneInfo(zone)).timestamp())
+        parts = tuple(Part(period, amount) for period, amount in self.parts.items())
+        return BankOrder(self.customer, self.reference, due_s, parts, tuple(SetOff(*row) for row in self.set_offs))
 
 
 class Batch(BaseModel):
@@ -40,6 +52,8 @@ class Batch(BaseModel):
     last_number: int
     orders: list[Order]
     files: dict[str, list[str]]
+    first_number: int = 0
+    """Journals of 0.5.0 lack it."""
 
     @property
     def name(self) -> str:
@@ -92,10 +106,30 @@ class Outbox:
         self.batches.append(batch)
         self.save()
 
+    def replace_letters(self, batch: Batch, files: Iterable[tuple[str, bytes]]) -> None:
+        """Replace the e-mails and the files to print. The journal names each file before it exists, for erasure."""
+        folder = self.path / batch.name
+        hidden = self.path / f".{batch.name}-again"
+        self.path.mkdir(0o700, exist_ok=True)
+        shutil.rmtree(hidden, ignore_errors=True)
+        hidden.mkdir()
+        for name, content in files:
+            replace_file(hidden / name, content)
+        folder.mkdir(exist_ok=True)
+        self._write_journal()
+        for file in (*folder.glob("mail-*"), *folder.glob("print-*")):
+            file.unlink()
+        for file in sorted(hidden.iterdir()):
+            file.rename(folder / file.name)
+        self._finish()
+
     def save(self) -> None:
+        self._write_journal()
+        self._finish()
+
+    def _write_journal(self) -> None:
         content = _FORMAT.stamped(Journal(batches=self.batches).model_dump(mode="json"))
         replace_file(self._file, json.dumps(content, indent=1).encode())
-        self._finish()
 
     def _finish(self) -> None:
         """Make the folders match the journal. Cancelled files go first, so that none lies beside its successor."""
@@ -104,8 +138,22 @@ class Outbox:
         for file in self.path.glob("*/*.xml"):
             if file.name in cancelled:
                 file.unlink()
+        for batch in self.batches:
+            _drop_rows(self.path / batch.name / EXPECTED, [order for order in batch.orders if order.is_cancelled])
         for hidden in self.path.glob(".batch-*"):
             if any(batch.name == hidden.name[1:] for batch in self.batches):
                 hidden.rename(self.path / hidden.name[1:])
             else:
                 shutil.rmtree(hidden)
+
+
+def _drop_rows(file: Path, cancelled: Iterable[Order]) -> None:
+    """Remove the expected payments of cancelled orders, and the file if no other is left."""
+    references = {order.reference.encode() for order in cancelled}
+    if references and file.exists():
+        lines = file.read_bytes().splitlines(keepends=True)
+        kept = [line for line in lines if not references & {*line.strip().split(b",")[-2:]}]
+        if len(kept) <= 1:
+            file.unlink()
+        elif kept != lines:
+            replace_file(file, b"".join(kept))

@@ -8,13 +8,16 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
+from coordinator.economy.supply.books import Receivables
 from coordinator.economy.supply.records import Invoice
 from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.store import Store
-from gridaccord.billing.documents.accounting import accounting_table
+from gridaccord.billing.documents.accounting import accounting_table, open_items_table
 from gridaccord.billing.documents.content import Content, content_of
 from gridaccord.billing.documents.language import Languages
 from gridaccord.billing.documents.links import Tokens, customer_link
+from gridaccord.billing.documents.ordered import bank_orders
+from gridaccord.billing.documents.outbox import Outbox
 from gridaccord.billing.documents.page import invoice_page
 from gridaccord.billing.documents.proving import prove_invoice
 from gridaccord.billing.invoices.customers import Address, read_addresses
@@ -22,6 +25,7 @@ from gridaccord.billing.invoices.ledger import Ledger
 from gridaccord.billing.invoices.tariffs import TariffFile, read_tariffs
 
 INVOICES, TABLE = "invoices", "invoices/invoices.csv"
+OPEN_ITEMS = "invoices/open-items.csv"
 DRAFTS = "drafts"
 INSTALL_EXTRA = "install them with `pip install 'gridaccord[invoices]'`"
 _PAGES_PER_REPORT = 200
@@ -145,3 +149,13 @@ def write_table(folder: Path, ledger: Ledger) -> None:
     (folder / INVOICES).mkdir(0o700, exist_ok=True)
     invoices = ledger.books.invoices(ledger.supplier)
     replace_file(folder / TABLE, accounting_table(invoices, read_addresses(folder)))
+    write_open_items(folder, ledger)
+
+
+def write_open_items(folder: Path, ledger: Ledger) -> None:
+    prices = ledger.books.price_list(ledger.supplier)
+    orders = bank_orders(Outbox(folder), ledger, prices.time_zone if prices else "UTC")
+    receivables = Receivables(ledger.books, ledger.supplier)
+    lists = ((customer, receivables.of(customer, orders[customer])) for customer in receivables.customers())
+    (folder / INVOICES).mkdir(0o700, exist_ok=True)
+    replace_file(folder / OPEN_ITEMS, open_items_table(lists, read_addresses(folder)))

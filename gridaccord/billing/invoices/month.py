@@ -9,10 +9,11 @@ from itertools import pairwise
 from pathlib import Path
 
 from coordinator.economy.supply.books import COMMUNITY
-from coordinator.economy.supply.module import INVOICE_MONTH
-from coordinator.economy.supply.records import Invoice, Month, Supply
+from coordinator.economy.supply.module import AT_ONCE, INVOICE_CUSTOMERS, INVOICE_MONTH, Chosen, end_of, new_run
+from coordinator.economy.supply.records import MONTH, Invoice, Month, Supply
 from coordinator.economy.supply.tariffs import Community
 from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing.invoices.customers import CUSTOMERS, Customers, read_customers
 from gridaccord.billing.invoices.gaps import judge_gaps, local_text
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
@@ -51,6 +52,8 @@ class Wishes:
     estimate: bool = False
     reprice: bool = False
     after_number: int = 0
+    customers: tuple[str, ...] = ()
+    """If any are given, the others get no invoice."""
 
 
 @dataclass
@@ -91,7 +94,7 @@ async def invoice_month(
     first_new = books.last_number(me) + 1
     height = ledger.last_block()[0]
     errors = [f"{values}. Or give --estimate to invoice without them" for values in refused]
-    due, usage = due_documents(ledger, month)
+    due, usage = due_documents(ledger, month, wishes.customers)
     gap_warnings, gap_errors = judge_gaps(usage.gaps, ledger, customers, tariffs.time_zone)
     errors += gap_errors if due else ()
     warnings += [*notes, *usage.warnings]
@@ -100,7 +103,8 @@ async def invoice_month(
             # The next run would not repeat the warnings about changes that are now recorded.
             for warning in warnings[:_WARNINGS_BEFORE_ERROR]:
                 progress(f"warning: {warning}")
-            raise InvoiceError(errors[0] + (f" (--preview lists {len(errors) - 1:,} more)" if errors[1:] else ""))
+            more = f" (--preview lists {len(errors) - 1:,} more)" if errors[1:] else ""
+            raise InvoiceError(errors[0] + more + ("" if wishes.customers else _hint_at_leaver(ledger, month)))
         warnings.insert(0, f"without --preview, this stops the command: {errors[0]}")
     warnings += gap_warnings
     if any(not document.sender for document in due if not document.cancels):
@@ -108,8 +112,9 @@ async def invoice_month(
         warnings.append(f"the invoices name no sender; {remedy}")
     if due and not wishes.preview:
         progress("the validators check it, and issue the invoices")
-        await _issue(ledger, month, due[-1].number)
+        await _issue(ledger, month, wishes.customers, due[-1].number)
     documents = books.invoices(me, month=month.name) + (due if wishes.preview else [])
+    documents = [document for document in documents if not wishes.customers or document.customer in wishes.customers]
     if not documents:
         raise InvoiceError(f"no customer is supplied in {month.name}; check --month, and the dates in {CUSTOMERS}")
     if first_new == 1 and len(committee(ledger.view, CURRENT).names) == 1:
@@ -118,7 +123,9 @@ async def invoice_month(
     def prices(period: Month) -> list[Request]:
         return price_changes(books, me, folder, tariffs, customers.supplies, period)[0]
 
-    outdated = await other_periods(ledger, tariffs, month, height, prices, progress)
+    outdated = await other_periods(ledger, tariffs, None if wishes.customers else month, height, prices, progress)
+    if wishes.preview:
+        outdated = [period for period in outdated if period.month != month.name]
     return MonthInvoices(documents, first_new, [*outdated_warnings(outdated), *warnings], outdated)
 
 
@@ -142,23 +149,47 @@ async def _send_terms(
     books, me = ledger.books, ledger.supplier
     customers = customers_of(folder, ledger, tariffs)
     check_leading_zeros(books, me, customers)
+    _check_chosen(ledger, customers, wishes.customers)
     prices, warnings = price_changes(books, me, folder, tariffs, customers.supplies, month, wishes.reprice)
     warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
-    if month.until_s > time.time():
-        warnings.append(f"{month.name} is not over yet by this computer's clock")
     warnings += await record_payments(folder, ledger, tariffs)
     if prices and month.name in books.periods(me):
         forget_checks(ledger)
     await ledger.submit(prices)
     await send_connections(ledger, changed_connections(books, me, customers))
+    if end_of(books, new_run(ledger.view, me, month, 0, customers=wishes.customers)) > time.time():
+        warnings.append(f"{month.name} is not over yet by this computer's clock")
     return customers, [*warnings, *unlisted_contracts(books, me, customers, tariffs.time_zone)]
 
 
-async def _issue(ledger: Ledger, month: Month, last_number: int) -> None:
+def _check_chosen(ledger: Ledger, customers: Customers, chosen: Sequence[str]) -> None:
+    if chosen and not Rule.FINAL_INVOICES.applies(ledger.view):
+        version = Rule.FINAL_INVOICES.since
+        raise InvoiceError(f"--customer needs protocol version {version}; let the chain's validators signal it")
+    if len(chosen) > AT_ONCE:
+        raise InvoiceError(f"--customer: give at most {AT_ONCE} at a time")
+    for name in chosen:
+        if name not in customers.addresses:
+            raise InvoiceError(f"--customer: {name[:60]!r} is not known; give an id from {CUSTOMERS}")
+
+
+def _hint_at_leaver(ledger: Ledger, month: Month) -> str:
+    """Return advice if a customer's supply ends within a quarter or a year, and it has no invoice yet."""
+    own = (supply for _, supply in ledger.books.supplies() if supply.supplier == ledger.supplier)
+    ends_s = {supply.customer: supply.until_s for supply in sorted(own, key=lambda supply: supply.until_s)}
+    invoiced = ledger.books.valid_numbers(ledger.supplier, month.name)
+    leavers = [name for name, end_s in ends_s.items() if month.from_s < end_s < month.until_s and name not in invoiced]
+    if not leavers or MONTH.fullmatch(month.name):
+        return ""
+    return f". For only the final invoice of {leavers[0]}, give --customer {leavers[0]}"
+
+
+async def _issue(ledger: Ledger, month: Month, customers: tuple[str, ...], last_number: int) -> None:
     await ledger.until_idle()
-    await ledger.submit([(INVOICE_MONTH, month.encode())])
+    request = (INVOICE_CUSTOMERS, Chosen(month, customers).encode()) if customers else (INVOICE_MONTH, month.encode())
+    await ledger.submit([request])
     await ledger.until_idle()
-    if ledger.books.last_number(ledger.supplier) < last_number and due_documents(ledger, month)[0]:
+    if ledger.books.last_number(ledger.supplier) < last_number and due_documents(ledger, month, customers)[0]:
         raise InvoiceError("the validators have not confirmed all invoices; check their logs, and run this again")
 
 

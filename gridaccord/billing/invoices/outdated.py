@@ -10,17 +10,18 @@ import hashlib
 import json
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
+from coordinator.economy.supply.books import Receivables
 from coordinator.economy.supply.courses import WITHDRAWN, amendments_of, meter_of
 from coordinator.economy.supply.module import check_month, new_run
 from coordinator.economy.supply.pricing import Pricing
-from coordinator.economy.supply.records import DAY_S, FOREVER_S, Invoice, Month, months_of
+from coordinator.economy.supply.records import DAY_S, FOREVER_S, Invoice, Month, Payment, months_of
 from coordinator.economy.supply.usage import MonthUsage, month_usage
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import DEVICE
@@ -63,10 +64,10 @@ def outdated_warnings(periods: Sequence[Outdated]) -> Iterator[str]:
         yield f"no invoices are issued for {', '.join(skipped)}; run this command with each as --month"
 
 
-def due_documents(ledger: Ledger, month: Month) -> tuple[list[Invoice], MonthUsage]:
+def due_documents(ledger: Ledger, month: Month, customers: tuple[str, ...] = ()) -> tuple[list[Invoice], MonthUsage]:
     """Return the invoices and credit notes that the chain would issue now, and their usage. Raises InvoiceError."""
     now_s = int(time.time())
-    run = new_run(ledger.view, ledger.supplier, month, ledger.last_block()[0])
+    run = new_run(ledger.view, ledger.supplier, month, ledger.last_block()[0], customers=customers)
     first = ledger.books.last_number(run.supplier) + 1
     due: list[Invoice] = []
     try:
@@ -94,24 +95,26 @@ def forget_checks(ledger: Ledger) -> None:
 async def other_periods(
     ledger: Ledger,
     tariffs: TariffFile,
-    done: Month,
+    done: Month | None,
     done_height: int,
     prices: Callable[[Month], Requests],
     progress: Callable[[str], None],
+    only: Collection[str] | None = None,
 ) -> list[Outdated]:
-    """Return the periods that need a run. `done` was right as of the block `done_height`."""
+    """Return the periods that need a run, of all or of `only` some. `done` was right as of the block `done_height`."""
     file = _file(ledger)
     checked: dict[str, Any] = {"height": done_height, "periods": {}}
     with suppress(OSError, FormatError):
         checked |= _FORMAT.read_json(file)
     oldest_s = int(time.time()) - reading_rules(ledger.view).late_limit_s + DAY_S
-    others = [tariffs.month(name) for name in ledger.books.periods(ledger.supplier) if name != done.name]
+    invoiced = [tariffs.month(name) for name in ledger.books.periods(ledger.supplier)]
+    others = [month for month in invoiced if (only is None or month.name in only) and month != done]
     with reading(ledger.path) as connection:
         stored = StoredReadings(connection)
         inputs = _Inputs(ledger, stored, done_height)
         new_times_s = stored.times_since(checked["height"]) if others else []
-        right = {done.name: inputs.digest(done, ())}
-        outdated = list(_skipped(tariffs, [*others, done], inputs, oldest_s))
+        right = {done.name: inputs.digest(done, ())} if done else {}
+        outdated = list(_skipped(tariffs, [*others, done], inputs, oldest_s)) if done else []
         for month in (month for month in others if month.from_s >= oldest_s):
             try:
                 requests = prices(month)
@@ -127,7 +130,7 @@ async def other_periods(
                 right[month.name] = digest
             except GridAccordError as error:
                 outdated.append(Outdated(month.name, f"cannot be checked ({error})"))
-    if not ledger.is_scratch:
+    if not ledger.is_scratch and only is None:
         file.parent.mkdir(parents=True, exist_ok=True)
         replace_file(file, json.dumps(_FORMAT.stamped({"height": done_height, "periods": right})).encode())
     return sorted(outdated, key=lambda period: months_of(period.month))
@@ -136,14 +139,16 @@ async def other_periods(
 async def _difference(ledger: Ledger, month: Month, prices: Requests) -> Outdated | None:
     with ledger.scratch() as scratch:
         await scratch.submit(prices)
-        due, _ = due_documents(scratch, month)
+        is_partial = ledger.books.is_partial(ledger.supplier, month.name)
+        invoiced = ledger.books.valid_numbers(ledger.supplier, month.name) if is_partial else {}
+        due, _ = due_documents(scratch, month, tuple(invoiced))
     totals = Counter[str]()
     for document in due:
         totals[document.customer] += document.total
     if not totals:
         return None
     changes = {customer: total / MICRO for customer, total in totals.items()}
-    listed = [f"{customer} {change:+,.2f}" for customer, change in changes.items()]
+    listed = [f"{customer} {change:+,.2f}" if change else customer for customer, change in changes.items()]
     return Outdated(month.name, f"is out of date, {counted('with invoices to correct', listed)}", changes)
 
 
@@ -168,6 +173,11 @@ class _Inputs:
         self._amended = {device for device in devices if len(amendments_of(ledger.view, device))}
         self._around_wh = cache(lambda at_s: stored.around_wh(devices, at_s, height))
 
+    @cached_property
+    def _instalments(self) -> list[Payment]:
+        payments = Receivables(self._ledger.books, self._ledger.supplier).payments()
+        return [payment for payment in payments if payment.is_instalment]
+
     def is_supplied(self, month: Month) -> bool:
         supplies = (supply for _, supply in self._supplies if supply.supplier == self._ledger.supplier)
         return any(supply.overlaps(month.from_s, month.until_s) for supply in supplies)
@@ -188,6 +198,7 @@ class _Inputs:
     def _terms(self, month: Month) -> Iterator[object]:
         books = self._ledger.books
         yield protocol(self._ledger.view).version, books.valid_numbers(self._ledger.supplier, month.name)
+        yield [payment for payment in self._instalments if month.from_s <= payment.paid_s < month.until_s]
         for community in sorted({supply.community for _, supply in self._supplies}):
             yield books.community(community, month.from_s)
         for meter, supply in self._supplies:

@@ -10,6 +10,22 @@ from pydantic import AfterValidator, BeforeValidator, Field
 from gridaccord_base.settings import File, Strict
 
 ANY_LANGUAGE = "other"
+_EEA_BY_IBAN_LENGTH = {
+    15: "NO",
+    16: "BE",
+    18: "DK FI NL",
+    19: "SI",
+    20: "AT EE LT LU",
+    21: "HR LI LV",
+    22: "BG DE IE",
+    24: "CZ ES RO SE SK",
+    25: "PT",
+    26: "IS",
+    27: "FR GR IT",
+    28: "CY HU PL",
+    31: "MT",
+}
+_IBAN_LENGTHS_IN_EEA = {code: length for length, codes in _EEA_BY_IBAN_LENGTH.items() for code in codes.split()}
 _MAILBOX = re.compile(r"(?!.*=\?)[\w!#$%&'*+/=?^`{|}~-]+(\.[\w!#$%&'*+/=?^`{|}~-]+)*@[\w-]+(\.[\w-]+)+", re.ASCII)
 
 
@@ -26,6 +42,18 @@ def checked_iban(text: str) -> str:
     iban = _compact(text)
     if not (re.fullmatch(r"[A-Z]{2}\d\d[A-Z\d]{11,30}", iban, re.ASCII) and _has_check_digits(iban[:4], iban[4:])):
         raise ValueError("fails its check digits; correct it")
+    return iban
+
+
+def checked_sepa_iban(text: str) -> str:
+    """Return the IBAN of an account that a SEPA order without a postal address can reach."""
+    iban = checked_iban(text)
+    length = _IBAN_LENGTHS_IN_EEA.get(iban[:2])
+    if length is None:
+        problem = "is outside the EEA, where SEPA needs a postal address or does not reach"
+        raise ValueError(f"{problem}; clear this customer's iban and mandate, and settle by transfer")
+    if len(iban) != length:
+        raise ValueError(f"has {len(iban)} characters, but those of {iban[:2]} have {length}; correct it")
     return iban
 
 

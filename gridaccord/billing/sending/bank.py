@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
 
 from sepaxml import SepaDD, SepaTransfer
 from text_unidecode import unidecode
@@ -14,6 +15,7 @@ from gridaccord.billing.invoices.pages import checked_iban
 from gridaccord.billing.invoices.tariffs import SupplierSettings
 from gridaccord.billing.sending.orders import CENT
 
+_CREATED = re.compile(rb"(?<=<CreDtTm>)[^<]+")
 _NOT_FOR_BANKS = re.compile(r"[^A-Za-z0-9/?:().,'+-]+")
 
 
@@ -49,6 +51,8 @@ def bank_file(
             payment |= {"type": "RCUR", "mandate_id": address.mandate, "mandate_date": address.mandate_date}
         document.add_payment(payment)
     content: bytes = document.export(validate=True, pretty_print=True)
+    # Austrian banks refuse a time without a zone.
+    content = _CREATED.sub(f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}".encode(), content, 1)
     return content.replace(document.msg_id.encode(), name.encode(), 1)
 
 

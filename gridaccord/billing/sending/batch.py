@@ -2,39 +2,46 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+import html
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
+from itertools import chain
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
-from coordinator.economy.supply.records import Invoice, Payment
+from coordinator.economy.supply.books import Receivables
+from coordinator.economy.supply.open_items import BOOKING_DAYS, OpenItems, references_in
+from coordinator.economy.supply.records import Invoice, Month
 from gridaccord.billing.documents.accounting import payments_table
+from gridaccord.billing.documents.content import WE_COLLECT, is_collected
 from gridaccord.billing.documents.language import Languages
-from gridaccord.billing.documents.outbox import JOURNAL, Batch, Order, Outbox
-from gridaccord.billing.documents.writing import file_safe, write_documents
+from gridaccord.billing.documents.ordered import bank_orders
+from gridaccord.billing.documents.outbox import EXPECTED, JOURNAL, Batch, Order, Outbox
+from gridaccord.billing.documents.writing import file_safe, page_file, write_documents
 from gridaccord.billing.invoices.customers import CUSTOMERS, PAYMENTS, Address, read_addresses
 from gridaccord.billing.invoices.ledger import RESTORED, InvoiceError, Ledger
-from gridaccord.billing.invoices.pages import checked_email, checked_iban, checked_mandate
+from gridaccord.billing.invoices.month import customers_of
+from gridaccord.billing.invoices.outdated import Requests, other_periods
+from gridaccord.billing.invoices.pages import checked_email, checked_mandate, checked_sepa_iban
+from gridaccord.billing.invoices.prices import price_changes
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.billing.sending.bank import bank_file
 from gridaccord.billing.sending.mail import Letter
 from gridaccord.billing.sending.orders import (
-    BOOKING_DAYS,
     CENT,
-    asked_by,
     batch_of,
     booked_twice,
-    pending,
-    reference_of,
-    references_in,
-    sure_balance,
-    within,
+    due_parts,
+    order_for,
+    waits_for_debit,
+    working_day,
 )
-from gridaccord.ledgers.verify import money
+from gridaccord.ledgers.verify import SLOT, money
 
 _LEAD_DAYS = 4
 """A direct debit must be at the bank a working day before its date, also over a weekend."""
+Progress = Callable[[str], None]
 
 
 class Sender:
@@ -47,24 +54,28 @@ class Sender:
         self._settings = settings
         self._warnings = warnings
         self._addresses = read_addresses(folder)
-        self._to_repeat = Counter[str]()
-        self._zone = ZoneInfo(settings.time_zone)
-        self._today = datetime.now(self._zone).date()
+        self._to_repeat = defaultdict[str, set[str]](set)
+        self._today = datetime.now(ZoneInfo(settings.time_zone)).date()
+        self._receivables = Receivables(ledger.books, ledger.supplier)
+        self._read_orders()
+
+    def _read_orders(self) -> None:
+        self._ordered = bank_orders(self.outbox, self._ledger, self._settings.time_zone)
+        self._by_reference = {order.reference: order for order in self.outbox.orders}
+
+    def _account(self, customer: str) -> OpenItems:
+        return self._receivables.of(customer, self._ordered.get(customer, ()))
+
+    def _pending(self, account: OpenItems) -> list[Order]:
+        return [self._by_reference[order.reference] for order in account.pending]
 
     def pending_orders(self) -> dict[str, list[Order]]:
         """Return the pending orders of each customer."""
-        return {customer: pending(orders, payments, self._zone) for customer, orders, payments in self._histories()}
-
-    def _histories(self) -> Iterator[tuple[str, list[Order], list[Payment]]]:
-        of_customer = defaultdict[str, list[Order]](list)
-        for order in self.outbox.orders:
-            of_customer[order.customer].append(order)
-        for customer, orders in of_customer.items():
-            yield customer, orders, self._ledger.books.payments(self._ledger.supplier, customer)
+        return {customer: self._pending(self._account(customer)) for customer in self._ordered}
 
     def cancel(self, names: Collection[str]) -> list[Order]:
         """Take back single orders or whole files. `write` makes this last, and replaces the files."""
-        waiting = self.pending_orders()
+        waiting = self.pending_orders() if names else {}
         cancelled = []
         for name in names:
             orders = [order for order in self.outbox.orders if Path(name).name in (order.reference, order.file)]
@@ -77,10 +88,11 @@ class Sender:
                 order.is_cancelled = True
                 cancelled.append(order)
                 if name != order.reference:
-                    self._to_repeat[order.customer] += order.amount
+                    self._to_repeat[order.customer].update(order.parts)
+        self._read_orders()
         return cancelled
 
-    async def write(self, since: int | None, whole_balance: bool, progress: Callable[[str], None]) -> Batch | None:
+    async def write(self, since: int | None, whole_balance: bool, progress: Progress) -> Batch | None:
         """Write the next batch. Return None if nothing is new."""
         if interrupted := self.outbox.interrupted():
             self.outbox.save()
@@ -88,10 +100,7 @@ class Sender:
             return interrupted
         number = self._next_number(may_skip=since is not None and not whole_balance)
         invoices = self._new_invoices(since)
-        of_customer = defaultdict[str, list[Invoice]](list)
-        for invoice in invoices:
-            of_customer[invoice.customer].append(invoice)
-        orders = self._orders(number, of_customer, whole_balance)
+        orders = self._orders(number, _by_customer(invoices), whole_balance)
         if not invoices and not orders:
             self.outbox.save()
             return None
@@ -101,29 +110,110 @@ class Sender:
                 f" orders to {PAYMENTS}, and give --since with the first invoice whose period was not sent"
                 + ("" if invoices else ", or with the last invoice")
             )
-        customers = sorted({*of_customer, *orders})
-        for customer in customers:
-            self._check(customer, orders.get(customer))
+        for customer, order in orders.items():
+            self._check_order(customer, order)
         self._check_mandates(orders)
         self._check_changed_ids(invoices, orders)
-        pages = await write_documents(self._folder, self._ledger, invoices, self._warnings, progress)
+        letters = await self._letters(invoices, orders, progress)
+        last_number = self._ledger.books.last_number(self._ledger.supplier)
+        first_number = invoices[0].number if invoices else last_number + 1
+        batch = Batch(
+            number=number, first_number=first_number, last_number=last_number, orders=[*orders.values()], files={}
+        )
+        progress("writing the e-mails and the files for the bank")
+        self.outbox.add(batch, chain(self._letter_files(batch, letters), self._bank_files(batch, letters)))
+        (self._folder / RESTORED).unlink(missing_ok=True)
+        self._read_orders()
+        return batch
+
+    async def write_again(self, number: int, progress: Progress) -> Batch:
+        """Write the e-mails of a batch again, with today's addresses and open amounts. This orders nothing."""
+        batch = next((batch for batch in self.outbox.batches if batch.number == number), None)
+        if batch is None:
+            raise InvoiceError(f"--again: {JOURNAL} has no batch {number}; give the number in its folder's name")
+        if self.outbox.interrupted():
+            raise InvoiceError("--again: the last run was interrupted; first run the command without this option")
+        done = max((other.last_number for other in self.outbox.batches if other.number < number), default=0)
+        every = self._ledger.books.invoices(self._ledger.supplier)
+        replaced_since = {note.cancels for note in every if note.number > batch.last_number}
+        numbers = range(batch.first_number or done + 1, batch.last_number + 1)
+        invoices = [invoice for invoice in every if invoice.number in numbers and invoice.number not in replaced_since]
+        waiting = self.pending_orders()
+        orders = {
+            order.customer: order
+            for order in batch.orders
+            if order in waiting.get(order.customer, ()) and self._can_order(order.customer, order.amount)
+        }
+        for customer, order in orders.items():
+            self._check_order(customer, order)
+        letters = await self._letters(invoices, orders, progress)
+        self.outbox.replace_letters(batch, self._letter_files(batch, letters))
+        return batch
+
+    async def _letters(
+        self, invoices: Sequence[Invoice], orders: Mapping[str, Order], progress: Progress
+    ) -> dict[str, Letter]:
+        of_customer = _by_customer(invoices)
+        addresses = {name: self._addresses.get(name, Address("", "")) for name in sorted({*of_customer, *orders})}
+        for customer in (customer for customer, address in addresses.items() if address.email):
+            self._require(customer, "an e-mail", {"email": checked_email}, ["email"])
+        await self._check_up_to_date(invoices, orders, progress)
         languages = Languages(self._folder, self._settings.pages, self._warnings)
+        for invoice in invoices:
+            self._drop_page_with_wrong_request(invoice, addresses[invoice.customer], languages)
+        pages = await write_documents(self._folder, self._ledger, invoices, self._warnings, progress)
         letters = {}
-        for customer in customers:
-            address = self._addresses.get(customer, Address("", ""))
+        for customer, address in addresses.items():
             written = [pages[invoice.number] for invoice in of_customer[customer] if invoice.number in pages]
             files = [file for page in written for file in (page.with_suffix(".pdf"), page) if file.exists()]
             if files or customer in orders:
-                say = languages.of(address)
                 letters[customer] = Letter(
-                    address, say, of_customer[customer], files, orders.get(customer), customer in self._to_repeat
+                    address,
+                    languages.of(address),
+                    of_customer[customer],
+                    files,
+                    orders.get(customer),
+                    customer in self._to_repeat,
+                    self._account(customer),
+                    self._settings.pay_within_days,
                 )
-        last_number = self._ledger.books.last_number(self._ledger.supplier)
-        batch = Batch(number=number, last_number=last_number, orders=[*orders.values()], files={})
-        progress("writing the e-mails and the files for the bank")
-        self.outbox.add(batch, self._files(batch, letters))
-        (self._folder / RESTORED).unlink(missing_ok=True)
-        return batch
+        return letters
+
+    async def _check_up_to_date(
+        self, invoices: Sequence[Invoice], orders: Mapping[str, Order], progress: Progress
+    ) -> None:
+        """Refuse to send or to collect an invoice that the next run for its period would replace."""
+        ledger = self._ledger
+        concerned = {(invoice.month, invoice.customer) for invoice in invoices}
+        concerned |= {(period, customer) for customer, order in orders.items() for period in order.parts}
+        supplies = customers_of(self._folder, ledger, self._settings).supplies
+
+        def prices(period: Month) -> Requests:
+            return price_changes(ledger.books, ledger.supplier, self._folder, self._settings, supplies, period)[0]
+
+        names = {name for name, _ in concerned}
+        for period in await other_periods(
+            ledger, self._settings, None, ledger.last_block()[0], prices, progress, names
+        ):
+            problem = f"{period.month} {period.problem}; run `gridaccord invoice` with --month {period.month}"
+            if any((period.month, customer) in concerned for customer in period.changes):
+                raise InvoiceError(f"{problem}, and then this command again")
+            self._warnings.append(problem)
+
+    def _drop_page_with_wrong_request(self, invoice: Invoice, address: Address, languages: Languages) -> None:
+        """Have a page written again if a mandate has come or gone. Its figures stay the same."""
+        page = page_file(self._folder, invoice)
+        if not page.exists():
+            return
+        words = max(SLOT.split(languages.of(address).words.get(WE_COLLECT, WE_COLLECT)), key=len)
+        announces_debit = words in html.unescape(
+            page.read_text("utf-8").partition('class="due"')[2].partition("</section")[0]
+        )
+        if announces_debit != is_collected(invoice, address):
+            page.with_suffix(".pdf").unlink(missing_ok=True)
+            page.unlink()
+            change, request = ("lost its", "asks for a transfer") if announces_debit else ("a new", "announces a debit")
+            self._warnings.append(f"{invoice.customer} has {change} mandate, so invoice {invoice.number} now {request}")
 
     def _next_number(self, *, may_skip: bool) -> int:
         """Return the number of the next batch. Folders and payments may show batches that the journal has lost."""
@@ -154,64 +244,74 @@ class Sender:
         return [invoice for invoice in invoices if invoice.number > done and invoice.number >= (since or 0)]
 
     def _orders(self, number: int, invoices: Mapping[str, Sequence[Invoice]], whole_balance: bool) -> dict[str, Order]:
-        waiting = self.pending_orders()
         self._warnings += [
             f"{PAYMENTS}: two payments of {customer} fit the order {order.reference};"
             " if they are the same, give one the amount 0"
-            for customer, earlier, payments in self._histories()
-            for order in booked_twice(earlier, payments, self._zone)
+            for customer, earlier in self._ordered.items()
+            for order in booked_twice(earlier, self._ledger.books.payments(self._ledger.supplier, customer))
         ]
+        debit_day = self._today + timedelta(max(self._settings.pay_within_days, _LEAD_DAYS))
+        debit_day = max(working_day(debit_day), working_day(self._today, 1))
+        transfer_day = working_day(self._today)
         orders: dict[str, Order] = {}
-        for customer, address in sorted(self._addresses.items()):
-            owed = self._ledger.books.account(self._ledger.supplier, customer).owed
-            self._warn_of_pending(waiting.get(customer, []), owed)
-            balance = sure_balance(owed, waiting.get(customer, []))
-            if not (address.mandate if balance > 0 else address.iban):
+        for customer in sorted(self._addresses):
+            account = self._account(customer)
+            self._warn_of_pending(account)
+            if not account.due or not self._can_order(customer, account.due):
                 continue
             if self._settings.currency != "EUR":
                 self._warnings.append(f"no files for the bank are written: SEPA has no {self._settings.currency}")
                 return {}
-            asked = asked_by(invoices.get(customer, ())) + self._to_repeat[customer]
-            amount = within(balance, balance if whole_balance else asked)
-            if abs(rest := balance - amount) >= CENT:
+            periods = {invoice.month for invoice in invoices.get(customer, ())} | self._to_repeat.get(customer, set())
+            parts = due_parts(account, account.items if whole_balance else periods)
+            amount = sum(parts.values())
+            if waits_for_debit(account, amount or account.due):
+                continue
+            if abs(rest := account.due - amount) >= CENT:
                 self._warnings.append(
                     f"{customer} {'owes' if rest > 0 else 'is owed'} {money(abs(rest), 'EUR')} apart from new invoices;"
                     f" if {PAYMENTS} is complete, settle this with --whole-balance"
                 )
             if amount:
-                days = max(self._settings.pay_within_days, _LEAD_DAYS) if amount > 0 else 0
-                orders[customer] = Order(
-                    reference=reference_of(number, len(orders) + 1),
-                    customer=customer,
-                    amount=amount,
-                    day=self._today + timedelta(days),
-                    file=f"{'debits' if amount > 0 else 'transfers'}-{number:04}.xml",
-                )
+                day = debit_day if amount > 0 else transfer_day
+                orders[customer] = order_for(customer, account, parts, number, len(orders) + 1, day)
+                self._warn_of_replacements(orders[customer], invoices.get(customer, ()), account)
         return orders
 
-    def _warn_of_pending(self, waiting: Sequence[Order], owed: int) -> None:
-        left = owed - sum(order.amount for order in waiting)
+    def _can_order(self, customer: str, amount: int) -> bool:
+        address = self._addresses.get(customer, Address("", ""))
+        return bool(address.mandate if amount > 0 else address.iban)
+
+    def _warn_of_replacements(self, order: Order, documents: Sequence[Invoice], account: OpenItems) -> None:
+        """Warn if a replacement is ordered in full, although the old invoice may have been settled in another way."""
+        ordered = {part.period for earlier in self._ordered.get(order.customer, ()) for part in earlier.parts}
+        numbers = {document.number for document in documents}
+        for invoice in (document for document in documents if document.replaces and document.replaces not in numbers):
+            if invoice.month in order.parts.keys() - ordered and account.items[invoice.month].due == invoice.total:
+                self._warnings.append(
+                    f"{order.reference} has all of invoice {invoice.number}, because invoice {invoice.replaces} has no"
+                    f" payment; if it was settled, add that to {PAYMENTS}, and give --cancel {order.file}"
+                )
+
+    def _warn_of_pending(self, account: OpenItems) -> None:
+        waiting = self._pending(account)
         for order in waiting:
             subject = f"the order {order.reference} for {order.customer} ({money(order.amount, 'EUR')})"
+            remedy = f"If the bank does not have the file yet, give --cancel {order.file}"
             if (self._today - order.day).days > BOOKING_DAYS:
                 self._warnings.append(
                     f"{subject} was due on {order.day}, but no payment fits; put its reference into its row in"
                     f" {PAYMENTS}, or give --cancel {order.reference} if the bank did not carry it out"
                 )
-            elif order is waiting[-1] and order.amount > 0 > left:
-                self._warnings.append(
-                    f"{subject} now takes {money(-left, 'EUR')} too much, which becomes a credit. If the bank does not"
-                    f" have the file yet, give --cancel {order.file}"
-                )
+            elif order.amount > 0 and not self._can_order(order.customer, order.amount):
+                self._warnings.append(f"{subject} has no mandate any more. {remedy}")
+            elif order is waiting[-1] and order.amount > 0 > account.due:
+                excess = money(-account.due, "EUR")
+                self._warnings.append(f"{subject} now takes {excess} too much, which becomes a credit. {remedy}")
 
-    def _check(self, customer: str, order: Order | None) -> None:
-        """Check the details that a customer's e-mail and order need."""
-        address = self._addresses.get(customer, Address("", ""))
-        if address.email:
-            self._require(customer, "an e-mail", {"email": checked_email}, ["email"])
-        if order:
-            self._require(customer, "the bank", {"name": str, "iban": checked_iban}, ["name", "iban", "bic"])
-        if order and order.amount > 0:
+    def _check_order(self, customer: str, order: Order) -> None:
+        self._require(customer, "the bank", {"name": str, "iban": checked_sepa_iban}, ["name", "iban", "bic"])
+        if order.amount > 0:
             columns: dict[str, Callable[[str], str]] = {"mandate": checked_mandate, "mandate_date": self._past}
             self._require(customer, "a direct debit", columns, ["creditor_id"])
 
@@ -231,7 +331,6 @@ class Sender:
 
     def _check_changed_ids(self, invoices: Sequence[Invoice], orders: Mapping[str, Order]) -> None:
         """Refuse an order for a period whose money stays on the account of an id that is no longer listed."""
-        waiting = self.pending_orders()
         successors = {
             (invoice.month, line.meter): invoice.customer
             for invoice in invoices
@@ -241,7 +340,7 @@ class Sender:
         }
         for note in (note for note in invoices if note.cancels and note.customer not in self._addresses):
             former = note.customer
-            if not waiting.get(former) and not self._ledger.books.account(self._ledger.supplier, former).owed:
+            if not self._account(former).pending and not self._ledger.books.account(self._ledger.supplier, former).owed:
                 continue
             for line in note.lines:
                 if successor := successors.get((note.month, line.meter)):
@@ -268,8 +367,8 @@ class Sender:
             except ValueError as error:
                 raise InvoiceError(f"{CUSTOMERS}: customer {customer}: {column} {cell[:60]!r} {error}") from None
 
-    def _files(self, batch: Batch, letters: Mapping[str, Letter]) -> Iterator[tuple[str, bytes]]:
-        """Yield the files of a batch one by one, and note in it whom they name."""
+    def _letter_files(self, batch: Batch, letters: Mapping[str, Letter]) -> Iterator[tuple[str, bytes]]:
+        """Yield the e-mails and the files to print one by one, and note in it whom they name."""
         supplier = self._settings.supplier
         for place, (customer, letter) in enumerate(letters.items(), 1):
             stem = f"{place:05}-{file_safe(customer)}"
@@ -278,14 +377,26 @@ class Sender:
             else:
                 best = {file.stem: file for file in reversed(letter.attachments)}
                 files = {f"print-{file.name}": file.read_bytes() for file in best.values()}
-                if letter.order:
+                if letter.order or letter.changed_items:
                     files[f"print-notice-{stem}.txt"] = letter.text(supplier).encode()
-            batch.files[customer] = [*files, letter.order.file] if letter.order else [*files]
+            batch.files[customer] = sorted(
+                {*batch.files.get(customer, ()), *files, *([letter.order.file] if letter.order else ())}
+            )
             yield from files.items()
-        purposes = {order.customer: letters[order.customer].subject for order in batch.orders}
+
+    def _bank_files(self, batch: Batch, letters: Mapping[str, Letter]) -> Iterator[tuple[str, bytes]]:
+        supplier = self._settings.supplier
+        purposes = {order.customer: letters[order.customer].purpose for order in batch.orders}
         for file in sorted({order.file for order in batch.orders}):
             name = f"{self._ledger.genesis.chain_id.hex()[:12]}-{Path(file).stem}"
             orders = [order for order in batch.orders if order.file == file]
             yield file, bank_file(name, supplier, orders, self._addresses, purposes)
         if batch.orders:
-            yield "expected-payments.csv", payments_table(batch.orders)
+            yield EXPECTED, payments_table(batch.orders)
+
+
+def _by_customer(invoices: Sequence[Invoice]) -> defaultdict[str, list[Invoice]]:
+    of_customer = defaultdict[str, list[Invoice]](list)
+    for invoice in invoices:
+        of_customer[invoice.customer].append(invoice)
+    return of_customer

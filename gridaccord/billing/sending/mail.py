@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from datetime import timedelta
 from email import policy
 from email.header import Header
 from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 from pathlib import Path
 
+from coordinator.economy.supply.open_items import OpenItem, OpenItems
 from coordinator.economy.supply.records import Invoice
-from gridaccord.billing.documents.content import mandate_text
+from gridaccord.billing.documents.accounting import local_day
+from gridaccord.billing.documents.content import is_collected, mandate_text
 from gridaccord.billing.documents.language import Language
 from gridaccord.billing.documents.outbox import Order
 from gridaccord.billing.documents.proving import figures_of
@@ -32,6 +35,26 @@ class Letter:
     attachments: list[Path]
     order: Order | None
     replaces_order: bool
+    account: OpenItems
+    pay_within_days: int
+
+    @property
+    def changed_items(self) -> list[tuple[Invoice, OpenItem]]:
+        """The attached documents whose pages show another amount than is due by now."""
+        return [(document, item) for document, item in self._items if item.due != (item.total - document.paid)]
+
+    @property
+    def _items(self) -> list[tuple[Invoice, OpenItem]]:
+        items = ((document, self.account.items[document.month]) for document in self.invoices)
+        return [(document, item) for document, item in items if item.document == document]
+
+    @property
+    def purpose(self) -> str:
+        """The invoices that the order settles."""
+        assert self.order
+        documents = (self.account.items[period].document for period in self.order.parts)
+        titles = (figures_of(document, self.say)["title"] for document in documents if document)
+        return ", ".join(titles) or self.say("Your account")
 
     @property
     def subject(self) -> str:
@@ -44,6 +67,7 @@ class Letter:
         paragraphs = [say("Dear {name},", name=name) if name else say("Hello,")]
         if self.invoices:
             paragraphs += [say("Please find attached:"), "\n".join(map(self._summary, self.invoices))]
+        paragraphs += [self._request(document, item, supplier) for document, item in self._items]
         paragraphs.append(self._notice(supplier))
         if self.order and self.replaces_order:
             paragraphs.append(say("This replaces our earlier notice."))
@@ -53,7 +77,23 @@ class Letter:
     def _summary(self, invoice: Invoice) -> str:
         figures = figures_of(invoice, self.say)
         line = "{title} ({month}): {total}".format_map(figures)
-        return f"{line}\n{self.say('Already paid')}: {figures['paid']}" if invoice.paid > 0 else line
+        return f"{line}\n{self.say('Already paid')}: {figures['paid']}" if invoice.paid else line
+
+    def _request(self, document: Invoice, item: OpenItem, supplier: SupplierSettings) -> str:
+        """Return what the customer must do about an invoice that no order covers."""
+        say = self.say
+        title = figures_of(document, say)["title"]
+        if self.order and item.period in self.order.parts:
+            return ""
+        if item.due <= 0:
+            is_news = document.due > 0 and not document.cancels and not item.pending
+            return f"{title}: {say('You need not pay anything for this invoice.')}" if is_news else ""
+        amount = f"{say('To pay')}: {say.money(item.due, document.currency)}"
+        if is_collected(document, self.address):
+            return f"{title}. {amount}"
+        day = say.date(local_day(document, document.issued_s) + timedelta(self.pay_within_days))
+        request = say("Please pay by {date}, with the reference “{title}”.", date=day, title=title)
+        return "\n".join(filter(None, (amount, request, supplier.iban and f"IBAN {supplier.iban}")))
 
     def _notice(self, supplier: SupplierSettings) -> str:
         say = self.say

@@ -1,23 +1,21 @@
-"""Decides how much to collect from a customer, or to pay out.
+"""Turns a customer's open items into an order to the bank.
 
-An order is pending until a payment books it. Nobody here knows whether the bank has carried out a pending order, so a
-new order is only as large as is right in both cases.
+An order is the sum of the amounts that are due for the invoices that it names. Nobody here knows whether the bank has
+carried out a pending debit, so its money is not paid back.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
-from datetime import datetime
-from zoneinfo import ZoneInfo
+from collections.abc import Collection, Sequence
+from datetime import date, timedelta
 
-from coordinator.economy.supply.records import Invoice, Payment
+from holidays import financial_holidays
+
+from coordinator.economy.supply.open_items import NO_PERIOD, OpenItems, fits, references_in
+from coordinator.economy.supply.records import BankOrder, Payment
 from gridaccord.billing.documents.outbox import Order
 
 CENT = 10_000
-BOOKING_DAYS = 7
-"""A bank books an order within so many days of its date."""
-_REFERENCE = re.compile(r"GA-\d{4}-\d{5}")
 
 
 def reference_of(batch_number: int, place: int) -> str:
@@ -28,52 +26,47 @@ def batch_of(reference: str) -> int:
     return int(reference.split("-")[1])
 
 
-def references_in(payment: Payment) -> list[str]:
-    return _REFERENCE.findall(payment.reference.upper())
-
-
-def pending(orders: Sequence[Order], payments: Sequence[Payment], zone: ZoneInfo) -> list[Order]:
-    """Return a customer's orders that no payment books, by its reference or else by its amount and date."""
-    named = {(reference, payment.amount > 0) for payment in payments for reference in references_in(payment)}
-    waiting = [order for order in orders if not order.is_cancelled and (order.reference, order.amount > 0) not in named]
-    for payment in payments:
-        if fitting := [order for order in waiting if _fits(order, payment, zone)]:
-            waiting.remove(fitting[0])
-    return waiting
-
-
-def booked_twice(orders: Sequence[Order], payments: Sequence[Payment], zone: ZoneInfo) -> list[Order]:
+def booked_twice(orders: Sequence[BankOrder], payments: Sequence[Payment]) -> list[BankOrder]:
     """Return the orders that one payment names, while another one has their amount and date."""
     named = {reference for payment in payments for reference in references_in(payment)}
-    return [
-        order
-        for order in orders
-        if order.reference in named and any(_fits(order, payment, zone) for payment in payments)
-    ]
+    return [order for order in orders if order.reference in named and any(fits(order, row) for row in payments)]
 
 
-def _fits(order: Order, payment: Payment, zone: ZoneInfo) -> bool:
-    if order.amount != payment.amount or references_in(payment):
-        return False
-    return 0 <= (datetime.fromtimestamp(payment.paid_s, zone).date() - order.day).days <= BOOKING_DAYS
+def working_day(day: date, days_later: int = 0) -> date:
+    """Return the first day from `day` on when the banks' system TARGET is open, or a later such day."""
+    closed = financial_holidays("ECB")
+    while True:
+        if day.weekday() < 5 and day not in closed:
+            if not days_later:
+                return day
+            days_later -= 1
+        day += timedelta(1)
 
 
-def sure_balance(owed: int, waiting: Sequence[Order]) -> int:
-    """Return the part of an account that stays open, whichever of the pending orders the bank carries out."""
-    least = owed - sum(order.amount for order in waiting if order.amount > 0)
-    most = owed - sum(order.amount for order in waiting if order.amount < 0)
-    return max(least, 0) + min(most, 0)
+def due_parts(account: OpenItems, periods: Collection[str]) -> dict[str, int]:
+    """Return the amounts that are due for some periods, in whole cents. They all have the same sign."""
+    items = (item for item in account.items.values() if item.period in periods and abs(item.due) >= CENT)
+    return {item.period: abs(item.due) // CENT * (CENT if item.due > 0 else -CENT) for item in items}
 
 
-def asked_by(documents: Sequence[Invoice]) -> int:
-    """Return what new invoices and credit notes add to an account, but at most what they show as due."""
-    cancelled = {document.cancels for document in documents}
-    added = sum(document.total for document in documents)
-    due = sum(document.due for document in documents if not document.cancels and document.number not in cancelled)
-    return min(added, due) if any(document.paid for document in documents) else added
+def waits_for_debit(account: OpenItems, amount: int) -> bool:
+    """Return whether a transfer would pay back money that a pending debit has yet to bring."""
+    return amount < 0 and account.due + sum(order.amount for order in account.pending if order.amount > 0) > amount
 
 
-def within(balance: int, limit: int) -> int:
-    """Return as much of a balance as lies between 0 and a limit, in whole cents."""
-    amount = sorted((0, balance, limit))[1]
-    return abs(amount) // CENT * (CENT if amount > 0 else -CENT)
+def order_for(customer: str, account: OpenItems, parts: dict[str, int], batch: int, place: int, day: date) -> Order:
+    amount = sum(parts.values())
+    return Order(
+        reference=reference_of(batch, place),
+        customer=customer,
+        amount=amount,
+        day=day,
+        file=f"{'debits' if amount > 0 else 'transfers'}-{batch:04}.xml",
+        parts=parts,
+        invoices=sorted(document.number for period in parts if (document := account.items[period].document)),
+        set_offs=[
+            (set_off.source, set_off.target, set_off.amount)
+            for set_off in account.set_offs
+            if set_off.source != NO_PERIOD
+        ],
+    )

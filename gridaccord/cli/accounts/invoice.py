@@ -33,6 +33,9 @@ def invoice(
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     after_number: Annotated[int, typer.Option(metavar="N", help="Numbers up to N are used outside this ledger.")] = 0,
+    customer: Annotated[
+        list[str] | None, typer.Option(metavar="ID", help="Invoice only this customer, such as one who leaves.")
+    ] = None,
 ) -> None:
     """Turn a folder of meter files into invoices.
 
@@ -54,6 +57,7 @@ def invoice(
         chain=chain,
         progress=progress,
         after_number=after_number,
+        customers=customer or (),
     )
     for warning in result["warnings"][:_LINES_SHOWN]:
         echo(f"warning: {warning}", err=True)

@@ -25,6 +25,9 @@ def send(
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    again: Annotated[
+        int | None, typer.Option(metavar="BATCH", min=1, help="Write this batch's e-mails again, and order nothing.")
+    ] = None,
 ) -> None:
     """Write the e-mails and SEPA files for new invoices.
 
@@ -36,7 +39,9 @@ def send(
         if not quiet:
             echo(text, err=True)
 
-    result = sending.send(folder, since=since, whole_balance=whole_balance, cancel=cancel or (), progress=progress)
+    result = sending.send(
+        folder, since=since, whole_balance=whole_balance, cancel=cancel or (), progress=progress, again=again
+    )
     for warning in result["warnings"]:
         echo(f"warning: {warning}", err=True)
     if as_json:

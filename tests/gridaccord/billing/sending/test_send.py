@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import email
 import email.policy
-import random
 import shutil
 from collections import Counter
-from datetime import date
 from importlib.resources import files
 from pathlib import Path
 from xml.etree import ElementTree
@@ -17,7 +15,6 @@ import xmlschema
 
 from gridaccord import GridAccordError, invoice, send
 from gridaccord.billing.documents import outbox
-from gridaccord.billing.sending.orders import sure_balance
 from tests.gridaccord.billing.sending.support import IBAN, NAMES, ODD_NAME, edit, pay, pdf_text, write_meter
 from tests.gridaccord.support import gridaccord
 
@@ -63,17 +60,6 @@ def test_a_batch_has_valid_files_in_which_names_stay_text(folder: Path) -> None:
     assert "nothing is new" in gridaccord("send", folder, "--whole-balance").out
 
 
-def test_no_order_overshoots_whichever_pending_ones_the_bank_carries_out() -> None:
-    chance = random.Random(1)
-    for _ in range(500):
-        owed, *amounts = (chance.randint(-50, 50) for _ in range(chance.randint(1, 4)))
-        outcomes = {owed}
-        for amount in amounts:
-            outcomes |= {outcome - amount for outcome in outcomes}
-        waiting = [outbox.Order(reference="", customer="", amount=amount, day=date.min, file="") for amount in amounts]
-        assert sure_balance(owed, waiting) == (0 if min(outcomes) < 0 < max(outcomes) else min(outcomes, key=abs))
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("booking", ["none", "by reference", "by amount"])
 def test_a_correction_and_the_next_month_collect_only_what_is_new(folder: Path, booking: str) -> None:
@@ -89,8 +75,9 @@ def test_a_correction_and_the_next_month_collect_only_what_is_new(folder: Path, 
     invoice(folder, "2025-01")
     assert ordered(folder) == ({"A": 30} if booking == "none" else {"A": 30, "C": -15})
     invoice(folder, "2025-02")
-    assert ordered(folder) == {"A": 1230, "B": -20, "C": 30}
-    assert collected(folder) == {"M-1": 2 * 1230, "M-3": 2 * 45}
+    # C gets its 15 either by the transfer above, or from February's invoice.
+    assert ordered(folder) == {"A": 1230, "B": -20, "C": 30 if booking == "none" else 45}
+    assert collected(folder) == {"M-1": 2 * 1230, "M-3": 2 * 45 + 15 * (booking != "none")}
 
 
 @pytest.mark.slow
