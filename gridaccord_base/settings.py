@@ -20,6 +20,7 @@ File = Annotated[Path, BeforeValidator(lambda given: str(given) if isinstance(gi
 """A path. Numbers are accepted too, because YAML reads a folder name such as 2035 as a number."""
 _VALUES_MAX = 1_000_000
 _DEPTH_MAX = 64
+_BYTES_MAX = 50_000_000
 _Settings = TypeVar("_Settings", bound=BaseModel)
 
 
@@ -84,6 +85,10 @@ def read_settings(
     If a key is repeated, its last value counts, unless `refuse_repeats` is given. A `cached` text is parsed once.
     """
     try:
+        if path.stat().st_size > _BYTES_MAX:
+            raise ConfigurationError(
+                f"{path}: is larger than {_BYTES_MAX // 10**6} MB; check that it is the right file"
+            )
         data = path.read_bytes()
         # Windows PowerShell saves text as UTF-16.
         text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8")

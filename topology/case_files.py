@@ -28,10 +28,10 @@ from topology.matpower import read_matpower
 from topology.plausibility import check_plausibility
 from topology.pypsa.reading import is_pypsa, read_pypsa
 from topology.regions import regions_automatic, regions_by_area, regions_from_file
+from topology.tables.text import LARGEST_BYTES, LARGEST_TEXT_BYTES
 
 BY_AREA = "area"
 _TEXT_FORMATS = (".m", ".raw", ".json")
-LARGEST_TEXT_BYTES, LARGEST_BYTES = 500_000_000, 2_000_000_000
 """The limits for a file in one of `_TEXT_FORMATS`, and for any other file of a case."""
 _FORMATS = (
     "MATPOWER (.m), PyPSA (.nc), PSS/E (.raw), pandapower or PGLib-UC (.json), CGMES (.zip) or a folder of CSV files"

@@ -10,6 +10,7 @@ from coordinator.economy.supply.books import SupplyBooks
 from coordinator.economy.supply.records import FOREVER_S, Item, Supply
 from coordinator.economy.supply.tariffs import MARKET, Component, PriceList, Rate, SharingKey, VatRates
 from coordinator.economy.templates import TEMPLATES
+from coordinator.economy.terms import PPM
 from gridaccord.ledgers.verify import decimal, money
 
 _OLD_TARIFF = (
@@ -65,6 +66,8 @@ def _sentence(component: Component, rate: Rate, supply: Supply, prices: PriceLis
     price = money(rate.price, prices.currency)
     if rate.series:
         source = "the market's price" if rate.series.startswith(MARKET) else "the listed price of the time"
+        if rate.scale_ppm != PPM:
+            source = f"{decimal(100 * rate.scale_ppm)} % of {source}"
         margin = f" {'plus' if rate.price > 0 else 'less'} {money(abs(rate.price), prices.currency)}"
         price = source + (margin if rate.price else "")
     text = _SENTENCES[component.item].format(price=price, community=supply.community)

@@ -53,7 +53,10 @@ def read_cgmes(path: Path, *, as_before: bool = False) -> Case:
 
 
 def _profiles(path: Path, account: Account) -> Iterator[tuple[str, bytes]]:
-    waiting, left_bytes = [(file.name, read_bytes(file), 0) for file in cgmes_files(path)], _LARGEST_BYTES
+    waiting, left_bytes = (
+        [(file.name, read_bytes(file, _LARGEST_BYTES), 0) for file in cgmes_files(path)],
+        _LARGEST_BYTES,
+    )
     while waiting:
         name, content, depth = waiting.pop(0)
         if name.lower().endswith(".xml") and b"http://iec.ch/TC57/" in content[:_HEAD_BYTES]:

@@ -24,7 +24,7 @@ from numpy.typing import NDArray
 
 from topology.errors import GridError
 from topology.tables.numbers import CellError, NumberReader, meanings
-from topology.tables.text import Notation, cleaned, encoding_of, keyword, read_bytes
+from topology.tables.text import LARGEST_BYTES, Notation, cleaned, encoding_of, keyword, read_bytes
 
 HEADER_WITHIN_LINES = 50
 _SEPARATORS = ("\t", ";", "|", ",")
@@ -45,6 +45,8 @@ class Header(NamedTuple):
     has_names: bool = True
     next_name: str = ""
     """A name for the column after the last named one, if the header has a blank cell there."""
+    least_cells: int = 0
+    """If it is given, a row may end after so many cells. The others are then blank."""
 
 
 HeaderFinder = Callable[[Sequence[Sequence[str]]], Header | None]
@@ -177,9 +179,11 @@ class Table:
         return np.array(self.converted(cells, self.number_reader(cells)), dtype=np.float64)[cells.codes]
 
 
-def read_table(path: Path, find_header: HeaderFinder, notation: Notation | None = None) -> Table:
+def read_table(
+    path: Path, find_header: HeaderFinder, notation: Notation | None = None, largest_bytes: int = LARGEST_BYTES
+) -> Table:
     """Read a file. Raises GridError."""
-    return parse_table(read_bytes(path), str(path), find_header, notation or Notation())
+    return parse_table(read_bytes(path, largest_bytes), str(path), find_header, notation or Notation())
 
 
 def parse_table(
@@ -200,6 +204,12 @@ def parse_table(
         names = names[:-1]
     if header.next_name and len(first) > len(names):
         names = (*names, header.next_name)
+    if header.least_cells:
+        width = len(names)
+        records = (
+            (line, cells + [""] * (width - len(cells)) if len(cells) >= header.least_cells else cells)
+            for line, cells in records
+        )
     texts, codes, lines, broken = _encoded(
         records, len(names), source, skip_broken, str if notation.verbatim else cleaned
     )

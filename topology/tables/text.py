@@ -13,6 +13,9 @@ from topology.errors import GridError
 DecimalMark = Literal[".", ","]
 DateOrder = Literal["dmy", "mdy"]
 
+LARGEST_TEXT_BYTES = 500_000_000
+LARGEST_BYTES = 2_000_000_000
+"""The limit for the tables and archives of a case."""
 _BYTE_ORDER_MARKS = (
     ((codecs.BOM_UTF8,), "utf-8-sig"),
     ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
@@ -43,9 +46,12 @@ class Notation(NamedTuple):
         return f"{self.setting(key, value)}, or {in_file}" if self.how_to_set else in_file
 
 
-def read_bytes(path: Path) -> bytes:
+def read_bytes(path: Path, largest_bytes: int = LARGEST_TEXT_BYTES) -> bytes:
     """Return the content of a file. Raises GridError."""
     try:
+        if path.stat().st_size > largest_bytes:
+            problem = f"is larger than {largest_bytes // 10**6:,} MB"
+            raise GridError(str(path), "", problem, "check that it is the right file, or save a part of it")
         return path.read_bytes()
     except OSError as error:
         raise GridError(str(path), "", f"cannot be read ({error.strerror})", "give a readable file") from None

@@ -19,6 +19,7 @@ Change        invoices       the validators confirm the usage of some customers 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated
 
@@ -67,7 +68,8 @@ from coordinator.economy.supply.records import (
     Supply,
     months_of,
 )
-from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries
+from coordinator.economy.supply.tariffs import Community, PriceList, PriceSeries, Tariff
+from coordinator.economy.terms import PPM
 from coordinator.interval.conduct.meter_names import operator_key
 from coordinator.ledger.errors import BooksBroken, Rejected
 from coordinator.ledger.formats.codec import Height, Record, Size, has_additions
@@ -162,6 +164,12 @@ def _refuse_before_components(view: View, is_new: bool) -> None:
         raise DecodeError(f"this needs protocol version {Rule.TARIFF_COMPONENTS.since}; raise the chain's version")
 
 
+def _refuse_early_scale(view: View, terms: Sequence[Tariff | Community]) -> None:
+    rates = (rate for one in terms for component in one.components for rate in component.rates)
+    if not Rule.SCALED_PRICES.applies(view) and any(rate.scale_ppm != PPM for rate in rates):
+        raise DecodeError(f"`scale` needs protocol version {Rule.SCALED_PRICES.since}; raise the chain's version")
+
+
 def _check_supplier(name: str) -> None:
     if is_pseudonym(name):
         raise Rejected("not_supplier", "invoices cost all validators much work; ask one of them to register your name")
@@ -170,6 +178,7 @@ def _check_supplier(name: str) -> None:
 def _set_prices(context: Context, content: bytes) -> None:
     prices = PriceList.decode(content)
     _refuse_before_components(context.view, has_additions(prices))
+    _refuse_early_scale(context.view, prices.tariffs)
     books = _idle_books(context)
     _check_supplier(context.signer)
     known = books.price_list(context.signer)
@@ -192,6 +201,7 @@ def _set_series(context: Context, content: bytes) -> None:
 def _set_community(context: Context, content: bytes) -> None:
     community = Community.decode(content)
     _refuse_before_components(context.view, has_additions(community))
+    _refuse_early_scale(context.view, [community])
     for one in (community, _idle_books(context).community(community.name) or community):
         if one.manager != context.signer:
             raise Rejected("not_manager", f"the community {one.name!r} belongs to {one.manager[:60]!r}")

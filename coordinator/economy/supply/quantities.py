@@ -16,6 +16,7 @@ from coordinator.economy.supply.records import HOUR_S, STEP_S, Item, Supply
 from coordinator.economy.supply.registers import divided
 from coordinator.economy.supply.series import series_prices
 from coordinator.economy.supply.tariffs import COMMUNITY_ITEMS, IMPORT_ITEMS, MARKET, NO_PRICE, Component
+from coordinator.economy.terms import PPM
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX
 from topology.arrays import BoolArray, IntArray
@@ -174,7 +175,8 @@ class Measuring:
                 applies = steps.start + np.flatnonzero(rates[steps] == charge.rate_place)
                 places[applies] = place
                 if charge.rate.series:
-                    prices[applies] = self._series(self._pricing.owner(basis), charge.rate.series)[applies]
+                    listed = self._series(self._pricing.owner(basis), charge.rate.series)[applies]
+                    prices[applies] = _scaled(listed, charge.rate.scale_ppm)
         lacks_price = prices == NO_PRICE
         steps = calendar.steps(component.from_s, component.until_s)
         lacks_price[steps] |= places[steps] == _FREE
@@ -206,6 +208,12 @@ class Measuring:
             problem = f"{terms} has no price or no VAT for {name!r} at {time}"
             remedy = "add one for these dates, which may be 0"
         return Rejected("unpriced", f"{problem}; {remedy}")
+
+
+def _scaled(prices: IntArray, scale_ppm: int) -> IntArray:
+    """Multiply prices in two parts, so that no product overflows. A missing price stays missing."""
+    whole, rest = np.divmod(np.where(prices == NO_PRICE, 0, prices), PPM)
+    return np.where(prices == NO_PRICE, NO_PRICE, whole * scale_ppm + (rest * scale_ppm + PPM // 2) // PPM)
 
 
 def _has_times(component: Component) -> bool:

@@ -32,6 +32,7 @@ EVERY_DAY = 2**HOLIDAY - 1
 MONTH_NAMES = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 COMMUNITY_ITEMS = (Item.FROM_COMMUNITY, Item.TO_COMMUNITY)
 IMPORT_ITEMS = (Item.FROM_GRID, Item.USED)
+SCALE_MAX = 2
 MARKET = "market:"
 """The series of the chain's own prices. The name of a resource may follow."""
 NO_PRICE = INT64_MIN
@@ -71,7 +72,7 @@ class Season(Record):
 class Rate(Record):
     """A price at some local times, which may span midnight. `weekdays` has a bit for each of the `KINDS_OF_DAY`."""
 
-    ADDED: ClassVar[int] = 5
+    ADDED: ClassVar[int] = 6
     price: Int64
     from_minute: Uint32 = 0
     until_minute: Uint32 = DAY_MINUTES
@@ -83,6 +84,8 @@ class Rate(Record):
     """The name of a `PriceSeries`, or `MARKET`. `price` is then a margin."""
     registers: Annotated[tuple[str, ...], Size(0, len(PARTS))] = ()
     """The registers that get this price at any time of day. A rate without weekdays is only for them."""
+    scale_ppm: Uint32 = PPM
+    """The factor on the price of the series."""
 
     @property
     def when(self) -> str:
@@ -104,6 +107,8 @@ class Rate(Record):
     def check(self) -> None:
         _check_prices(self.price)
         check_ids(self.series)
+        if self.scale_ppm > SCALE_MAX * PPM:
+            raise DecodeError(f"scale_ppm: use at most {SCALE_MAX * PPM}")
         minutes = self.from_minute, self.until_minute
         if any(one > DAY_MINUTES or one * 60 % STEP_S for one in minutes) or len({*minutes}) == 1:
             raise DecodeError("a rate must begin and end at two different quarters of an hour")

@@ -21,7 +21,17 @@ from reportlab.lib.units import mm
 from reportlab.pdfbase.pdfmetrics import registerFont
 from reportlab.pdfbase.ttfonts import TTFError, TTFont
 from reportlab.pdfgen.canvas import Canvas
-from reportlab.platypus import BaseDocTemplate, Flowable, Frame, Image, KeepTogether, PageTemplate, Paragraph, Table
+from reportlab.platypus import (
+    BaseDocTemplate,
+    Flowable,
+    Frame,
+    Image,
+    KeepTogether,
+    PageBreak,
+    PageTemplate,
+    Paragraph,
+    Table,
+)
 from reportlab.platypus.doctemplate import LayoutError
 
 from coordinator.economy.supply.records import Item
@@ -60,6 +70,14 @@ def _font(file: Path) -> TTFont:
         raise InvoiceError(f"{TARIFFS}: pages.fonts: {file} cannot be read; give a TrueType file (.ttf)") from None
     registerFont(font)
     return font
+
+
+class _WholePageTable(Table):
+    """Goes on on the next page. A split that keeps the last rows together leaves room, which they must not use."""
+
+    def split(self, width: float, height: float) -> list[Flowable]:
+        parts: list[Flowable] = super().split(width, height)
+        return [parts[0], PageBreak(), *parts[1:]] if len(parts) > 1 else parts
 
 
 class Printer:
@@ -135,7 +153,7 @@ class Printer:
         usual = {"VALIGN": "TOP", "LEADING": 8, "FONTNAME": self._regular[0].fontName, **paddings}
         commands = [*((name, *_ALL, value) for name, value in usual.items()), *style]
         widths = [share * _WIDTH for share in shares]
-        return Table([list(row) for row in rows], widths, style=commands, spaceBefore=_GAP, **options)
+        return _WholePageTable([list(row) for row in rows], widths, style=commands, spaceBefore=_GAP, **options)
 
     def _head(self, content: Content) -> Iterator[Flowable]:
         name, _, details = content.sender.text.partition("\n")

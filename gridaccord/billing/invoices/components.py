@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime, time
 from decimal import Decimal
@@ -25,6 +26,7 @@ from coordinator.economy.supply.tariffs import (
     MONTH_NAMES,
     NAME_BYTES,
     RATES_MAX,
+    SCALE_MAX,
     VAT_RATES_MAX,
     Component,
     Rate,
@@ -78,6 +80,15 @@ def _price_or_source(value: object) -> Decimal | str:
     except ArithmeticError:
         remedy = "give a number such as 0.31, a file such as prices.csv, or {price: market, plus: 0.02}"
         raise ValueError(f"{text[:40]!r} is no price; {remedy}") from None
+
+
+def _scale(value: object) -> Decimal:
+    text = str(value).strip()
+    with suppress(ArithmeticError):
+        factor = Decimal(text.removesuffix("%")) / (100 if text.endswith("%") else 1)
+        if Decimal("0.25") <= factor <= SCALE_MAX and not factor * PPM % 1:
+            return factor
+    raise ValueError(f"{text[:20]!r} is not between 0.25 and {SCALE_MAX}; for 3 % on top, write 1.03 or 103%")
 
 
 def checked_date(text: object) -> date:
@@ -214,6 +225,7 @@ class RateSettings(ColumnFormat, _DatedSettings):
     season: str = ""
     registers: Annotated[tuple[_Register, ...], BeforeValidator(texts), Field(alias="register")] = ()
     plus: Price = Decimal(0)
+    scale: Annotated[Decimal, BeforeValidator(_scale)] = Decimal(1)
     resource: str = ""
     unit: PriceUnit | None = None
 
@@ -224,6 +236,8 @@ class RateSettings(ColumnFormat, _DatedSettings):
         of_files = FILE_KEYS & self.model_fields_set
         if of_files and not self.file:
             raise ValueError(f"`{min(of_files)}` is for a file of prices; remove it, and give currency units")
+        if self.scale != 1 and not isinstance(self.price, str):
+            raise ValueError("`scale` is for a file of prices or `market`; remove it")
         if self.resource and self.price != "market":
             raise ValueError("`resource` is for the price `market`; remove it")
         if not self.series.isprintable() or len(self.series.encode()) > TEXT_BYTES:
@@ -249,6 +263,7 @@ class RateSettings(ColumnFormat, _DatedSettings):
             season=_season(self.season) if self.season else None,
             series=self.series,
             registers=tuple(sorted({*self.registers})),
+            scale_ppm=int(self.scale * PPM),
         )
         return self.dated(rate, zone)
 
@@ -285,15 +300,25 @@ def _check_rates(item: Item, settings: Sequence[RateSettings]) -> None:
 Rates = Annotated[tuple[RateSettings, ...], Field(min_length=1, max_length=RATES_MAX), _entries("price")]
 
 
+def _twelfth(rate: RateSettings) -> RateSettings:
+    if isinstance(rate.price, str):
+        raise ValueError("per_year: only a price per kWh can follow a file or the market; give a number")
+    return rate.model_copy(update={"price": round((rate.price + rate.plus) / 12, 6), "plus": Decimal(0)})
+
+
 class _Prices(Strict):
     """Settings that have some of the `KEYS`."""
 
     @property
     def prices(self) -> dict[Item, Rates]:
-        return {item: rates for item, key in KEYS.items() if (rates := getattr(self, key, ()))}
+        stated = {key: getattr(self, key, ()) for key in KEYS.values()}
+        stated["per_month"] += tuple(map(_twelfth, getattr(self, "per_year", ())))
+        return {item: stated[key] for item, key in KEYS.items() if stated[key]}
 
     @model_validator(mode="after")
     def _check_prices(self) -> Self:
+        if getattr(self, "per_year", ()) and getattr(self, "per_month", ()):
+            raise ValueError("has per_month and per_year; make one of them a component with a name")
         for item, rates in self.prices.items():
             _check_rates(item, rates)
         return self
@@ -304,6 +329,7 @@ class _TariffPrices(_Prices):
     per_used_kwh: Rates = ()
     per_day: Rates = ()
     per_month: Rates = ()
+    per_year: Rates = ()
     per_kw: Rates = ()
     feed_in_per_kwh: Rates = ()
 

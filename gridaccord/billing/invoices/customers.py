@@ -18,12 +18,10 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import checked_name
 from coordinator.market.offers import MICRO
 from gridaccord.billing.invoices.tariffs import NO_TARIFF, TARIFFS, TariffFile, checked_id
-from gridaccord.inputs.meter_files.reader import LARGEST_BYTES
 from gridaccord_base.text import nearest, suggestion
-from topology.errors import GridError
 from topology.tables.numbers import CellError
-from topology.tables.table import Cells, Table, header_with, is_notes, read_table
-from topology.tables.text import Notation
+from topology.tables.table import Cells, Header, Table, header_with, is_notes, read_table
+from topology.tables.text import LARGEST_TEXT_BYTES, Notation, keyword
 from topology.tables.times import TimeReader
 
 CUSTOMERS, PAYMENTS = "customers.csv", "payments.csv"
@@ -215,9 +213,15 @@ def _check_returned_instalments(table: Table, payments: Sequence[Payment]) -> No
 
 def _table(path: Path, required: Sequence[str], optional: Sequence[str] = ()) -> tuple[Table, list[str]]:
     """Read a table, and warn of unused columns. Raises GridError if one may be a misspelt column."""
-    if path.is_file() and path.stat().st_size > LARGEST_BYTES:
-        raise GridError(str(path), "", f"is larger than {LARGEST_BYTES // 10**6} MB", "check that it is the right file")
-    table = read_table(path, header_with([*required, *optional]), Notation())
+    find_header = header_with([*required, *optional])
+
+    def with_short_rows(rows: Sequence[Sequence[str]]) -> Header | None:
+        """Let payments lack the last column `instalment`, as the rows that `send` writes do."""
+        header = find_header(rows)
+        names = [keyword(name) for name in rows[header.position] if name] if header else []
+        return header._replace(least_cells=len(names) - 1) if header and names[-1:] == ["instalment"] else header
+
+    table = read_table(path, with_short_rows, Notation(), LARGEST_TEXT_BYTES)
     absent = [name for name in (*required, *optional) if table.find(name) is None and name not in CONTACT_COLUMNS]
     unused = [key for key in table.keys if key not in (*required, *optional) and not is_notes(key)]
     for key in unused:

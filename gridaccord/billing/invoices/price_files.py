@@ -23,7 +23,7 @@ from gridaccord_base.text import suggestion
 from topology.arrays import IntArray
 from topology.tables.clock import read_instants
 from topology.tables.table import Table, header_with, is_notes, read_table
-from topology.tables.text import Notation, read_bytes
+from topology.tables.text import LARGEST_TEXT_BYTES, Notation, read_bytes
 
 _HOW_TO_SET = "write in tariffs.yaml, beside `price`: {key}: {value}"
 
@@ -61,7 +61,7 @@ def read_shares(path: Path, community: str, meters: Collection[str], month: Mont
     The file has the column `time`, and one for each meter that gets a share. A time is the start of an hour: either
     with a date, or without one if all days are alike.
     """
-    table = read_table(path, header_with(["time", *meters]), Notation(time_zone=zone))
+    table = read_table(path, header_with(["time", *meters]), Notation(time_zone=zone), LARGEST_TEXT_BYTES)
     at = table.position("time")
     columns = [place for place, name in enumerate(table.names) if place != at and not is_notes(name)]
     names = [table.names[place] for place in columns]

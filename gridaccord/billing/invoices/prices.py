@@ -239,7 +239,20 @@ class _Changes:
             raise InvoiceError(f"{problem}; {remedy}, or add `max_per_kwh: {np.ceil(typical):g}` if it is right")
         if 0 < typical < _USUAL_MAX_PER_KWH.get(currency, 0) / KWH_PER_MWH:
             self.warnings.append(f"{problem}; check its `unit` in {TARIFFS}")
+        for other in (other for other in self.tariffs.rates() if other.series == rate.series):
+            self._check_margin(other, typical, problem)
         return prices
+
+    def _check_margin(self, rate: RateSettings, typical: float, typical_text: str) -> None:
+        """Name a margin that may be in the unit of its file. A margin that includes grid fees may exceed the price."""
+        margin = abs(float(rate.plus))
+        if self.is_kept or self.tariffs.max_per_kwh is not None or not 0 < 3 * typical < margin:
+            return
+        problem = f"{typical_text}, but `plus` adds {rate.plus} {self.tariffs.currency}, whatever the file's `unit`"
+        remedy = f"if these are cents, write {rate.plus / 100} in {TARIFFS}; otherwise add `max_per_kwh`"
+        if margin > self._max_per_kwh[1] / 2:
+            raise InvoiceError(f"{problem}; {remedy}")
+        self.warnings.append(f"{problem}; {remedy}")
 
     def add_shares(self, name: str, supplies: Mapping[str, Sequence[Supply]]) -> None:
         file = self.tariffs.communities[name].shares

@@ -59,7 +59,7 @@ def find_header(rows: Sequence[Sequence[str]]) -> Header | None:
     for number, (place, _) in enumerate(filled):
         # A header with a single row, and then another header, describes the file.
         if _heads_times(filled[number : number + 2]) and not _heads_times(filled[number + 2 : number + 4]):
-            return Header(3, place)
+            return Header(3, place, least_cells=_short_width(filled[number][1], filled[number + 1][1]))
     for place, row in filled:
         if len(row) > 1 and any(keyword(name) in TIME for name in row) and not any(map(_is_date, row)):
             return Header(2, place)
@@ -67,6 +67,23 @@ def find_header(rows: Sequence[Sequence[str]]) -> Header | None:
         if any(map(_is_date, row)) and any(map(meanings, row)):
             return Header(1, above_place) if len(above) > 1 else Header(1, place, has_names=False)
     return Header(0, filled[0][0]) if filled else None
+
+
+def _short_width(names: Sequence[str], first_row: Sequence[str]) -> int:
+    """Return the first row's width if it ends early, but with a separator as the header does. Otherwise return 0."""
+    return len(first_row) if len(first_row) < len(names) and not names[-1] and not first_row[-1] else 0
+
+
+def without_sums(table: Table) -> Table:
+    """Leave out a second block with the same columns but far fewer rows, in which portals list the sums of days."""
+    half = len(table.names) // 2
+    if half < 2 or table.names[:half] != table.names[half:]:
+        return table
+    is_filled = np.fromiter(map(bool, table.texts), dtype=bool)[table.codes]
+    if 20 * is_filled[:, half:].any(axis=1).sum() > len(table) or not is_filled[:, :half].any(axis=1).all():
+        return table
+    warning = f"the last {half} columns repeat the first ones with far fewer rows, and are ignored as sums"
+    return replace(table, names=table.names[:half], codes=table.codes[:, :half], warnings=(*table.warnings, warning))
 
 
 def _heads_times(lines: Sequence[tuple[int, Sequence[str]]]) -> bool:
@@ -155,6 +172,7 @@ def columns_of(table: Table, form: MeterFormat) -> Columns:
         return len(labels) <= _MOST_LABELS and any(map(has_meaning, labels))
 
     meters = [place for place in free if METER.fullmatch(table.keys[place]) and len(free) + (value is not None) > 1]
+    meters.sort(key=lambda place: not any(samples[place]))
     if meter is None:
         meter = next(iter(meters or filter(is_text, called({"id", "name"}))), None)
     # Further names of the meter, such as its serial number, are no values. But `meter` alone may be a register.

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from zipfile import BadZipFile, ZipFile
 
-from gridaccord.inputs.meter_files.columns import find_header, with_preamble
+from gridaccord.inputs.meter_files.columns import find_header, with_preamble, without_sums
 from gridaccord.inputs.meter_files.green_button import read_green_button
 from gridaccord.inputs.meter_files.nem12 import is_nem, read_nem12
 from gridaccord.inputs.meter_files.series import MeterFile, MeterFormat
@@ -49,7 +49,7 @@ class OpenedFile:
             self._content = content.decode(encoding)
             self.header = _GREEN_BUTTON if head.lstrip().startswith("<") else "NEM"
         else:
-            self._content = with_preamble(_table(content, self._source, form))
+            self._content = with_preamble(without_sums(_table(content, self._source, form)))
             self.header = ", ".join(keyword(name.encode("ascii", "ignore").decode()) for name in self._content.names)
 
     def read(self, form: MeterFormat) -> MeterFile:

@@ -223,6 +223,7 @@ class _Reader:
         table, others = self._table, self._columns.others
         places = [place for place in others if self._has_values(place)]
         unused = [place for place in places if words_of(table.names[place]) & NOT_EXCHANGED]
+        unused += self._registers_beside_energy(places)
         if unused and any(direction_in(table.names[place]) for place in places if place not in unused):
             others, places = tuple(one for one in others if one not in unused), sorted({*places} - {*unused})
             self.warnings.append(counted("ignored columns", [table.names[place] for place in unused]))
@@ -246,6 +247,19 @@ class _Reader:
         if len(set(names)) < len(names):
             raise table.error(None, "two columns have the same name", "keep one of the two")
         return chosen or places or [others[-1]], is_wide
+
+    def _registers_beside_energy(self, places: list[int]) -> list[int]:
+        """Return the registers in rows with a start and an end, if another column has the same energy."""
+        if not (self._columns.time and self._columns.end) or self._form.kind == "register" or self._form.column:
+            return []
+        names = self._table.names
+        flows = {place: (direction_in(names[place]), rate_in(names[place])) for place in places}
+        energies = {flows[place] for place in places if kind_in(names[place]) == "interval"}
+        return [
+            place
+            for place in places
+            if kind_in(names[place]) == "register" and flows[place][0] and flows[place] in energies
+        ]
 
     def _has_values(self, place: int) -> bool:
         """Return whether a column has a number. If its name has a unit, any other text counts too, and is refused."""

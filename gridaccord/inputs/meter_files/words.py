@@ -15,6 +15,8 @@ def _set(names: str) -> frozenset[str]:
 
 START = _set("start starting begin beginning from von beginn starttime startdate van vanaf du début debut fra desde")
 END = _set("end ending to until bis ende endtime enddate tot au fin til hasta")
+START |= _set("startdatum")
+END |= _set("enddatum")
 TIME = START | END | _set("time timestamp ts date datetime zeit zeitstempel zeitpunkt messzeitpunkt uhrzeit datum")
 TIME |= _set("tijd tijdstip horodate heure fecha hora changed")
 DATE = _set("date datum fecha")
@@ -40,6 +42,7 @@ MEASURED |= _set(
     "gevalideerd uitgelezen validé lu réel real målt wert_ist_gültig wert_ist_gültig_l1 der_wert_ist_gültig"
 )
 MEASURED_IN = {"nature": _set("r b"), "obtencion": _set("r"), "obtención": _set("r"), "estimado": _set("r")}
+MEASURED_IN["qualität"] = _set("g")
 """Codes that mean a measured value only in a column with this word."""
 MISSING = frozenset({"", "-", "n/a", "na", "nan", "null", "unavailable", "unknown"})
 
@@ -54,7 +57,7 @@ KINDS: dict[Kind, frozenset[str]] = {
 }
 DIRECTIONS: dict[Direction, frozenset[str]] = {
     "withdrawn": _set("withdrawn import imported usage consumption bezug verbrauch offtake afname verbruik")
-    | _set("prélèvement consommation consumo"),
+    | _set("prélèvement consommation consumo gesamtverbrauch"),
     "injected": _set("injected export exported generation einspeisung einspeiser injection injectie teruglevering")
     | _set("vertida energiavertida"),
 }

@@ -253,3 +253,13 @@ def test_an_account_that_the_bank_would_refuse_is_named(country, digits, problem
     check = 98 - int("".join(str(int(character, 36)) for character in f"{body}{country}00")) % 97
     with pytest.raises(ValueError, match=problem):
         checked_sepa_iban(f"{country}{check:02}{body}")
+
+
+@slow
+def test_the_expected_payments_can_be_pasted_below_instalments(house):
+    house.use([800])
+    house.pay_instalments(1)
+    house.invoice("2024-01")
+    assert house.send() == [100]
+    house.add_rows(Path(house.sent["batch"], "expected-payments.csv").read_text("utf-8").partition("\n")[2])
+    assert (house.send(), house.sent["pending"], house.open_items("number")) == ([], [], [])
