@@ -74,13 +74,16 @@ def _lost(
         Cargo.AWARD: stake.award - own.awarded,
         Cargo.ADJUSTMENT: stake.adjustment - own.adjustment,
     }
+    is_scheduled = has_schedule(here, interval)
+    if stake.was_coupled and not (is_scheduled if stored is None else stored.was_fully_coupled):
+        # The region cannot compute its deviation without the schedule, so the hub keeps the one that it has.
+        del lacking[Cargo.SHIFTED], lacking[Cargo.DEVIATED_WH]
     changes = []
     for cargo, total in lacking.items():
         if amount := total - under_way[interval, cargo]:
             shipped = Cargo.DEVIATED if cargo is Cargo.SHIFTED and not stake.has_gap else cargo
             changes.append(Shipment.of_suspension(shipped, here.escrow.region, amount, interval))
     accept = Topic(interval, Step.ACCEPT)
-    is_scheduled = has_schedule(here, interval)
     is_unbooked = is_scheduled and here.records.get(STATED_KEY + accept.encode()) is None
     exchanged_micro = lost_micro.get(here.nonce_of(accept), 0) if is_unbooked else 0
     was_coupled = stake.was_coupled and not is_scheduled and stored is None

@@ -1,8 +1,9 @@
 """Brings a region that has dropped blocks back in step with the hub's accounts of its intervals.
 
 The region bills the lost intervals again, at the suspension price. Its owners bear the difference from what the hub has
-settled, as after a gap in the readings. It also takes back the sums that it had shipped in the dropped blocks, and
-books the results that it had received there. The escrow's `replay` moves the money itself.
+settled, as after a gap in the readings. It also takes back the sums that it had shipped in the dropped blocks, apart
+from the deviations of lost intervals, and books the results that it had received there. The escrow's `replay` moves the
+money itself.
 
 Change: `resume`, with a `Resumption`
 

@@ -6,6 +6,9 @@ Consecutive intervals are therefore matched together. The remaining difference c
 An interval without a suspension or a gap is ordinary. It stands alone, and its deviations are matched by their energy,
 because losses must stay in their region. The difference between the prices is rent, which both sides share.
 
+A region that has lost an ordinary interval with its disk bills it again at the suspension price. The others keep what
+the deviations gave them, and its own owners bear the difference.
+
 Nobody else can check a region's sum at once. So none pays more than twice what it admits. Amounts are in micro-units.
 """
 
@@ -43,9 +46,14 @@ class Stake(Record):
     """Its net injection beyond its schedule. It is None unless it has stated one, or all regions were coupled."""
 
     @property
+    def is_lost(self) -> bool:
+        """Whether it has billed a fully coupled interval without its schedule. Its deviation is the earlier one."""
+        return self.was_coupled and self.deviation_wh is not None and self.stated is not None
+
+    @property
     def claim(self) -> int:
         """The sum that the region lacks before the matching. It is negative if the region has too much."""
-        return self.shifted + (0 if self.stated is None else self.stated - self.prepaid)
+        return (0 if self.is_lost else self.shifted) + (0 if self.stated is None else self.stated - self.prepaid)
 
     @property
     def award(self) -> int:
@@ -94,7 +102,7 @@ def matched(spell: Sequence[Stakes], *, adjusts: bool = True) -> list[Stakes]:
 
     This total is zero, unless the hub has forgotten the first intervals.
     """
-    results = [tuple(replace(stake, received=stake.claim, adjustment=0) for stake in stakes) for stakes in spell]
+    results = [_with_claims(stakes) for stakes in spell]
     complete = [place for place, stakes in enumerate(spell) if is_complete(stakes)]
     for place in {*range(len(spell))} - {*complete}:
         results[place] = _left_open(results[place], _received(results[place]))
@@ -113,6 +121,16 @@ def matched(spell: Sequence[Stakes], *, adjusts: bool = True) -> list[Stakes]:
         cuts = iter(_shares(shortfall, weights))
         return [tuple(replace(stake, received=stake.received - next(cuts)) for stake in stakes) for stakes in results]
     return results
+
+
+def _with_claims(stakes: Stakes) -> Stakes:
+    """Give each region its claim. Deviations stay matched by energy if the regions with a gap had stated theirs."""
+    with_gap = [stake for stake in stakes if stake.has_gap]
+    is_known = bool(with_gap) and all(stake.is_lost and stake.deviation_wh for stake in with_gap)
+    return tuple(
+        replace(stake, received=stake.received if is_known and not stake.has_gap else stake.claim, adjustment=0)
+        for stake in (matched_deviations(stakes) if is_known else stakes)
+    )
 
 
 def _adjusted(stakes: Stakes, shortfall: int) -> Stakes:
@@ -137,6 +155,8 @@ def _underpaid_exports(stakes: Stakes, surplus: int) -> list[int]:
 
 def _adjustment_limit(stake: Stake, sign: int, had_market: bool) -> int:
     """Return the most that a region bears of a shortfall (sign 1), or keeps of a surplus (sign -1)."""
+    if stake.is_lost:
+        return max(0, sign * stake.claim) + abs(stake.prepaid) + abs(stake.stated or 0) + 2 * abs(stake.shifted)
     surcharge = -(stake.stated or 0) if sign > 0 and not stake.was_coupled else 0
     bears_claim = stake.has_gap or (had_market and not stake.was_coupled)
     return max(0, surcharge, sign * stake.claim if bears_claim else 0)

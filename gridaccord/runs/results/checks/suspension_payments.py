@@ -12,7 +12,7 @@ from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.chain.region.resuming import resumed
-from coordinator.interval.chain.region.suspension import open_micro, unsettled
+from coordinator.interval.chain.region.suspension import EXCHANGED_KEY, open_micro, unsettled
 from coordinator.interval.chain.suspension.matching import Stake
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
@@ -58,7 +58,11 @@ class SuspensionPayments:
             for interval in region.gaps:  # The sum for a gap replaces that for a deviation.
                 stated[Cargo.SHIFTED, interval] += stated.pop((Cargo.DEVIATED, interval), 0)
                 stated.pop((Cargo.DEVIATED_WH, interval), 0)
-            billed = _billed(region, _ordinary(region, hub, stated))
+            exchanged_micro = region.exchanged_micro
+            if resumed(books).time_ms:
+                stated = _without_lost_deviations(region, stated)
+                exchanged_micro = _booked_exchanges(region, hub) | exchanged_micro
+            billed = _billed(region, _ordinary(region, hub, stated), exchanged_micro)
             for key in sorted(stated.keys() | billed.keys()):
                 cargo, interval = key
                 problem = f"it has stated {stated[key]}, but its bill gives {billed[key]}"
@@ -109,7 +113,7 @@ class SuspensionPayments:
             has_coupling = any(stake.was_coupled or stake.prepaid for stake in stored)
             prepaid = _prepaid(hub, interval) if has_coupling else Counter[str]()
             stakes = {
-                name: _shipped_stake(sums[name], interval, stake.was_coupled, prepaid[name])
+                name: _shipped_stake(sums[name], interval, stake, prepaid[name])
                 for name, stake in hub.by_region(stored).items()
             }
             if any(
@@ -141,20 +145,22 @@ class SuspensionPayments:
                 wrong = float(abs(stake.received - due) + abs(stake.adjustment))
                 self.check.add_deviation(wrong, interval, name, "award for a deviation", _ROUNDING_MICRO * len(stakes))
             return
-        excess = sum(stake.claim for stake in stakes)
+        claims = _claims(stakes)
+        excess = sum(claims)
         waits = has_sums and any(stake.stated is None and not stake.was_coupled for stake in stakes)
         carried = 0 if waits else sorted((0, sum(stake.received for stake in stakes), excess))[1]
         shortfall = excess - carried
         adjustments = _adjustments(stakes, 0 if waits or self._record.hub.parts else shortfall)
-        lacking = [stake.claim + adjustment for stake, adjustment in zip(stakes, adjustments, strict=True)]
+        lacking = [claim + adjustment for claim, adjustment in zip(claims, adjustments, strict=True)]
         unpaid = _divided(shortfall + sum(adjustments), [amount * shortfall for amount in lacking])
+        roundings = len(stakes) ** 2 if any(stake.is_lost for stake in stakes) else 1
         for place, (name, stake) in enumerate(by_name.items()):
             misses = {
                 "adjustment": stake.adjustment - adjustments[place],
                 "award": stake.received - lacking[place] + unpaid[place],
             }
             for element, miss in misses.items():
-                self.check.add_deviation(float(abs(miss)), interval, name, element, _ROUNDING_MICRO)
+                self.check.add_deviation(float(abs(miss)), interval, name, element, _ROUNDING_MICRO * roundings)
 
 
 def _totals(shipments: Iterable[Shipment]) -> _Totals:
@@ -162,6 +168,20 @@ def _totals(shipments: Iterable[Shipment]) -> _Totals:
     for shipment in shipments:
         totals[shipment.cargo, shipment.interval] += shipment.amount
     return totals
+
+
+def _without_lost_deviations(region: RegionHistory, stated: _Totals) -> _Totals:
+    """Leave out the sums that a restored region had stated for the coupled schedules that it has lost."""
+    coupled = {interval for interval, signed in region.schedules.items() if signed.schedule.suspension is None}
+    kept = (key for key in stated if key[1] in coupled or key[0] in (Cargo.BILLED, Cargo.EXPORTED))
+    return _Totals({key: stated[key] for key in kept})
+
+
+def _booked_exchanges(region: RegionHistory, hub: HubHistory) -> dict[Interval, int]:
+    """Return the hub's amounts for metered exchange that a region has booked, also by a resumption."""
+    records = RegionIntervals.of(region.view).records
+    booked = (one for one in hub.exchanges if records.get(EXCHANGED_KEY + one.interval.encode()) is not None)
+    return {one.interval: hub.by_region(one.amounts)[region.name] for one in booked}
 
 
 def _ordinary(region: RegionHistory, hub: HubHistory, stated: _Totals) -> set[Interval]:
@@ -177,7 +197,7 @@ def _ordinary(region: RegionHistory, hub: HubHistory, stated: _Totals) -> set[In
     return (due & coupled) - region.gaps
 
 
-def _billed(region: RegionHistory, ordinary: Collection[Interval]) -> _Totals:
+def _billed(region: RegionHistory, ordinary: Collection[Interval], exchanged_micro: Mapping[Interval, int]) -> _Totals:
     """Return the sums that a region must state by its latest bills."""
     metered_wh: defaultdict[Interval, dict[str, int]] = defaultdict(dict)
     for bill in region.bills:
@@ -195,7 +215,7 @@ def _billed(region: RegionHistory, ordinary: Collection[Interval]) -> _Totals:
         exact = sum((energies_wh[row.resource] - row.power_w * covered_h) * row.price for row in rows)
         worth = round(Fraction(exact, 10**6 * PRICES_PER_MICRO))
         if signed.schedule.suspension is None:
-            totals[Cargo.SHIFTED, interval] = worth - region.exchanged_micro.get(interval, 0)
+            totals[Cargo.SHIFTED, interval] = worth - exchanged_micro.get(interval, 0)
         else:
             totals[Cargo.BILLED, interval] = worth + signed.schedule.transfer
             totals[Cargo.EXPORTED, interval] = sum(energies_wh.values())
@@ -237,7 +257,16 @@ def _for_deviations(stakes: Sequence[Stake]) -> list[Fraction]:
     return [amount - unpaid for amount, unpaid in zip(due, _divided(sum(due), due), strict=True)]
 
 
-def _shipped_stake(sums: _Totals, interval: Interval, was_coupled: bool, prepaid: int) -> Stake:
+def _claims(stakes: Sequence[Stake]) -> list[Fraction]:
+    """Return the sum that each region lacks. Beside a lost interval's known deviation, it is that for its own."""
+    with_gap = [stake for stake in stakes if stake.has_gap]
+    if not with_gap or not all(stake.is_lost and stake.deviation_wh for stake in with_gap):
+        return [Fraction(stake.claim) for stake in stakes]
+    pairs = zip(stakes, _for_deviations(stakes), strict=True)
+    return [Fraction(stake.claim) if stake.has_gap else due for stake, due in pairs]
+
+
+def _shipped_stake(sums: _Totals, interval: Interval, stored: Stake, prepaid: int) -> Stake:
     """Return a region's stake as its shipments to and from the hub give it."""
     stated = sums.get((Cargo.BILLED, interval))
     adjustment = sums[Cargo.ADJUSTMENT, interval]
@@ -245,8 +274,8 @@ def _shipped_stake(sums: _Totals, interval: Interval, was_coupled: bool, prepaid
     exported_wh = sums[Cargo.EXPORTED, interval]
     shifted = sums[Cargo.SHIFTED, interval] + sums[Cargo.DEVIATED, interval]
     has_gap = (Cargo.SHIFTED, interval) in sums
-    stake = Stake(was_coupled, prepaid, stated, exported_wh, shifted, received, adjustment, has_gap)
-    return replace(stake, deviation_wh=sums[Cargo.DEVIATED_WH, interval])
+    stake = Stake(stored.was_coupled, prepaid, stated, exported_wh, shifted, received, adjustment, has_gap)
+    return stake if stored.deviation_wh is None else replace(stake, deviation_wh=sums[Cargo.DEVIATED_WH, interval])
 
 
 def _prepaid(hub: HubHistory, interval: Interval) -> Counter[str]:
@@ -258,7 +287,7 @@ def _prepaid(hub: HubHistory, interval: Interval) -> Counter[str]:
     return prepaid
 
 
-def _adjustments(stakes: Sequence[Stake], shortfall: int) -> list[Fraction]:
+def _adjustments(stakes: Sequence[Stake], shortfall: Fraction | int) -> list[Fraction]:
     """Return the sum that the owners of each region get, if the claims exceed the debts by `shortfall`."""
     exporters = [stake for stake in stakes if stake.exported_wh > 0]
     if shortfall < 0 and exporters:
@@ -273,7 +302,8 @@ def _adjustments(stakes: Sequence[Stake], shortfall: int) -> list[Fraction]:
         is_suspended = stake.stated is not None and not stake.was_coupled
         rest = stake.claim if stake.has_gap or (is_suspended and had_market) else 0
         imports = -(stake.stated or 0) if is_suspended and shortfall > 0 else 0
-        limits.append(max(0, sign * rest, imports))
+        admitted = abs(stake.prepaid) + abs(stake.stated or 0) + 2 * abs(stake.shifted) if stake.is_lost else 0
+        limits.append(max(0, sign * rest, imports) + admitted)
     return _divided(-sign * min(abs(shortfall), sum(limits)), limits)
 
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from coordinator.escrow.protocol.netting import MeterRule, MeterRules
-from coordinator.interval.chain.suspension.matching import Stake, matched_deviations
+from coordinator.interval.chain.suspension.matching import Stake, matched, matched_deviations
 from coordinator.interval.party.absence import mark_of_bill
 from coordinator.interval.statements.changes import IntervalChange, TieMeterTerms
 from coordinator.interval.statements.schedules import Metered
@@ -156,3 +156,29 @@ def test_older_chains_refuse_both_changes(tmp_path):
         valley.net.hub, "terms", replace(valley.terms(1, town=2000), tie_meters=_METERS).encode()
     )
     assert "malformed" in signal(valley.chain("town"), "interval_rules", IntervalChange(stepper="").encode())
+
+
+@pytest.mark.parametrize("price", [5, 50, 400])
+@pytest.mark.parametrize(
+    ("lost", "neighbour", "received"),
+    [
+        # The town takes 100 kWh more at 90, over a full line. The plant gives 140 kWh at 50, and 40 are lost.
+        ((-100_000, -9), (140_000, 7), 7),
+        # It takes 100 kWh less at 50.
+        ((100_000, 5), (-100_000, -5), -5),
+        # Its disk was lost before it had billed the interval.
+        ((0, 0), (100_000, 5), 5),
+    ],
+)
+@pytest.mark.parametrize("sign", [1, -1], ids=["importer", "exporter"])
+def test_a_neighbour_keeps_its_payment_whatever_the_price_of_a_lost_interval(price, lost, neighbour, received, sign):
+    """2,000 kWh were scheduled at 50. The restored region bills 2,100 kWh again, at its suspension price."""
+    restored, intact = (
+        Stake(True, sign * prepaid * MICRO, shifted=sign * worth * MICRO, deviation_wh=sign * energy_wh)
+        for prepaid, (energy_wh, worth) in ((-100, lost), (100, neighbour))
+    )
+    restored = replace(restored, stated=-sign * price * 2_100_000, exported_wh=-sign * 2_100_000, has_gap=True)
+    ((restored, intact),) = matched([(restored, intact)])
+    assert (intact.received, intact.adjustment) == (sign * received * MICRO, 0)
+    assert restored.stated + restored.adjustment == -sign * (100 + received) * MICRO
+    assert restored.award == restored.stated
