@@ -8,6 +8,9 @@ from collections.abc import Collection, Iterator
 
 from coordinator.escrow.ledger.finalized import hub_books, registered
 from coordinator.escrow.ledger.registration import is_hub, member_section
+from coordinator.interval.chain.hub import INTERVAL_HUB
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_shipments import remitted
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.storage.store import Store
@@ -34,6 +37,15 @@ def settled_micro(hub: LedgerState) -> dict[str, dict[str, int]]:
         if region in regions:
             found[region][asset] = amount
     return dict(found)
+
+
+def remitted_micro(hub: LedgerState) -> dict[str, dict[str, int]]:
+    """Return the payments of contracts that each region has sent to others, and received from them."""
+    if not any(hub.view.items(INTERVAL_HUB.prefix)):
+        return {}
+    books = HubIntervals.of(hub.view)
+    sums = {name: remitted(books, name) for name in books.parameters.regions}
+    return {name: {"sent": one.sent_micro, "received": one.received_micro} for name, one in sums.items()}
 
 
 def describe_loss(home: Home, store: Store, reports: Collection[Filed]) -> tuple[str, ...]:
@@ -75,6 +87,7 @@ def _settlements(home: Home, store: Store, reports: Collection[Filed]) -> Iterat
         fate = f"the nodes apply them again only once the chain has protocol version {Rule.REPLAY.since}"
     unknown = (
         f"the amount of the hub's settlements since then is unknown, but {fate};"
+        " they do not restore the payments of contracts across regions;"
         " to see it first, let a validator of the hub run this command with the same folder"
     )
     path = hub_ledger(home.path / "chains", store.genesis)
@@ -82,6 +95,7 @@ def _settlements(home: Home, store: Store, reports: Collection[Filed]) -> Iterat
         yield unknown
         return
     amounts_micro = Counter[str]()
+    contracts: list[str] = []
     with Store.open(path, read_only=True) as hub:
         for settled in compared_settlements(hub, store).unapplied:
             for leg in settled.committed.legs:
@@ -96,8 +110,25 @@ def _settlements(home: Home, store: Store, reports: Collection[Filed]) -> Iterat
         if newest.report.final.height > own.header.height:
             amounts_micro.update((newest.settled_micro or {}).get(section.region, {}))
             amounts_micro.subtract(settled_micro(own).get(section.region, {}))
+            contracts += _contracts(own, newest, section.region)
     for asset in sorted({*section.limits, *amounts_micro}):
         amount_micro = amounts_micro[asset]
         amount = f"{abs(amount_micro) / MICRO:,.2f} {asset}"
         direction = "received" if amount_micro > 0 else "paid"
         yield f"since then, the region has {direction} {amount} in the hub's settlements; {fate}"
+    yield from contracts
+
+
+def _contracts(own: LedgerState, newest: Filed, region: str) -> Iterator[str]:
+    """Name the payments of contracts that the hub has forwarded since the node's own ledger of it ended."""
+    sums_micro = Counter((newest.remitted_micro or {}).get(region, {}))
+    sums_micro.subtract(remitted_micro(own).get(region, {}))
+    if not +sums_micro:
+        return
+    asset = HubIntervals.of(own.view).parameters.asset
+    sent, received = (f"{sums_micro[key] / MICRO:,.2f} {asset}" for key in ("sent", "received"))
+    yield (
+        f"not restored: since then, contracts have sent {sent} to other regions, and received {received};"
+        " the region's neutral account takes the place of their parties, and new bills pay these contracts again;"
+        " settle this with the parties outside the chains"
+    )

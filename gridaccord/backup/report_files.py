@@ -36,6 +36,8 @@ class Filed:
     """Its writer uses no report that was written before this time."""
     settled_micro: Mapping[str, Mapping[str, int]] | None = None
     """On a hub, the sum of each region's settlements, by region and asset."""
+    remitted_micro: Mapping[str, Mapping[str, int]] | None = None
+    """On a hub, the payments of contracts that each region has `sent` and `received`."""
 
 
 def write_report(path: Path, filed: Filed, signer: Signer) -> None:
@@ -46,6 +48,7 @@ def write_report(path: Path, filed: Filed, signer: Signer) -> None:
         "time_ms": filed.time_ms,
         "since_ms": filed.since_ms,
         "settled_micro": filed.settled_micro,
+        "remitted_micro": filed.remitted_micro,
         "final": report.final.encode().hex(),
         "best": _encoded(report.best),
         "handovers": [_encoded(proof) for proof in report.handovers],
@@ -110,10 +113,15 @@ def _read(path: Path) -> Filed:
         pledge,
         bytes.fromhex(content["vote"]),
     )
-    settled = content.get("settled_micro")
-    if settled is not None:
-        settled = {name: {asset: int(one) for asset, one in dict(sums).items()} for name, sums in dict(settled).items()}
-    return Filed(report, int(content["time_ms"]), int(content.get("since_ms", 0)), settled)
+    settled = _sums_by_region(content.get("settled_micro"))
+    remitted = _sums_by_region(content.get("remitted_micro"))
+    return Filed(report, int(content["time_ms"]), int(content.get("since_ms", 0)), settled, remitted)
+
+
+def _sums_by_region(content: Json | None) -> dict[str, dict[str, int]] | None:
+    if content is None:
+        return None
+    return {name: {key: int(one) for key, one in dict(sums).items()} for name, sums in dict(content).items()}
 
 
 def _signed_bytes(content: Json) -> bytes:

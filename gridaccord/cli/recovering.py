@@ -20,7 +20,7 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.node.between.accepted_loss import note_accepted_loss
 from coordinator.node.setup.home import Home
 from gridaccord.backup.folder import BackupError
-from gridaccord.backup.losses import describe_loss, settled_micro
+from gridaccord.backup.losses import describe_loss, remitted_micro, settled_micro
 from gridaccord.backup.report_files import Filed, read_reports, write_report
 from gridaccord.backup.stopped_chain import StoppedChain
 from gridaccord.terminal import echo
@@ -184,8 +184,9 @@ class _Member:
         """Write the report if it has changed, or if another member wants one from `wanted_ms` on."""
         last = self._published.get(chain.name)
         if last is None or last.report != report or last.time_ms < wanted_ms:
-            settled = settled_micro(chain.store.state) if is_hub(chain.store.genesis) else None
-            filed = Filed(report, _now_ms(), self._since_ms[chain.name], settled)
+            state = chain.store.state
+            sums = (settled_micro(state), remitted_micro(state)) if is_hub(chain.store.genesis) else (None, None)
+            filed = Filed(report, _now_ms(), self._since_ms[chain.name], *sums)
             write_report(self._folder / f"{chain.name}.{self._own_name}.json", filed, self._signer)
             self._published[chain.name] = filed
 

@@ -6,12 +6,13 @@ collateral account, and the region settles this balance as `hub_claims` describe
 Key                      entry
 shipments/<number>/...   the channel to the region with this number
 shipped/<region>         the money that a region has received since the last netting, minus what it has sent
+remitted/<region>        Remitted; from protocol version 5 on, so that a recovery can name what it drops
 """
 
 from __future__ import annotations
 
 import hashlib
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.admission import exposure
@@ -24,13 +25,28 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import collateral
 from coordinator.interval.statements.shipments import Cargo, Channel
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Int128, Record
+from coordinator.ledger.machine.versions import Rule
 
 _SHIPPED = b"shipped/"
+_REMITTED = b"remitted/"
 _UNNETTED = hashlib.sha256(b"gridaccord/v1/escrow/shipments\x00").digest()
 """When a region ships money, the hub reserves collateral until the next netting. This is the id of that reservation."""
 _SENT_MAX = AMOUNT_MAX // (4 * LEGS_MAX)
 """The most money that a region may send between two nettings. It keeps the total of all regions within int64."""
 _RETURNED = {Cargo.MONEY: Cargo.MONEY, Cargo.CLAIM: Cargo.REFUSED}
+
+
+@dataclass(frozen=True, slots=True)
+class Remitted(Record):
+    """All money that the hub has forwarded from and to a region."""
+
+    sent_micro: Int128 = 0
+    received_micro: Int128 = 0
+
+
+def remitted(books: HubIntervals, region: str) -> Remitted:
+    return books.records.find(_REMITTED + region.encode(), Remitted) or Remitted()
 
 
 def channel(books: HubIntervals, number: int) -> Channel:
@@ -63,6 +79,7 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
             channel(books, regions.index(shipment.region)).send(replace(shipment, region=sender))
             _count(books, sender, -amount)
             _count(books, shipment.region, amount)
+            _note_remittance(books, sender, shipment.region, amount)
             sent += amount
         elif shipment.cargo in _RETURNED:
             channel(books, number).send(replace(shipment, cargo=_RETURNED[shipment.cargo]))
@@ -72,6 +89,15 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
 def _count(books: HubIntervals, region: str, amount: int) -> None:
     key = _SHIPPED + region.encode()
     set_sum(books.records, key, money(books.records, key) + amount)
+
+
+def _note_remittance(books: HubIntervals, sender: str, receiver: str, amount: int) -> None:
+    if not (amount and Rule.REPLAY.applies(books.context.view)):
+        return
+    for region, sent, received in ((sender, amount, 0), (receiver, 0, amount)):
+        before = remitted(books, region)
+        after = Remitted(before.sent_micro + sent, before.received_micro + received)
+        books.records.put(_REMITTED + region.encode(), after.encode())
 
 
 def unnetted_micro(books: HubIntervals) -> dict[str, int]:

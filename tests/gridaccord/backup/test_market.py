@@ -11,14 +11,20 @@ from coordinator.ledger.machine.accounts import asset_of, balance
 from coordinator.market.offers import MICRO
 from tests.coordinator.node.consortium_harness import durable_state
 from tests.gridaccord.backup.test_recovery import agree, lose_disk
-from tests.gridaccord.pilot import OWNERS, succeed
+from tests.gridaccord.pilot import OWNERS, YEARS, succeed
 from tests.gridaccord.support import gridaccord
-from tests.gridaccord.test_flows_between_regions import DURATION_S, MEMBERS, importing_pilot, opening_in, start
+from tests.gridaccord.test_flows_between_regions import DURATION_S, MEMBERS, METER, importing_pilot, opening_in, start
 from tests.support.simulation import simulated
 
 pytestmark = pytest.mark.slow
 
 PAID_IN = 2 * 10**12
+LOSSES = (
+    ("east", {"suspension_price": 25 * MICRO}),
+    ("west", {}),
+    ("east", {"suspension_price": 25 * MICRO, "tie_meters": {"patience_s": 4}}),
+    ("east", {}),
+)
 
 
 def alerts(pilot, name):
@@ -30,14 +36,17 @@ def sleep_until(opens_s, intervals, more_s):
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", range(len(LOSSES)))
 @simulated()
 def test_owners_pay_for_what_flowed_although_a_region_has_lost_its_disk(tmp_path, seed):
     """Each interval has 0.75 MWh at 40 EUR. The hub has settled 20 EUR for its schedule, and 10 for the deviation."""
     opens_s = opening_in(3)
-    lost = ("east", "west")[seed]
+    lost, terms = LOSSES[seed]
     member = OWNERS[lost]
-    with importing_pilot(tmp_path, opens_s) as pilot:
+    with importing_pilot(tmp_path, opens_s, **terms) as pilot:
+        pilot.settings["day_ahead"] = {}
+        for region, register in (("west", "withdrawn"), ("east", "injected")) if "tie_meters" in terms else ():
+            pilot.devices[region]["tie-T1"] = {"meters": {register: METER}}
         start(pilot)
         sleep_until(opens_s, 1, 5)
         succeed("backup", pilot.home(member), "-o", tmp_path / "backup", "--quiet")
@@ -63,3 +72,21 @@ def test_owners_pay_for_what_flowed_although_a_region_has_lost_its_disk(tmp_path
         audited = gridaccord("audit", pilot.ledger(region), "--json", "--quiet").json
         assert audited["books"]["differences"] == []
         assert gridaccord("report", pilot.home(OWNERS[region]), "--json").json["verified"]
+
+
+@simulated()
+def test_recover_names_the_payments_of_a_contract_across_regions(tmp_path):
+    """The east pays a fee of 3 EUR to the west for each interval, and loses two of these."""
+    opens_s = opening_in(3)
+    fee = {"name": "fee", "payer": "grid", "payee": "rival", "payee_region": "west", "resources": ["load-e2"]}
+    with importing_pilot(tmp_path, opens_s, contracts=[fee | YEARS | {"formula": "3000000"}]) as pilot:
+        start(pilot)
+        sleep_until(opens_s, 1, 12)
+        succeed("backup", pilot.home("grid"), "-o", tmp_path / "backup", "--quiet")
+        sleep_until(opens_s, 3, 12)
+        for name in ("east", *MEMBERS):
+            pilot.stop(name)
+    lose_disk(pilot.home("grid"), tmp_path / "backup")
+    gridaccord("recover", pilot.home("rival"), tmp_path / "reports")
+    warned = gridaccord("recover", pilot.home("grid"), tmp_path / "reports").out
+    assert "east: not restored: since then, contracts have sent 6.00 EUR to other regions, and received 0.00" in warned
