@@ -148,6 +148,30 @@ def test_a_derated_unit_is_paid_for_the_reserve_that_it_still_has(tmp_path):
     assert warning(study, "reserve").endswith(warning(run, "reserve"))
 
 
+def test_the_warning_says_that_a_neighbour_still_pays_for_missing_reserve():
+    """All 60 MW at 12 are held in the north, but the south has three quarters of the demand."""
+    units = {"base": unit("s", 10, 110, 20), "turbine": unit("n", 10, 100, 60), "oil": unit("s", 0, 100, 100)}
+    market = market_of(TWO_REGIONS, units, {"demand:n": [30] * 2, "demand:s": [90] * 2}, TIE).with_tables(
+        actual=hourly({"unit_in_service:turbine": [1, 0]}),
+        **{
+            "commitment/reserves": rows(["required_mw"], spin=(60,)),
+            "commitment/reserve_offers": rows(["up_price"], base=(12,), turbine=(12,)),
+        },
+    )
+    result = simulated(market)
+    assert sums(result.regions["congestion_rent"]) == {"N": 45 * 12, "S": 0}
+    assert "only their own region gets the refund" in warning(result, "60 MW of reserve cannot be delivered")
+
+
+def test_a_transit_region_keeps_the_rent_of_its_line_at_a_negative_price():
+    """The line carries 50 MW, and then 30 MW, between prices of -15 and 70."""
+    lines = {"ab": ("a", "b", 0.1, 300), "bc": ("b", "c", 0.1, 50), "cd": ("c", "d", 0.1, 300)}
+    units = {"wind": unit("a", 5, 300, -15), "gas": unit("d", 0, 200, 70)}
+    market = market_of(dict(zip("abcd", "xyyz", strict=True)), units, {"demand:d": [120] * 2}, lines)
+    result = simulated(market.with_tables(actual=hourly({"rating:bc": [50, 30]})))
+    assert sums(result.regions["congestion_rent"]) == {"x": 0, "y": (50 + 30) * 85, "z": 0}
+
+
 def test_a_slow_unit_keeps_its_reserve_although_it_offers_only_what_five_minutes_reach():
     market = with_reserve(2, **{"demand:a": [110, 111]}).with_keys(real_time_minutes=5)
     result = simulated(market.with_tables(**{"commitment/units": rows(["ramp_up_mw_per_h"], turbine=(85,))}))
