@@ -47,14 +47,15 @@ def _write_meter(folder: Path, meter: str, *, has_gap: bool = False) -> None:
 
 
 def invoiced_street(folder: Path, *options: str | Path) -> Path:
-    """Write the files, and issue the invoices 1 (of M3), 2 (C1), 3 (C2) and 4 (C2b)."""
+    """Write the files, and issue the invoices 1 (of M3), 2 (C1), 3 (C2) and 4 (C2b). Then C1 pays 40."""
     (folder / "meters").mkdir(parents=True)
     (folder / "tariffs.yaml").write_text(_TARIFFS, encoding="utf-8")
     (folder / "customers.csv").write_text(_CUSTOMERS, encoding="utf-8")
-    (folder / "payments.csv").write_text("customer,date,amount,reference\nC1,2025-03-05,40.00,a\n", encoding="utf-8")
     for meter in ("M1", "M2", "M3"):
         _write_meter(folder, meter, has_gap=meter == "M3")
     assert len(gridaccord("invoice", folder, "--month", MONTH, "--json", *options).json["invoices"]) == 4
+    (folder / "payments.csv").write_text("customer,date,amount,reference\nC1,2025-03-05,40.00,a\n", encoding="utf-8")
+    assert gridaccord("invoice", folder, "--month", MONTH).code == 0
     return folder
 
 
