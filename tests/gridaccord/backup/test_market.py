@@ -31,6 +31,11 @@ def alerts(pilot, name):
     return [text for text in gridaccord("status", pilot.home(name), "--json").json["alerts"] if "disk has" not in text]
 
 
+def serve_follower(pilot, name):
+    pilot.start(name, "serve", pilot.home(name))
+    succeed("status", pilot.home(name), "--wait")
+
+
 def sleep_until(opens_s, intervals, more_s):
     time.sleep(opens_s + intervals * DURATION_S + more_s - time.time())
 
@@ -90,3 +95,31 @@ def test_recover_names_the_payments_of_a_contract_across_regions(tmp_path):
     gridaccord("recover", pilot.home("rival"), tmp_path / "reports")
     warned = gridaccord("recover", pilot.home("grid"), tmp_path / "reports").out
     assert "east: not restored: since then, contracts have sent 6.00 EUR to other regions, and received 0.00" in warned
+
+
+@simulated()
+def test_an_exporter_alerts_while_its_neighbour_is_away_and_is_paid_on_its_return(tmp_path):
+    """The west exports for 30 EUR in each interval, although the east's node and gateway have stopped."""
+    opens_s = opening_in(3)
+    with importing_pilot(tmp_path, opens_s) as pilot:
+        pilot.settings["chains"][0]["validators"] = ["rival"]
+        pilot.init()
+        pilot.serve("rival")
+        serve_follower(pilot, "grid")
+        for region in OWNERS:
+            pilot.gateway(region)
+        sleep_until(opens_s, 1, 5)
+        for name in ("east", "grid"):
+            pilot.stop(name)
+        sleep_until(opens_s, 11, 16)
+        # The last of the nine suspended intervals is too recent to count.
+        assert any("region west still expects 240.00 EUR from east" in text for text in alerts(pilot, "rival"))
+        serve_follower(pilot, "grid")
+        pilot.gateway("east")
+        sleep_until(opens_s, 15, 16)
+        assert alerts(pilot, "grid") == alerts(pilot, "rival") == []
+    for region, sign in (("west", 1), ("east", -1)):
+        view = pilot.view(region)
+        books = RegionIntervals.of(view)
+        income = balance(view, OWNERS[region], "EUR") - 10**12 + books.owed(OWNERS[region])
+        assert (income / MICRO, open_micro(books)) == (sign * 15 * 30, 0)
