@@ -32,7 +32,7 @@ from coordinator.node.api.alerts import Kind
 from coordinator.node.network.node_calls import event_proof
 from coordinator.node.setup.log import Log
 from gridaccord.ledgers.node_ledger import interval_at
-from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, problem_of
+from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, Unsteerable, problem_of
 from gridaccord.operation.gateway.alerts import Alerts
 from gridaccord.operation.gateway.controlled import REACTIVE, Controlled
 from gridaccord.operation.gateway.limiting import Site, limited_w
@@ -232,8 +232,12 @@ class Dispatching:
             problem = problem_of(error)
             if device.problem != problem:
                 log.warning("device not set", **_logged(resource, power_w), reason=problem)
+            if isinstance(error, Unsteerable):
+                self._alerts.report(Kind.UNIT, f"{resource} control", f"{resource} cannot be steered", problem)
             device.problem = problem
             return
+        if device.problem:
+            self._alerts.clear(Kind.UNIT, f"{resource} control")
         device.power_w, device.written_s, device.problem = power_w, time.monotonic(), ""
         if is_new:
             log.info("device set", **_logged(resource, power_w), is_safe_state=is_safe_state)

@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from coordinator.interval.chain.region import RegionIntervals
@@ -16,12 +17,15 @@ from coordinator.ledger.machine.readings import reading_rules
 from coordinator.node.setup.home import Home
 from gridaccord.ledgers.node_ledger import RegionLedger
 from gridaccord.ledgers.run_ledgers import latest_grid_file
+from gridaccord.operation.gateway.adapters.adapter import Adapter, DeviceError, Unsteerable
 from gridaccord.operation.gateway.adapters.connections import Control, MeterConnection
+from gridaccord.operation.gateway.adapters.sunspec import Inverter
 from gridaccord.operation.gateway.alerts import Alerts, when
 from gridaccord.operation.gateway.bidding.bidding import Bidding
 from gridaccord.operation.gateway.bidding.resource import offer_settings
 from gridaccord.operation.gateway.day_planning import plan_lines
 from gridaccord.operation.gateway.meter_alerts import MeterAlerts
+from gridaccord.operation.gateway.metering import READERS
 from gridaccord.operation.gateway.offering import checked_curve, next_open, offered_interval, own_resource
 from gridaccord.operation.gateway.settings import DeviceSettings, GatewaySettings
 from gridaccord.operation.planning.planner import planned_region
@@ -35,7 +39,7 @@ ALERT = "ALERT: "
 def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> list[str]:
     """Return a line for each thing that the gateway would do. Raises ConfigurationError, which names the resource.
 
-    For a start, no forecast or device is read. Their problems become alerts, and must not keep the meters waiting.
+    For a start, no forecast or report is read. Their problems become alerts, and must not keep the meters waiting.
     """
     home = Home(folder / settings.home)
     ledger = RegionLedger(home, settings.chain)
@@ -44,6 +48,7 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
     feeders = read_region(latest_grid_file(home, settings.chain)).network.feeders if rules else ()
     limited = {bus for feeder in feeders for bus in feeder.bus_ids[1:]}
     alerts = Alerts()
+    steered = _steering_lines(settings, folder)
     offered = {} if is_start else asyncio.run(_trial(settings, folder, ledger, home, alerts))
     for name, device in settings.devices.items():
         found = [_describe_meter(register, connection, interval) for register, connection in device.meters.items()]
@@ -52,7 +57,7 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
             _check_limits(name, device, resource)
             if device.offer and not (is_start and device.offer.forecast):
                 checked_curve(name, device, resource, interval, folder)
-            found += [*offered.get(name, ()), *_describe(device, resource)]
+            found += [*offered.get(name, ()), *_describe(device, resource), *steered[f"devices.{name}"]]
             if device.control and rules and resource.bus in limited:
                 found.append(_describe_limit(device.control, rules))
         _check_keys(name, device, ledger, home)
@@ -60,6 +65,7 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
     for name in settings.connections:
         own_resource(name, resources, home.settings.organization, "connections")
         lines += [f"{name}  {line}" for line in _describe_connection(name, settings, resources, rules)]
+        lines += [f"{name}  {line}" for line in steered[f"connections.{name}"]]
         if (bus := resources[name].bus) not in limited:
             raise ConfigurationError(
                 f"connections.{name}: its bus {bus} is in no feeder, and gets no limits; remove it"
@@ -74,6 +80,36 @@ def plan(settings: GatewaySettings, folder: Path, *, is_start: bool = False) -> 
         with ledger.view() as view:
             MeterAlerts(alerts).show_start_times(ledger.parameters, reading_rules(view))
     return lines + [f"{ALERT}{alert.text}" for alert in alerts.current]
+
+
+def _steering_lines(settings: GatewaySettings, folder: Path) -> dict[str, list[str]]:
+    """Ask all SunSpec devices how they are steered. Raises ConfigurationError for one that answers, but cannot be."""
+    controls: list[tuple[str, str, Control, Adapter]] = []
+    for name, device in settings.devices.items():
+        if device.control and device.control.sunspec:
+            controls.append((f"devices.{name}", "control", device.control, device.control.connect(folder)))
+        if device.reactive and device.reactive.sunspec:
+            controls.append((f"devices.{name}", "reactive", device.reactive.control, device.reactive.connect(folder)))
+    for name, own in settings.connections.items():
+        listed = ((key, control) for key, control in own.devices.items() if control.sunspec)
+        controls += [
+            (f"connections.{name}", f"devices.{key}", control, control.connect(folder)) for key, control in listed
+        ]
+
+    def ask(place: str, key: str, control: Control, adapter: Adapter) -> str:
+        assert isinstance(adapter, Inverter), "only SunSpec devices tell their controls"
+        try:
+            return f"{key}: writes {adapter.check_control(control.lowest_w, control.highest_w)}"
+        except Unsteerable as error:
+            raise ConfigurationError(f"{place}.{key}: the gateway cannot steer {error}") from None
+        except DeviceError as error:
+            return f"{key}: NOT CHECKED; {error}"
+
+    lines = defaultdict[str, list[str]](list)
+    with ThreadPoolExecutor(READERS) as pool:
+        for place, answer in [(entry[0], pool.submit(ask, *entry)) for entry in controls]:
+            lines[place].append(answer.result())
+    return lines
 
 
 async def _trial(

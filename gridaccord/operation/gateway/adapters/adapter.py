@@ -32,6 +32,10 @@ class DeviceError(GridAccordError):
     """A meter or device did not answer, or its answer is not usable. The gateway tries again."""
 
 
+class Unsteerable(DeviceError):
+    """A device has answered, but lacks the controls or the range for its instructions."""
+
+
 def problem_of(error: Exception) -> str:
     """Describe an adapter's error for the log. The description of an unexpected error includes its type."""
     return str(error) if isinstance(error, DeviceError) else f"{type(error).__name__}: {error}"

@@ -84,7 +84,17 @@ class MqttTopic:
         return float(sum(map(_number, self._texts())) * self._settings.scale)
 
     def is_in_service(self) -> bool:
-        """Return whether all switches in the latest message are on."""
+        """Return whether all switches in the latest message are on.
+
+        A device says `online` once, and its broker says `offline` for it. So these words last, also if retained.
+        """
+        with suppress(DeviceError):
+            payload = self._connection.current(self._settings.topic)
+            words = {text.strip().lower() for text in self._fields(payload)} if payload else set()
+            if "offline" in words:
+                return False
+            if words == {"online"} and not self._settings.heartbeat_topic:
+                return True
         return all(map(is_yes, self._texts()))
 
     def write(self, power_w: int) -> None:

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from fractions import Fraction
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal, TypeVar
 
 from pydantic import Field, field_validator
 
-from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, Address, DeviceError, imported
+from gridaccord.operation.gateway.adapters.adapter import REPEAT_S, Address, DeviceError, Unsteerable, imported
 from gridaccord.operation.gateway.adapters.modbus import Registers, endpoint
+from gridaccord.operation.gateway.adapters.sunspec_controls import Steering, power_limit, reactive_set_point, set_point
 from gridaccord.operation.gateway.adapters.sunspec_models import Model, Place, find_models
 from gridaccord_base.settings import Strict
 
@@ -22,40 +22,19 @@ _COUNTERS: Mapping[int, Mapping[str, str]] = {
     **{model: {"injected": "TotWhExp", "withdrawn": "TotWhImp"} for model in (201, 202, 203, 204, 211, 212, 213, 214)},
 }
 """The energy counters of each model. The gateway reads the first of these models that a device has."""
-_FULL_POWER = {
-    123: ((121, "WMax"), (120, "WRtg"), (702, "WMax"), (702, "WMaxRtg")),
-    704: ((702, "WMax"), (702, "WMaxRtg"), (121, "WMax"), (120, "WRtg")),
-}
-"""For each model of controls, the points that give the power at 100 %. A setting overrides the rating."""
 _LEVELS = {713: "SoC", 802: "SoC", 124: "ChaState"}
 """The point of each storage model that has the state of charge in percent."""
-_FAULTS = {701: ("InvSt", 6), 802: ("State", 99), **dict.fromkeys((101, 102, 103, 111, 112, 113), ("St", 7))}
-"""The point of each model that has the operating state, and its value for a fault."""
-_REVERT_S = 4 * REPEAT_S
-_ENABLED = _IN_WATTS = 1
+_FAULTS: Mapping[int, tuple[str, tuple[int, ...]]] = {
+    701: ("InvSt", (6,)),
+    713: ("Sta", (2,)),
+    802: ("State", (1, 99)),
+    **dict.fromkeys((101, 102, 103, 111, 112, 113), ("St", (7,))),
+}
+"""The point of each model that has the operating state, and its values for a fault or a disconnected battery."""
+_RESTING_701 = (1, 2, 5)
+"""A healthy inverter is disconnected while it sleeps, starts or shuts down."""
+_OTHER_WAY = "enable its controls, or steer it by mqtt or csv"
 _T = TypeVar("_T")
-
-
-@dataclass(frozen=True, slots=True)
-class _Function:
-    """The points of one way to control power. The last two take the place of the first two when `timer` runs out."""
-
-    value: str
-    switch: str
-    timer: str
-    later_value: str = ""
-    later_switch: str = ""
-
-
-_LIMIT_123 = _Function("WMaxLimPct", "WMaxLim_Ena", "WMaxLimPct_RvrtTms")
-_LIMIT_704 = _Function("WMaxLimPct", "WMaxLimPctEna", "WMaxLimPctRvrtTms", "WMaxLimPctRvrt", "WMaxLimPctEnaRvrt")
-_SET_POINT_704 = _Function("WSet", "WSetEna", "WSetRvrtTms", "WSetRvrt", "WSetEnaRvrt")
-_VAR_704 = _Function("VarSet", "VarSetEna", "VarSetRvrtTms", "VarSetRvrt", "VarSetEnaRvrt")
-_VAR_PERCENT_704 = _Function("VarSetPct", "VarSetEna", "VarSetRvrtTms", "VarSetPctRvrt", "VarSetEnaRvrt")
-_VAR_PERCENT_123 = _Function("VArWMaxPct", "VArPct_Ena", "VArPct_RvrtTms")
-_IN_VARS_704 = 4
-_OF_FULL_POWER_704 = 0
-_OF_FULL_POWER_123 = 1
 
 
 class SunSpecSettings(Strict):
@@ -113,12 +92,18 @@ class Inverter:
         return self._exchange(self._level)
 
     def is_in_service(self) -> bool:
-        """Return whether none of the device's models reports a fault."""
+        """Return whether none of the device's models reports a fault, or that it is disconnected."""
         return self._exchange(self._is_in_service)
 
     def write(self, power_w: int) -> None:
         """Set or limit the power, rounded towards zero to the device's resolution."""
         self._exchange(lambda registers: self._write(registers, power_w))
+
+    def check_control(self, lowest: int, highest: int) -> str:
+        """Return the point that steers the device, without writing. Raises Unsteerable, or else DeviceError."""
+        return self._exchange(
+            lambda registers: self._steering(registers).check(lowest, highest, self._settings.revert_s)
+        )
 
     def _exchange(self, work: Callable[[Registers], _T]) -> _T:
         def with_models(registers: Registers) -> _T:
@@ -132,7 +117,8 @@ class Inverter:
         try:
             return self._endpoint.exchange(self._settings.device_id, with_models)
         except DeviceError as error:
-            raise DeviceError(f"{self._settings.address}: {error}") from None
+            kind = Unsteerable if isinstance(error, Unsteerable) else DeviceError
+            raise kind(f"{self._settings.address}: {error}") from None
 
     def _model(self, registers: Registers, number: int) -> Model | None:
         places, instance = [place for place in self._places if place.model == number], self._settings.instance
@@ -169,97 +155,44 @@ class Inverter:
         raise self._lacks("state of charge in model 713, 802 or 124")
 
     def _is_in_service(self, registers: Registers) -> bool:
-        faults = [
-            model.value(point) == fault
-            for number, (point, fault) in _FAULTS.items()
-            if (model := self._model(registers, number)) and model.has(point)
-        ]
+        faults = []
+        for number, (point, values) in _FAULTS.items():
+            if (model := self._model(registers, number)) is None:
+                continue
+            state = model.value(point) if model.has(point) else None
+            if state is not None:
+                faults.append(state in values)
+            if model.has("ConnSt"):
+                faults.append(not model.value("ConnSt") and state not in _RESTING_701)
         if not faults:
             raise self._lacks("operating state")
         return not any(faults)
 
-    def _write(self, registers: Registers, power_w: int) -> None:
-        controls = self._model(registers, 704)
-        if self._absorbs and controls is not None and controls.has("WSet_SF"):
-            controls.ensure("WSetMod", _IN_WATTS)
-            self._apply(controls, _SET_POINT_704, power_w, self._safe_w, is_release_safe=False)
-            return
-        if power_w < 0:
-            raise DeviceError(f"an inverter cannot be set to {power_w} W; that needs WSet of model 704")
-        function = _LIMIT_704
-        if controls is None or not controls.has("WMaxLimPct_SF"):
-            controls, function = self._model(registers, 123), _LIMIT_123
-        if controls is None:
-            raise self._lacks("power limit in model 123 or 704")
-        full_w = self._full_power_w(registers, controls)
-        safe = None if self._safe_w is None else 100 * min(self._safe_w / full_w, Fraction(1))
-        self._apply(controls, function, 100 * min(power_w / full_w, Fraction(1)), safe, is_release_safe=safe == 100)
+    def _write(self, registers: Registers, power: int) -> None:
+        self._steering(registers).write(power, self._safe_w, self._settings.revert_s)
 
-    def _full_power_w(self, registers: Registers, controls: Model) -> Fraction:
-        for number, name in _FULL_POWER[controls.number]:
-            model = self._model(registers, number)
-            if model is not None and model.has(name):
-                if not model.value(name):
-                    raise DeviceError(f"{name} of model {number} is 0 W, so no limit can be given in percent")
-                return model.value(name)
-        raise self._lacks("implemented maximum power in model 120, 121 or 702")
-
-    def _apply(
-        self,
-        controls: Model,
-        function: _Function,
-        value: Fraction | int,
-        safe: Fraction | int | None,
-        *,
-        is_release_safe: bool,
-    ) -> None:
-        """Write a value, and set the revert timer so that it never leads away from the safe state.
-
-        A device that takes no later value is released from control when the timer runs out.
-        """
-        revert_s, reverts_safely = self._settings.revert_s, is_release_safe
-        try:
-            if safe is not None and controls.has(function.later_value, function.later_switch):
-                controls.ensure(function.later_value, safe)
-                controls.ensure(function.later_switch, _ENABLED)
-                reverts_safely = True
-            if reverts_safely:
-                revert_s = revert_s or _REVERT_S
-            elif value == safe:
-                revert_s = None
-            if controls.has(function.timer):
-                controls.ensure(function.timer, revert_s or 0)
-            elif self._settings.revert_s:
-                raise DeviceError(f"the device does not implement {function.timer}; leave out revert_s")
-        finally:  # A device that refuses the timer must still get its power.
-            controls.set(function.value, value)
-            controls.set(function.switch, _ENABLED)
+    def _steering(self, registers: Registers) -> Steering:
+        models = partial(self._model, registers)
+        if self._absorbs:
+            steering = set_point(models)
+            lacking = "set point for a battery (WSet or WSetPct of model 704, or InWRte and OutWRte of 124)"
+        else:
+            steering = power_limit(models)
+            lacking = "power limit in model 123 or 704"
+        if steering is None:
+            raise Unsteerable(f"{self._lacks(lacking)}; {_OTHER_WAY}")
+        return steering
 
 
 class ReactiveInverter(Inverter):
     """Sets reactive power, so it writes var instead of W. `sign` is -1 if the device counts absorption as positive."""
 
     def __init__(self, settings: SunSpecSettings, safe_var: int, sign: int) -> None:
-        super().__init__(settings)
-        self._safe_var = safe_var
+        super().__init__(settings, safe_var)
         self._sign = sign
 
-    def _write(self, registers: Registers, power_var: int) -> None:
-        controls, function = self._reactive_controls(registers)
-        per_var = self._sign if function is _VAR_704 else 100 * self._sign / self._full_power_w(registers, controls)
-        self._apply(
-            controls, function, power_var * per_var, self._safe_var * per_var, is_release_safe=not self._safe_var
-        )
-
-    def _reactive_controls(self, registers: Registers) -> tuple[Model, _Function]:
-        """Put the device into the first mode that it supports."""
-        for number, scale_factor, mode_point, mode, function in (
-            (704, "VarSet_SF", "VarSetMod", _IN_VARS_704, _VAR_704),
-            (704, "VarSetPct_SF", "VarSetMod", _OF_FULL_POWER_704, _VAR_PERCENT_704),
-            (123, "VArPct_SF", "VArPct_Mod", _OF_FULL_POWER_123, _VAR_PERCENT_123),
-        ):
-            controls = self._model(registers, number)
-            if controls is not None and controls.has(scale_factor, function.value):
-                controls.ensure(mode_point, mode)
-                return controls, function
-        raise self._lacks("VarSet or VarSetPct in model 704, nor VArWMaxPct in model 123")
+    def _steering(self, registers: Registers) -> Steering:
+        if steering := reactive_set_point(partial(self._model, registers), self._sign):
+            return steering
+        lacking = "VarSet or VarSetPct in model 704, nor VArWMaxPct or VArMaxPct in 123"
+        raise Unsteerable(f"{self._lacks(lacking)}; {_OTHER_WAY}")

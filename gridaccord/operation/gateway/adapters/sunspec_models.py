@@ -90,6 +90,7 @@ class Model:
     def __init__(self, registers: Registers, place: Place) -> None:
         """Raises DeviceError, as do all methods."""
         self.number = place.model
+        self._place = place
         self._registers, self._address = registers, place.address
         most = min(_HEADER_SIZE + place.length, READ_MAX)
         self._points = {name: point for name, point in _points(place.model).items() if point.end <= most}
@@ -127,6 +128,10 @@ class Model:
         """Write a setting unless it has this value. Devices may keep settings in flash memory, which wears out."""
         if self._raw(name) != int(value / self._step(name)):
             self.set(name, value)
+
+    def reread(self) -> Model:
+        """Return the model with the values that the device has now."""
+        return Model(self._registers, self._place)
 
     def _point(self, name: str) -> _Point:
         if name not in self._points:

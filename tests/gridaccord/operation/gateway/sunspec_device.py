@@ -17,13 +17,18 @@ class Device(TCPServer):
         self.base, self.address = base, f"127.0.0.1:{self.server_address[1]}"
         self.closes_at_write = False
         self.read_only = set()
+        self.ignored = set()
+        self.after_write = lambda: None
         self.functions = {3, 6, 16}
         self.load(*models)
 
     def load(self, *models):
         self.memory = bytearray(b"SunS")
+        self.addresses = {}
         for points in ({"ID": 1}, *models):
             model = Model(points["ID"], data=points)
+            start = self.base + len(self.memory) // 2
+            self.addresses |= {(points["ID"], name): start + point.offset for name, point in model.points.items()}
             body = model.get_mb()[4:]
             self.memory += struct.pack(">HH", points["ID"], len(body) // 2) + body
         self.memory += b"\xff\xff\0\0"
@@ -44,7 +49,9 @@ class Device(TCPServer):
             return bytes([function | 0x80, 2])
         if function == 3:
             return bytes([function, end - start]) + self.memory[start:end]
-        self.memory[start:end] = request[start - end :]
+        if address not in self.ignored:
+            self.memory[start:end] = request[start - end :]
+            self.after_write()
         return request[:5]
 
 

@@ -14,6 +14,11 @@ from coordinator.ledger.storage.store import Store
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from gridaccord.locking import locked_folder
+from gridaccord.operation.gateway.adapters import sunspec
+from gridaccord.operation.gateway.adapters.modbus import Endpoint
+from tests.gridaccord.operation.gateway import makers
+from tests.gridaccord.operation.gateway.sunspec_device import device
+from tests.gridaccord.operation.gateway.test_sunspec import LIMIT, TEN_KW
 from tests.gridaccord.support import ROOT, gridaccord
 from tests.support.feeders import feeder_case, sunny_lane
 from topology.csv_folder import write_csv_folder
@@ -25,6 +30,14 @@ EXAMPLE = ROOT / "examples" / "gateway"
 def consortium(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the example's consortium. The region `valley` has a ledger with the genesis block."""
     return initialized(EXAMPLE / "consortium.yaml", tmp_path_factory.mktemp("gateway") / "quick", "valley")
+
+
+@pytest.fixture(autouse=True)
+def inverter(monkeypatch):
+    """Let a simulated inverter answer for every SunSpec address in the files."""
+    with device(TEN_KW, LIMIT) as server:
+        monkeypatch.setattr(sunspec, "endpoint", lambda _: Endpoint(server.address))
+        yield server
 
 
 def initialized(file: Path, folder: Path, region: str) -> Path:
@@ -120,6 +133,21 @@ def test_a_missing_library_is_named(consortium: Path, monkeypatch: pytest.Monkey
     assert "run `pip install paho-mqtt pymodbus pysunspec2`" in line
 
 
+@pytest.mark.parametrize("is_start", [False, True])
+def test_a_device_that_cannot_be_steered_is_refused(consortium, inverter, is_start):
+    inverter.load(*makers.KOSTAL)
+    code, line = check(consortium, is_start=is_start)
+    assert code == 1
+    assert "devices.unit-breeze.control: the gateway cannot steer 127.0.0.1:7502: the device has no power limit" in line
+
+
+def test_a_device_that_does_not_answer_is_named_but_not_refused(lane, inverter):
+    inverter.functions = set()
+    ran = check_connections(lane, f"load-far: {{devices: {{roof: {ROOF}}}}}")
+    assert ran.code == 0
+    assert "devices.roof: NOT CHECKED; 127.0.0.1:1: " in ran.out
+
+
 def test_only_one_gateway_uses_a_folder(consortium: Path) -> None:
     with locked_folder(consortium / "beta" / "gateway" / "valley", create=True):
         code, line = check(consortium, is_start=True)
@@ -159,6 +187,7 @@ def test_the_check_says_how_the_limits_of_a_connection_take_effect(lane):
         "load-far  passes on the import limit",
         "load-far  keeps roof within the limits, at the meter",
         "load-far  falls back to 1,500 W of export and 4,200 W of import if a schedule is 120 s late",
+        "load-far  devices.roof: writes WMaxLimPct of model 123",
     ]
 
 

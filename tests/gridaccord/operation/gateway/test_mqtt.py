@@ -217,3 +217,14 @@ def test_a_car_reports_its_level_and_its_plug_in_one_message(meter, port):
     plug = meter(topic="car", field="connected")
     publish(port, "car", '{"soc": 0.425, "connected": false}')
     assert soon(lambda: (level.level("percent"), plug.is_in_service())) == (42.5, False)
+
+
+@pytest.mark.parametrize(("word", "other"), [("Online", "Offline"), ("offline", "online")])
+def test_a_retained_availability_lasts_until_the_next_one(clock, meter, port, word, other):
+    publish(port, "tele/plug/LWT", word, "--retain")
+    plug = meter(topic="tele/plug/LWT")
+    assert soon(lambda: [plug.is_in_service()]) == [word == "Online"]
+    publish(port, "tele/plug/LWT", other, "--retain")
+    meter(topic="other")
+    clock.now_s += 3600
+    assert plug.is_in_service() == (other == "online")

@@ -36,6 +36,12 @@ def test_each_storage_model_of_sunspec_gives_the_level(tmp_path, model):
     [
         ({"ID": 701, "InvSt": 6}, False),
         ({"ID": 701, "InvSt": 7}, True),
+        ({"ID": 701, "InvSt": 7, "ConnSt": 0}, False),
+        ({"ID": 701, "InvSt": 1, "ConnSt": 0}, True),
+        ({"ID": 701, "InvSt": 3, "ConnSt": 1}, True),
+        ({"ID": 713, "Sta": 2}, False),
+        ({"ID": 713, "Sta": 1}, True),
+        ({"ID": 802, "State": 1}, False),
         ({"ID": 103, "St": 7}, False),
         ({"ID": 103, "St": 2}, True),
     ],
