@@ -16,7 +16,7 @@ On request, the model also has outages with emergency ratings, and resistances. 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
 from functools import cached_property
@@ -168,9 +168,16 @@ class Tap(NamedTuple):
     raising: int
     start: int
     notch: int
+    initial: int | None = None
+    """The notches at which the interval begins. They are state, and no part of the grid. None is the saved position."""
 
     def position(self, notches: int) -> float:
         return (self.start + notches * self.notch) / PER_POSITION
+
+    def beginning_at(self, position: float | None) -> Tap:
+        """Return the tap changer at the notch nearest to a position, or else at its saved position."""
+        notches = 0 if position is None else round((position * PER_POSITION - self.start) / self.notch)
+        return self._replace(initial=min(max(notches, self.lowest), self.highest))
 
     @property
     def hunting_pu(self) -> int:
@@ -328,7 +335,8 @@ class Feeder:
             if controls := values.pop(kind):
                 values[kind] = len(controls)
                 for place, control in enumerate(controls):
-                    values |= {f"{kind}_{place}_{key}": value for key, value in control._asdict().items()}
+                    data = (item for item in control._asdict().items() if item[0] != "initial")
+                    values |= {f"{kind}_{place}_{key}": value for key, value in data}
         return {key: one if isinstance(one, int | str) else np.ravel(one).tolist() for key, one in values.items()}
 
     def without(self, branch_ids: Collection[str]) -> Feeder:
@@ -396,6 +404,16 @@ class DcNetwork:
     def with_flow_limits(self, flow_min_w: IntArray, flow_max_w: IntArray) -> DcNetwork:
         """Return this network with other limits."""
         return replace(self, flow_min_w=flow_min_w, flow_max_w=flow_max_w)
+
+    def with_taps(self, positions: Mapping[str, float]) -> DcNetwork:
+        """Return this network with tap changers that begin at these positions, by the ids of their branches."""
+        if not any(feeder.taps for feeder in self.feeders):
+            return self
+        feeders = (
+            replace(feeder, taps=tuple(tap.beginning_at(positions.get(tap.branch)) for tap in feeder.taps))
+            for feeder in self.feeders
+        )
+        return replace(self, feeders=tuple(feeders))
 
     def angle_scale(self, bus: int) -> float:
         """Return the factor that turns the susceptances at a bus into real ones (see `topology.susceptances`)."""

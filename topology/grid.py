@@ -537,7 +537,7 @@ class UnitData(NamedTuple):
 class TapChanger(NamedTuple):
     """An ideal transformer at one end of a branch, with its controller.
 
-    The branch has the values of `position`, at which every interval starts. Each step up adds the share `step` to the
+    The branch has the values of `position`, at which a study or run starts. Each step up adds the share `step` to the
     turns at that end, so the voltage of the end's bus is `turns` times the voltage that the branch sees.
     """
 

@@ -2,7 +2,7 @@
 
     python feeder_check.py DAY.json DISPATCH
 
-Each quarter-hour gets an AC power flow. With controllers, each whole hour does, and they act from their saved state.
+Each quarter-hour gets an AC power flow, in order and on one network. So controllers act from where they stand.
 Without them, the quarter-hour that curtails most also gets an AC optimal power flow. With reactive ranges, four do:
 they are spread evenly over those that curtail or use reactive power, in the order of their curtailment.
 """
@@ -44,7 +44,6 @@ wanted_mw = pd.DataFrame(demand_mw.T).groupby(net.load.bus.to_numpy()).transform
 shed_mw = wanted_mw + stated("load-", net.load.bus)
 served = 1 - np.divide(shed_mw, wanted_mw, out=np.zeros_like(shed_mw), where=abs(shed_mw) > 1e-6)
 stored_mw = profiles.get("storage", sun)[net.storage.get("profile", [])].to_numpy() * net.storage.p_mw.to_numpy()
-saved_taps = net.trafo.tap_pos.copy()
 net.ext_grid = net.ext_grid.assign(min_q_mvar=-200.0, max_q_mvar=200.0)
 for table in (net.load, net.storage, net.ext_grid):
     table["controllable"] = False
@@ -72,14 +71,13 @@ binding = binding[np.argsort(-curtailed_mw[binding], kind="stable")]
 sample = {part[0] for part in np.array_split(binding, OPTIMAL_FLOWS if set_mvar.any() else 1) if part.size}
 checks = []
 optima = []
-quarters = range(0, len(dispatch), 4 if has_controllers else 1)
+quarters = range(len(dispatch))
 for quarter in quarters:
     net.load["p_mw"] = demand_mw[quarter] * served[quarter]
     net.load["q_mvar"] = demand_mvar[quarter] * served[quarter]
     net.sgen["p_mw"] = fed_mw[quarter]
     net.sgen["q_mvar"] = set_mvar[quarter]
     net.storage["p_mw"] = stored_mw[quarter]
-    net.trafo["tap_pos"] = saved_taps.copy()
     recycled = {"bus_pq": True, "trafo": False, "gen": False} if quarter and not has_controllers else None
     pandapower.runpp(net, calculate_voltage_angles=False, numba=False, recycle=recycled, run_control=has_controllers)
     voltage_pu = net.res_bus.vm_pu.drop(net.ext_grid.bus)
@@ -96,7 +94,7 @@ checked = pd.DataFrame(checks, index=quarters)
 is_violated = (checked.beyond_pu > 1e-4) | (checked.loading_percent > 100.1)
 findings = {
     **checked.max().to_dict(),
-    "violations": int((is_violated & ~dispatch.reported.iloc[list(quarters)]).sum()),
+    "violations": int((is_violated & ~dispatch.reported).sum()),
     "reported": int(dispatch.reported.sum()),
     "opf": optima,
     "sampled": len(sample),

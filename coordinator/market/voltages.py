@@ -36,6 +36,9 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import CURRENT, UNLIMITED_W, Control, DcNetwork, Feeder, Inverter, PowerTransferFactors, Settings
 from topology.units import RATIO_BITS
 
+WITH_RESERVE = ", with a reserve"
+"""Ends the name of a limit whose row may be narrower than its bound."""
+
 
 class FeederRows(NamedTuple):
     """A feeder's rows after some passes, and its place in a network.
@@ -301,7 +304,7 @@ class Voltages(Limits):
 
     def _label(self, row: int) -> str:
         one, own = self.rows[row]
-        return one.feeder.label(own.bound) + (", with a reserve" if is_cautious(one.feeder, one.passes) else "")
+        return one.feeder.label(own.bound) + (WITH_RESERVE if is_cautious(one.feeder, one.passes) else "")
 
     @cached_property
     def _is_current(self) -> BoolArray:

@@ -29,14 +29,14 @@ class SimulatedAcCheck:
     def __init__(self, setting: Setting) -> None:
         """Raises GridAccordError if the reactive data is unusable."""
         self._setting = setting
-        self._check = AcCheck(setting.market.case)
+        self.check = AcCheck(setting.market.case)
         self._totals: list[dict[str, Any]] = []
         self._hours: dict[datetime, float] = {}
 
     def add(self, timed: MarketInterval, cleared: Dispatch) -> Rows:
         """Check an interval, and return its rows."""
         assert cleared.network is not None, "a simulation's dispatch has its network"
-        rows = self._check.rows(timed.changes, timed.demand_mw, {*cleared.network.branch_ids}, self._dispatch(cleared))
+        rows = self.check.rows(timed.changes, timed.demand_mw, {*cleared.network.branch_ids}, self._dispatch(cleared))
         start = datetime.fromtimestamp(timed.start_s, UTC)
         self._totals.append(dict(zip(COLUMNS["ac_intervals"], rows["ac_intervals"][0], strict=True), interval=start))
         self._hours[start] = timed.hours
@@ -45,7 +45,7 @@ class SimulatedAcCheck:
     @property
     def summary(self) -> dict[str, Any]:
         """The verdict and the findings, as a run gives them."""
-        return summary(self._totals, self._hours, self._check.assumptions)
+        return summary(self._totals, self._hours, self.check.assumptions)
 
     def _dispatch(self, cleared: Dispatch) -> power_flow.Dispatch:
         setting = self._setting

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from coordinator.interval.statements.topics import Interval, message_interval
 from coordinator.market.central import CentralSolution, solve_central
@@ -96,19 +96,25 @@ class RegionalMarket:
 class ChangingMarket:
     """The market of a network that changes over time. Regions start anew at each change, as after an outage.
 
-    `market_on` creates the market of a grid. `setup_bytes` counts the boundary equivalents of all networks so far.
+    `market_on` creates the market of a grid whose tap changers begin at some positions. `setup_bytes` counts the
+    boundary equivalents of all networks so far.
     """
 
-    def __init__(self, grid: Grid, market_on: Callable[[Grid], RegionalMarket]) -> None:
+    def __init__(self, grid: Grid, market_on: Callable[[Grid, Mapping[str, float]], RegionalMarket]) -> None:
         self._grid, self._market_on = grid, market_on
         self._values: Values = {}
-        self.latest = market_on(grid)
+        self._tap_positions: Mapping[str, float] = {}
+        self.latest = market_on(grid, {})
         self.setup_bytes = self.latest.setup_bytes
 
-    def at(self, values: Values) -> RegionalMarket:
+    def at(self, values: Values, tap_positions: Mapping[str, float] | None = None) -> RegionalMarket:
         """Return the market of an interval, given the values of its series. Raises GridError."""
-        if (changed := of_network(values)) != self._values:
-            self.latest = self._market_on(varied_grid(self._grid, changed))
+        changed = of_network(values)
+        tap_positions = tap_positions or {}
+        if (changed, tap_positions) != (self._values, self._tap_positions):
+            self.latest = self._market_on(varied_grid(self._grid, changed), tap_positions)
+            self._tap_positions = tap_positions
+        if changed != self._values:
             self.setup_bytes = self.latest.setup_bytes + (self.setup_bytes if self._values else 0)
             self._values = changed
         return self.latest

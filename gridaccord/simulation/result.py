@@ -206,12 +206,12 @@ class Recorder:
         self.taps: list[Mapping[str, float]] = []
         self.reactive_var: list[Mapping[str, int]] = []
         self.causes = _Causes()
-        self._ac_check = SimulatedAcCheck(setting) if ac else None
+        self.ac_check = SimulatedAcCheck(setting) if ac else None
         self._ac_rows: list[Rows] = []
 
     def add(self, outcome: ClearedOutcome) -> None:
-        if self._ac_check:
-            self._ac_rows.append(self._ac_check.add(self._intervals[self.count], outcome.cleared))
+        if self.ac_check:
+            self._ac_rows.append(self.ac_check.add(self._intervals[self.count], outcome.cleared))
         self.connections.append({limit.name: (limit.export_w, limit.import_w) for limit in outcome.connection_limits})
         self.limits += ((self.count, limit) for limit in outcome.cleared.limits)
         network = outcome.cleared.network
@@ -240,14 +240,14 @@ class Recorder:
         return _result(simulation, self, simulation.gained_values if stored_values is None else stored_values)
 
     def ac_result(self, index: pd.Index) -> AcResult | None:
-        if self._ac_check is None:
+        if self.ac_check is None:
             return None
         frames = {}
         for table, columns in COLUMNS.items():
             starts = index.repeat([len(rows[table]) for rows in self._ac_rows])
             values = [row for rows in self._ac_rows for row in rows[table]]
             frames[table.removeprefix("ac_")] = pd.DataFrame(values, starts, list(columns))
-        parts = self._ac_check.summary | frames
+        parts = self.ac_check.summary | frames
         return AcResult(**{part.name: parts[part.name] for part in fields(AcResult)})
 
 

@@ -32,6 +32,7 @@ from coordinator.market.errors import (
 )
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Offer
+from coordinator.market.voltages import Voltages
 from gridaccord.scenario.day_ahead.planning import Account
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
@@ -84,11 +85,12 @@ def units_of(owners: Iterable[Owner]) -> list[str]:
 class _Network:
     """One state of the grid, and the ways to clear it."""
 
-    def __init__(self, setting: Setting, values: Values) -> None:
+    def __init__(self, setting: Setting, values: Values, tap_positions: Mapping[str, float]) -> None:
         market, self.values, self._is_load = setting.market, values, setting.is_load
         self._resource_names = setting.tables.names
         grid = varied_grid(market.case.grid, values)
-        network = market.network_of(grid)
+        self.tap_positions = tap_positions
+        network = market.network_of(grid).with_taps(tap_positions)
         regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
         self.venue = Venue(
             network,
@@ -149,6 +151,8 @@ class Simulation:
         identities = dict(zip(setting.tables.names, setting.identities, strict=True))
         self.monitor = Monitor(Roster(identities, setting.market.parameters.rules, stores, setting.market.case))
         self._connections = Connections(setting)
+        self.tap_positions: Mapping[str, float] = {}
+        """Where the last interval has left the tap changers that are not at their saved positions."""
         self._network: _Network | None = None
         self._zonal: tuple[Values, Refiner] | None = None
 
@@ -207,9 +211,9 @@ class Simulation:
         """The coupling of the regions."""
         scenario, market = self.setting.scenario, self.setting.market
 
-        def market_on(grid: Grid) -> RegionalMarket:
+        def market_on(grid: Grid, tap_positions: Mapping[str, float]) -> RegionalMarket:
             return RegionalMarket(
-                market.cut_of(market.network_of(grid)),
+                market.cut_of(market.network_of(grid).with_taps(tap_positions)),
                 asset=scenario.market.asset,
                 seed=scenario.seed,
                 window_per_mwh=scenario.market.window_per_mwh,
@@ -256,6 +260,8 @@ class Simulation:
             )
         while self.stages and self.number < number:
             self.step()
+        if number < self.number:
+            self.tap_positions = {}
         if number != self.number:
             self.number = number
             for store in self._bidders.stores.values():
@@ -339,6 +345,8 @@ class Simulation:
         unknown_per_h = cost_per_h - self._bidders.costs(self.number).cost_per_h(power_w) if plan else 0.0
         self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
         self.number += 1
+        if stated := cleared.voltages:
+            self._keep_taps(stated)
         flow_mw = np.zeros(len(network.in_service))
         flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
         is_store, paid_per_h, hours = setting.is_store, price_paid * power_mw + extra, timed.hours
@@ -389,6 +397,11 @@ class Simulation:
         self.tally.add(outcome, timed, self.monitor.lacking_mwh)
         return outcome
 
+    def _keep_taps(self, stated: Voltages) -> None:
+        saved = {tap.branch: tap.position(0) for placed in stated.feeders for tap in placed.feeder.taps}
+        positions = {**self.tap_positions, **stated.tap_positions}
+        self.tap_positions = {branch: at for branch, at in positions.items() if at != saved.get(branch)}
+
     def _mark_up(self, per_mwh: FloatArray | None) -> None:
         if per_mwh is None and not self.setting.steered:
             return
@@ -424,8 +437,8 @@ class Simulation:
             self._preview()
         timed = self.setting.market.intervals[self.number]
         values, network = of_network(timed.changes), self._network
-        if network is None or values != network.values:
-            self._network = network = _Network(self.setting, values)
+        if network is None or (values, self.tap_positions) != (network.values, network.tap_positions):
+            self._network = network = _Network(self.setting, values, self.tap_positions)
         if self.days and self._opened != self.number:
             self._opened = self.number
             bidders = self._bidders
@@ -473,7 +486,8 @@ class Simulation:
             return found
         if network.coupled is None:
             tables = self.setting.tables
-            network.coupled = CoupledClearing(self.markets.at(network.values), tables.names, tables.sites)
+            market = self.markets.at(network.values, network.tap_positions)
+            network.coupled = CoupledClearing(market, tables.names, tables.sites)
         return network.coupled.clear(interval, book)
 
     @property

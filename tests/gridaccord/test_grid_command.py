@@ -78,6 +78,7 @@ def check(home: Path, text: str, *options: str) -> Ran:
         (f"branches: [{{id: 9, from_bus: mill, to_bus: mill, {NEW_LINE}}}]", "two buses of one carrier"),
         ("reactive: [{bus: mill, mvar_per_mw: 0.3}]", "the region has no feeder with the bus mill"),
         ("heads: [{bus: mill, voltage_pu: 1.02}]", "the region has no feeder with the head mill"),
+        ("taps: [{branch: 1, position: 1}]", "the region has no tap changer on the branch 1"),
         ("buses: [mill]", "bus mill: this name is taken"),
         ("links: [{id: dc, min_mw: 0, max_mw: 1}]", "the region has no link dc"),
         ("buses: [x]\nfrom: 2030-01-01T00:30:00Z", "from: no interval starts.*2030-01-01T01:00:00Z"),

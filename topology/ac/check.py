@@ -56,7 +56,7 @@ Rows = Mapping[str, Sequence[tuple[Any, ...]]]
 
 
 class AcCheck:
-    """Checks the intervals of a case. `assumptions` has a line for each so far, and whether it is a guess."""
+    """Checks the intervals of a case in order. `assumptions` has a line for each so far, and if it is a guess."""
 
     def __init__(self, case: Case) -> None:
         """Raises GridAccordError if the reactive data is unusable."""
@@ -64,6 +64,8 @@ class AcCheck:
             raise GridAccordError(case.reactive.error)
         self._case = case
         self.assumptions: dict[str, bool] = {}
+        self.tap_positions: dict[str, float] = {}
+        """The tap changers that the market does not state, and that have left their saved positions."""
 
     def rows(self, values: Values, demand_mw: Mapping[str, float], closed: Container[str], dispatch: Dispatch) -> Rows:
         """Solve an interval, given the values of its series, and its branches in service."""
@@ -75,10 +77,17 @@ class AcCheck:
             branches=tuple(replace(branch, in_service=branch.id in closed) for branch in grid.branches),
             resources=tuple(unit for unit in grid.resources if not is_off(unit.id, values)),
         )
+        stated = dispatch.tap_positions
+        dispatch = dispatch._replace(tap_positions={**self.tap_positions, **stated})
         try:
             flow = ac_flow(switched, data, dispatch, lambda guess: self.assumptions.setdefault(guess, True))
         except NoSolutionError as error:
             return {"ac_intervals": [(False, str(error), *[None] * 6)], "ac_buses": [], "ac_branches": []}
+        self.tap_positions = {
+            branch: position
+            for branch, position in {**self.tap_positions, **flow.tap_positions}.items()
+            if branch not in stated and position != data.taps[branch].position
+        }
         buses = list(_bus_rows(data, flow))
         branches = list(_branch_rows(grid, flow))
         return {"ac_intervals": [(True, None, *_totals(buses, branches))], "ac_buses": buses, "ac_branches": branches}

@@ -38,8 +38,8 @@ def settle_taps(
     taps: Mapping[str, TapChanger],
     set_positions: Mapping[str, float],
     solve: Callable[[Circuit], Solution],
-) -> Solution:
-    """Return the solution in which no controller acts any more. Raises NoSolutionError.
+) -> tuple[Solution, dict[str, float]]:
+    """Return the solution in which no controller acts any more, and the positions. Raises NoSolutionError.
 
     All tap changers step together. They begin at `set_positions`, or else at their saved ones.
     """
@@ -56,7 +56,7 @@ def settle_taps(
             if abs(position - positions[branch]) > _SETTLED_POSITION:
                 moved[branch] = position
         if not moved:
-            return solution
+            return solution, positions
         positions |= moved
     raise NoSolutionError(f"The tap changer of {min(moved)} never comes to rest; its band may be too narrow")
 

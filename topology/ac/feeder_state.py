@@ -38,7 +38,7 @@ class BusPower(NamedTuple):
 
 
 class ControlledFlow:
-    """Solves a feeder whose controllers act. Tap changers always begin at their saved positions, and step together."""
+    """Solves a feeder whose controllers act. Tap changers begin at their initial positions, and step together."""
 
     def __init__(self, flow: FeederFlow) -> None:
         self._feeder = flow.feeder
@@ -54,7 +54,7 @@ class ControlledFlow:
     ) -> tuple[Solution, Settings]:
         """Return the steady state. Raises NoSolutionError."""
         taps = self._feeder.taps
-        notches = (0,) * len(taps)
+        notches = tuple(tap.initial or 0 for tap in taps)
         visited = set()
         is_hunting = False
         for _ in range(_MOST_TAP_MOVES):

@@ -51,6 +51,7 @@ class AcFlow(NamedTuple):
     voltage_pu: dict[str, complex]
     supplied_mvar: dict[str, float]
     entering_mva: dict[str, tuple[complex, complex]]
+    tap_positions: Mapping[str, float] = {}
 
 
 def ac_flow(
@@ -72,6 +73,7 @@ def ac_flow(
             whole.voltage_pu.update(flow.voltage_pu)
             whole.supplied_mvar.update(flow.supplied_mvar)
             whole.entering_mva.update(flow.entering_mva)
+            whole = whole._replace(tap_positions={**whole.tap_positions, **flow.tap_positions})
     return whole
 
 
@@ -107,7 +109,7 @@ def solve_island(
     def on_curves(tapped: Circuit) -> Solution:
         return settle_curves(curves, len(nodes), lambda mvar: solve(tapped, power_mva + 1j * mvar, holds, supply_mw))
 
-    flow = settle_taps(circuit, data.taps, tap_positions or {}, on_curves)
+    flow, positions = settle_taps(circuit, data.taps, tap_positions or {}, on_curves)
     supplied_mvar = fixed_mvar + flow.held_mvar
     for place, curve in curves:
         supplied_mvar[place] += curve.mvar(abs(flow.voltage_pu[place]), 0.0)
@@ -116,6 +118,7 @@ def solve_island(
         dict(zip(nodes, flow.voltage_pu.tolist(), strict=True)),
         dict(zip(nodes, supplied_mvar.tolist(), strict=True)),
         {one.id: (near, far) for one, near, far in zip(branches, *entering_mva.tolist(), strict=True)},
+        positions,
     )
 
 

@@ -85,8 +85,9 @@ def _narrowing_for_taps(point: Point) -> FloatArray:
         if tap.notch == PER_POSITION and tap.bus:
             # A tap changer that has moved stops at the first position within its band.
             step_pu = abs(tap.step) * 7 // 8
-            high_pu = tap.min_pu + step_pu if notches * tap.raising > 0 else tap.max_pu
-            low_pu = tap.max_pu - step_pu if notches * tap.raising < 0 else tap.min_pu
+            raised = (notches - (tap.initial or 0)) * tap.raising
+            high_pu = tap.min_pu + step_pu if raised > 0 else tap.max_pu
+            low_pu = tap.max_pu - step_pu if raised < 0 else tap.min_pu
             narrowing[tap.bus] = (feeder.limit_pu[0, tap.bus] - high_pu) / ONE_PU
             narrowing[len(feeder.bus_ids) + tap.bus] = (low_pu - feeder.limit_pu[1, tap.bus]) / ONE_PU
     return np.asarray(np.minimum(narrowing, point.margin).clip(0))

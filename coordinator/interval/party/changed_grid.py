@@ -20,6 +20,7 @@ from topology.ac.feeder_flow import ONE_PU
 from topology.ac.feeder_state import PLAUSIBLE_PU
 from topology.dc import (
     FEEDER_LIMIT,
+    PER_POSITION,
     RESISTANCE_LIMIT,
     SUSCEPTANCE_LIMIT_W_PER_RAD,
     UNLIMITED_W,
@@ -242,7 +243,22 @@ class _Draft:
         )
 
 
+def _check_taps(source: str, feeders: Sequence[Feeder], change: GridChange) -> None:
+    taps = {tap.branch: tap for feeder in feeders for tap in feeder.taps}
+    for branch, thousandths in change.taps:
+        if (tap := taps.get(branch)) is None:
+            raise _unknown(source, "", "tap changer on the branch", branch, taps)
+        position = thousandths / PER_POSITION
+        lowest = tap.position(tap.lowest)
+        highest = tap.position(tap.highest)
+        is_between_steps = tap.notch == PER_POSITION and (thousandths - tap.start) % tap.notch
+        if is_between_steps or not lowest <= position <= highest:
+            problem = f"its tap changer has no position {position:g}"
+            raise GridError(source, f"branch {branch}", problem, f"give one from {lowest:g} to {highest:g}")
+
+
 def _changed_feeders(source: str, feeders: Sequence[Feeder], change: GridChange) -> tuple[Feeder, ...]:
+    _check_taps(source, feeders, change)
     heads = {feeder.bus_ids[0] for feeder in feeders}
     for bus, voltage_pu in change.heads:
         if bus not in heads:

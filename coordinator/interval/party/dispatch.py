@@ -126,7 +126,14 @@ def scheduled_voltages(clearing: Clearing) -> ScheduledVoltages | None:
         feeders.append(
             FeederVoltages(one.feeder.bus_ids[1], one.passes, real_pu, imaginary_pu, tuple(rows), *one.settings)
         )
-    return ScheduledVoltages(tuple(feeders))
+    # Before `Rule.TAPS_STAY`, no tap changer has an initial position.
+    taps = (
+        (tap.branch, tap.start + notches * tap.notch)
+        for placed in voltages.feeders
+        for tap, notches in zip(placed.feeder.taps, placed.settings.notches, strict=True)
+        if tap.initial is not None
+    )
+    return ScheduledVoltages(tuple(feeders), tuple(taps))
 
 
 def _recourse_w(offers: Offered, accepted_w: IntArray) -> tuple[IntArray, IntArray]:

@@ -14,6 +14,7 @@ from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals, are_offers_final
 from coordinator.interval.chain.region.books import STATED_KEY
 from coordinator.interval.chain.region.silence import silent_power
+from coordinator.interval.chain.region.taps import taps_at_gate
 from coordinator.interval.party.absence import (
     can_price_without_offers,
     last_as_member,
@@ -22,6 +23,7 @@ from coordinator.interval.party.absence import (
     sits_out,
     waits_for_offers,
 )
+from coordinator.interval.party.changed_grid import with_feeders
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import follow_attempt, has_passed
 from coordinator.interval.party.own_grid import OwnGrid
@@ -39,6 +41,7 @@ from coordinator.interval.statements.topics import ALONE, MISSED, REGION_STEPS, 
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import View
 from gridaccord_base.errors import GridAccordError
+from topology.dc import PER_POSITION
 from topology.regions import RegionGrid
 
 _AloneKey = tuple[Interval, bytes | None, tuple[str, ...], Suspension | None]
@@ -92,6 +95,7 @@ class RegionDuty:
         self._rules = known.rules
         self._summaries: Summaries = ()
         self._feeder_changes: list[GridChange] = []
+        self._initial_notches: list[int] = []
         self._party = self._party_with(known)
         self._grid_fault = ""
         self.skipped: tuple[str, ...] = ()
@@ -161,6 +165,7 @@ class RegionDuty:
         self._party = self._party_with(self.known)
         self._summaries = ()
         self._feeder_changes = []
+        self._initial_notches = []
         self._attempt = None
         self._cleared_alone = None
 
@@ -175,8 +180,14 @@ class RegionDuty:
         summaries, known, self.skipped = self._grid.summaries(on_hub, version, interval), version.known, version.skipped
         if self._terms_fault:
             summaries = tuple((number, summary) for number, summary in summaries if number == self._number)
-        if summaries != self._summaries or feeder_changes != self._feeder_changes:
+        network = known.grid.network
+        if here.applies(Rule.TAPS_STAY, interval):
+            network = network.with_taps({branch: at / PER_POSITION for branch, at in taps_at_gate(here).items()})
+        notches = [tap.initial for feeder in network.feeders for tap in feeder.taps if tap.initial is not None]
+        if (summaries, feeder_changes, notches) != (self._summaries, self._feeder_changes, self._initial_notches):
             self._feeder_changes = feeder_changes
+            self._initial_notches = notches
+            known = replace(known, grid=with_feeders(known.grid, network.feeders))
             public = changed_public(known.public, summaries)
             if self._number in public.unusable:
                 public = changed_public(known.public, ((self._number, version.summary),))

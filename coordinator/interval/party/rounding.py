@@ -147,7 +147,7 @@ def _schedule(message: bytes) -> Split:
     schedule = Schedule.decode(message)
     rows = (*schedule.rows, *schedule.unoffered)
     choices = schedule.transfer, schedule.for_positions, len(schedule.rows), [replace(row, price=0) for row in rows]
-    exact: list[object] = [choices, schedule.suspension]
+    exact: list[object] = [choices, schedule.suspension, schedule.voltages and schedule.voltages.taps]
     numbers = [(UNITS, [row.price for row in rows])]
     if losses := schedule.losses:
         exact.append(replace(losses, surplus=0, shadow_price=()))

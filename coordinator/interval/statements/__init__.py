@@ -5,6 +5,7 @@ topics     the subject of a statement: interval, protocol step, attempt and roun
 signed     a message with the signatures of a quorum
 connection_limits  the export and import limits that come with a schedule
 positions  what regions have sold each other a day ahead
+grids      changes of a region's grid, and their public summary
 voltages   the voltages that a schedule causes in a region's feeders
 suspension  the terms on which a region goes on while it is not coupled
 schedules  statements of a region on its own chain: offers, schedules and metered energy
@@ -12,7 +13,6 @@ sealed     offers that stay secret until the gate is closed
 decisions  statements of the hub's validators
 groups     statements in a tree of groups
 outages    statements about tie-lines that are out of service
-grids      changes of a region's grid, and their public summary
 shipments  money and certificates of origin on their way to another region
 changes    the rules that a quorum can change after genesis
 """

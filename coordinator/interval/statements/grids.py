@@ -23,6 +23,8 @@ NAME_BYTES_MAX, ID_BYTES_MAX = 64, 200
 _TOPOLOGY = b"gridaccord/v1/topology/changed\x00"
 
 Id = Annotated[str, Size(1, ID_BYTES_MAX)]
+TapPositions = tuple[tuple[Id, Int64], ...]
+"""The branch of each tap changer, and its position in thousandths."""
 Summaries = tuple[tuple[int, bytes], ...]
 """The number and the encoded `GridSummary` of each region whose grid differs from genesis, in ascending order."""
 
@@ -76,9 +78,10 @@ class GridChange(Record):
     therefore withdraws the earlier one. `buses` are new electric buses, and `links` have new limits.
 
     `heads` has new voltages for the heads of feeders, in 2**-48 pu. The hub learns neither of these nor of `reactive`.
+    `taps` reports where tap changers stand as the change begins. From there, they move on.
     """
 
-    ADDED = 2
+    ADDED = 3
     name: Annotated[str, Size(1, NAME_BYTES_MAX)]
     from_s: Height
     until_s: Height = FOREVER_S
@@ -87,6 +90,7 @@ class GridChange(Record):
     links: tuple[tuple[Id, Limits], ...] = ()
     reactive: tuple[ReactiveChange, ...] = ()
     heads: tuple[tuple[Id, Int64], ...] = ()
+    taps: TapPositions = ()
 
     def check(self) -> None:
         """Raise DecodeError if the change ends before it begins."""
@@ -99,7 +103,7 @@ class GridChange(Record):
 
     @property
     def changes_feeders(self) -> bool:
-        return bool(self.reactive or self.heads)
+        return bool(self.reactive or self.heads or self.taps)
 
     @property
     def is_empty(self) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Annotated, ClassVar
 
 from coordinator.consensus.errors import DecodeError
+from coordinator.interval.statements.grids import TapPositions
 from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
 
 _MOST = 2**15
@@ -51,7 +52,9 @@ class FeederVoltages(Record):
 
 @dataclass(frozen=True, slots=True)
 class ScheduledVoltages(Record):
-    """The feeders of a region."""
+    """The feeders of a region. `taps` has the positions at which the next interval begins."""
 
+    ADDED: ClassVar[int] = 1
     MAGIC: ClassVar[bytes] = b"\xffV"
     feeders: Annotated[tuple[FeederVoltages, ...], Size(1, _MOST)]
+    taps: TapPositions = ()

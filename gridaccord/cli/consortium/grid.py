@@ -27,7 +27,7 @@ from gridaccord.terminal import echo
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import read_settings
 from gridaccord_base.text import suggestion
-from topology.dc import PU_BITS, UNLIMITED_W
+from topology.dc import PER_POSITION, PU_BITS, UNLIMITED_W
 from topology.region_files import read_region
 from topology.units import RATIO_BITS, W_PER_MW
 
@@ -155,7 +155,8 @@ class _Region:
         links = tuple((one.id, one.limits) for one in given.links)
         reactive = tuple(entry.change for entry in given.reactive)
         heads = tuple(entry.change for entry in given.heads)
-        return GridChange(given.name, from_s, until_s, given.buses, branches, links, reactive, heads)
+        taps = tuple(entry.change for entry in given.taps)
+        return GridChange(given.name, from_s, until_s, given.buses, branches, links, reactive, heads, taps)
 
     def _start_s(self, key: str, time: datetime) -> int:
         parameters = self._books.parameters
@@ -186,6 +187,9 @@ class _Region:
             raise ConfigurationError(
                 f"chain {name} has protocol version 1; raise it with `gridaccord signal ... version`"
             )
+        if wanted.taps and not Rule.TAPS_STAY.applies(self._views[self.name]):
+            problem = f"`taps` needs protocol version {Rule.TAPS_STAY.since}"
+            raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
         if wanted.changes_feeders and not Rule.REACTIVE_PROFILES.applies(self._views[self.name]):
             problem = f"`reactive` and `heads` need protocol version {Rule.REACTIVE_PROFILES.since}"
             raise ConfigurationError(f"{problem}; raise it with `gridaccord signal ... version`")
@@ -269,6 +273,7 @@ def _described(one: GridChange) -> Iterator[str]:
         per_mw = entry.var_per_w / (1 << RATIO_BITS)
         yield f"  bus {entry.bus}: takes {-entry.fixed_var / W_PER_MW:g} Mvar, and {per_mw:g} for each MW of its loads"
     yield from (f"  head {bus}: {voltage_pu / (1 << PU_BITS):g} pu" for bus, voltage_pu in one.heads)
+    yield from (f"  tap of {branch}: begins at position {at / PER_POSITION:g}" for branch, at in one.taps)
 
 
 def _range(limits: Limits) -> str:

@@ -21,7 +21,7 @@ from coordinator.interval.statements.grids import (
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 from gridaccord_base.text import suggestion
-from topology.dc import PU_BITS, UNLIMITED_W, build_dc_network
+from topology.dc import PER_POSITION, PU_BITS, UNLIMITED_W, build_dc_network
 from topology.grid import ELECTRICITY, Branch, Bus, Convention, Grid
 from topology.regions import Interconnection
 from topology.units import RATIO_BITS, watts
@@ -98,6 +98,17 @@ class HeadEntry(Strict):
         return self.bus, round(self.voltage_pu * (1 << PU_BITS))
 
 
+class TapEntry(Strict):
+    """The real position of a tap changer in a feeder."""
+
+    branch: Id
+    position: Annotated[float, Field(ge=-1000, le=1000)]
+
+    @property
+    def change(self) -> tuple[str, int]:
+        return self.branch, round(self.position * PER_POSITION)
+
+
 class ChangeFile(Strict):
     """A change of a region's grid. Without times, it holds from the first open interval on, and for ever."""
 
@@ -109,6 +120,7 @@ class ChangeFile(Strict):
     links: tuple[LinkEntry, ...] = ()
     reactive: tuple[ReactiveEntry, ...] = ()
     heads: tuple[HeadEntry, ...] = ()
+    taps: tuple[TapEntry, ...] = ()
     base_mva: Annotated[float, Field(ge=0.001, le=10**6)] = 100.0
     convention: Convention | None = None
 
@@ -116,10 +128,11 @@ class ChangeFile(Strict):
     def _changes_each_once(self) -> ChangeFile:
         if len(self.name.encode()) > NAME_BYTES_MAX or not self.name.isprintable():
             raise ValueError(f"name: give one line of at most {NAME_BYTES_MAX} bytes")
-        if not (self.buses or self.branches or self.links or self.reactive or self.heads):
-            raise ValueError("nothing changes; give buses, branches, links, reactive or heads")
+        if not (self.buses or self.branches or self.links or self.reactive or self.heads or self.taps):
+            raise ValueError("nothing changes; give buses, branches, links, reactive, heads or taps")
         ids = [*(f"bus {one}" for one in self.buses), *(f"branch {one.id}" for one in self.branches)]
         ids += [f"bus {entry.bus}" for entry in self.reactive] + [f"head {entry.bus}" for entry in self.heads]
+        ids += [f"tap {entry.branch}" for entry in self.taps]
         ((name, count),) = Counter([*ids, *(f"link {one.id}" for one in self.links)]).most_common(1)
         if count > 1:
             raise ValueError(f"{name} is listed twice; merge the entries")

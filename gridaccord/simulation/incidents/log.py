@@ -27,6 +27,7 @@ class Kind(Enum):
     RAMP = "units exceed their ramps, by up to {peak} MW ({names})"
     MINIMUM_TIME = "units cut their minimum up or down time, by up to {peak} h ({names})"
     OVERLOAD = "limits are overloaded, by up to {peak} MW ({names})"
+    FEEDER_RESERVE = "feeders keep a reserve to their limits, and may curtail or shed more than needed ({names})"
     PRICE_CAP = "prices reach the cap, with up to {peak} per MWh (bus {names})"
     PRICE_FLOOR = "prices reach the floor, with down to -{peak} per MWh (bus {names})"
     RESERVE = "up to {peak} MW of reserve cannot be delivered ({names})"

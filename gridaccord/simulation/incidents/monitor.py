@@ -10,6 +10,7 @@ from actors.fleet.roles import Role
 from coordinator.commitment.model import Assets
 from coordinator.market.limits import LimitResult
 from coordinator.market.offers import MICRO
+from coordinator.market.voltages import WITH_RESERVE
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.scenario.market_stages import outages_before
@@ -24,6 +25,7 @@ from topology.units import W_PER_MW
 
 DAY_AHEAD_MARKET = "the day-ahead market had no other offer left for energy or reserve"
 ZONAL_MARKET = "the zonal market had no other offer left within its limits of trade"
+_UNSETTLED = "the voltage passes did not settle, as when a tap changer is about to step or a Q(U) curve is steep"
 
 
 class Monitor:
@@ -96,6 +98,9 @@ class Monitor:
         for limit in cleared.limits:
             if limit.overload_w:
                 self._note_overload(cleared, limit)
+            elif limit.name.endswith(WITH_RESERVE):
+                sizes = {limit.name.removesuffix(WITH_RESERVE): abs(limit.shadow_price_per_mwh)}
+                self.log.add(Kind.FEEDER_RESERVE, cleared.interval, sizes, {_UNSETTLED: []})
         if self._shortfalls:
             self._check_stores(cleared, diagnosis)
         if self._planned:

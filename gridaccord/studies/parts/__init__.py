@@ -2,7 +2,7 @@
 
 Each part is an ordinary simulation of its own days and the day before. The look-ahead of the whole study says how
 full the stores are at each seam, and what their energy is worth. A part runs again if the one before it
-leaves less than that, so no energy appears.
+leaves less than that, so no energy appears. It also does if that part leaves a tap changer elsewhere.
 
 inputs      all that a worker needs, without any file
 strategies  refuses strategies that learn

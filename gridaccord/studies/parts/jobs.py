@@ -7,7 +7,7 @@ workers nor an interruption changes a result.
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import Any, cast
 
@@ -52,7 +52,7 @@ class Job:
         return [cast(Notes, self.folder.notes(number)) for number in range(len(self.spans))]
 
     def due(self) -> dict[int, Span]:
-        """Return the parts to run now: the missing ones, and those that began with energy that is not there."""
+        """Return the parts to run now: missing ones, and those that began with other energy or taps than were left."""
         missing = set(self.folder.missing())
         due = {}
         before: Notes | None = None
@@ -61,6 +61,8 @@ class Job:
             span = _following(planned, before) if before else planned
             notes = None if number in missing else cast(Notes, self.folder.notes(number))
             is_current = notes is not None and notes["span"] == span.digest
+            if notes is not None and span.taps not in (None, notes.get("first_taps")):
+                is_current = False
             # If the part before runs again, it may yet leave enough.
             if notes is None or (is_settled and not is_current):
                 due[number] = span
@@ -81,7 +83,8 @@ class Job:
 
 
 def _following(span: Span, before: Notes) -> Span:
-    """Return a span that begins with the real levels, if any store has less than was planned."""
+    """Return a span that begins with the real taps, and with the real levels if a store has less than was planned."""
+    span = replace(span, taps=before.get("last_taps"))
     stores = before["last"]["stores"]
     if all(
         store["level_wh"] + store["rounding_wh"] >= span.levels_wh[span.start_s][at] for at, store in stores.items()
@@ -126,7 +129,7 @@ class JobRunner:
                 continue
             if self._advance(job):
                 numbers = ", ".join(map(str, self._days_left[job]))
-                self._say(f"{job.name}: stores have less energy than planned, so these parts run again: {numbers}")
+                self._say(f"{job.name}: stores or taps were left in another state, so these parts run again: {numbers}")
             else:
                 yield job
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TypedDict
 
+from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.incidents.facts import ROUNDING_W
 from gridaccord.simulation.incidents.shortfall import rounding_wh
 from gridaccord.simulation.simulation import Simulation
@@ -30,6 +31,18 @@ class State(TypedDict):
 
     stores: dict[str, StoreState]
     units: dict[str, dict[str, float]]
+
+
+class Taps(TypedDict):
+    """The tap changers that have left their saved positions: those of the market, and the others of the AC check."""
+
+    market: dict[str, float]
+    check: dict[str, float]
+
+
+def taps_of(simulation: Simulation, ac_check: SimulatedAcCheck | None) -> Taps:
+    """Return the positions before the next interval."""
+    return Taps(market=dict(simulation.tap_positions), check=dict(ac_check.check.tap_positions) if ac_check else {})
 
 
 def state_of(simulation: Simulation) -> State:

@@ -18,6 +18,7 @@ from gridaccord.simulation.pricing import nodal, pricing_rule
 from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.parts.inputs import Inputs
+from gridaccord.studies.parts.seams import Taps
 from gridaccord.studies.parts.strategies import memoryless_strategies
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
@@ -41,6 +42,8 @@ class Span:
     seam_values: WaterValues = field(default_factory=dict)
     cycles_mwh: Mapping[str, float] = field(default_factory=dict)
     """The energy with which each cyclic store begins and ends the whole study."""
+    taps: Taps | None = field(default=None, repr=False)
+    """The positions at `start_s`, once the part before has run. A warm-up often finds them, so `digest` lacks them."""
 
     @property
     def is_last(self) -> bool:

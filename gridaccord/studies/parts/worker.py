@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import Any, Protocol, TypedDict
+from typing import Any, NotRequired, Protocol, TypedDict
 
 from gridaccord.simulation.cycles import with_cycles_at
 from gridaccord.simulation.outcome import ClearedOutcome
@@ -12,7 +12,7 @@ from gridaccord.simulation.setting import Setting
 from gridaccord.simulation.simulation import Simulation
 from gridaccord.studies.parts.accuracy import Accuracy, accuracy_of
 from gridaccord.studies.parts.inputs import Inputs
-from gridaccord.studies.parts.seams import State, state_of
+from gridaccord.studies.parts.seams import State, Taps, state_of, taps_of
 from gridaccord.studies.parts.spans import Span
 from gridaccord.studies.parts.strategies import memoryless_strategies
 from gridaccord.studies.study_folder.outline import clock_changes, outline
@@ -38,6 +38,8 @@ class Notes(TypedDict):
     span: str
     first: State
     last: State
+    first_taps: NotRequired[Taps]
+    last_taps: NotRequired[Taps]
     warnings: list[str]
     incidents: list[dict[str, Any]]
     figures: Any
@@ -57,6 +59,11 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
     simulation.warm_up(span.start_s)
     first = state_of(simulation)
     recorder = Recorder(simulation, ac=inputs.ac)
+    if span.taps:
+        simulation.tap_positions = span.taps["market"]
+        if recorder.ac_check:
+            recorder.ac_check.check.tap_positions = span.taps["check"]
+    first_taps = taps_of(simulation, recorder.ac_check)
     observer = observe(simulation) if observe else None
     count = sum(span.start_s <= interval.start_s < span.end_s for interval in setting.market.intervals)
     for done in range(1, count + 1):
@@ -73,6 +80,8 @@ def run_part(inputs: Inputs, case: Case, span: Span, observe: Observe | None) ->
         span=span.digest,
         first=first,
         last=state_of(simulation),
+        first_taps=first_taps,
+        last_taps=taps_of(simulation, recorder.ac_check),
         warnings=[text for text in warnings if text not in simulation.monitor.warnings],
         incidents=simulation.monitor.log.records(),
         figures=observer.figures(dict(result.totals)) if observer else None,

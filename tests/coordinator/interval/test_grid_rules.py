@@ -204,3 +204,11 @@ def test_chains_of_version_3_know_no_reactive_profiles(monkeypatch: pytest.Monke
     monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", partial(IntervalChain, version=3))
     change = GridChange("x", 0, heads=(("a", 1 << 48),))
     assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == ["malformed"]
+
+
+@pytest.mark.parametrize(("version", "code"), [(4, "malformed"), (5, "not_operator")])
+def test_a_report_of_taps_needs_version_5(monkeypatch: pytest.MonkeyPatch, version: int, code: str) -> None:
+    chain = partial(IntervalChain, version=version)
+    monkeypatch.setattr("tests.coordinator.interval.test_interval_hub.IntervalChain", chain)
+    change = GridChange("x", 0, taps=(("a", 1000),))
+    assert Net().regions["A"].block((GRID_CHANGE, change.encode()), signer="bob") == [code]

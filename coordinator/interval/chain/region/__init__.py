@@ -2,6 +2,7 @@
 
 books        the entries, for anyone to read
 sites        the carriers at the buses and converters
+taps         where tap changers stand when an interval begins
 gates        which intervals are open
 connections  resources with their owners, agents and limits
 offers       checks and stores offers

@@ -13,6 +13,7 @@ from coordinator.interval.chain.region.books import (
     Period,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.taps import carry_taps
 from coordinator.interval.statements.topics import (
     INTERVAL_BYTES,
     Interval,
@@ -70,6 +71,7 @@ def close_gate(books: RegionIntervals, interval: Interval) -> None:
         if key[len(OFFER_KEY) :][:INTERVAL_BYTES] >= interval.encode():
             break
         books.records.delete(key)
+    carry_taps(books, interval)
     books.records.put(GATE_KEY, interval.encode())
     view, block = books.context.view, books.context.block
     if Rule.BILLS_COVER_GAPS.applies(view):

@@ -135,6 +135,8 @@ def _on_grid_change(context: Context, content: bytes) -> None:
     has_profiles = Rule.REACTIVE_PROFILES.applies(context.view)
     if change.changes_feeders and not has_profiles:
         raise DecodeError(f"a change of feeders needs protocol version {Rule.REACTIVE_PROFILES.since}")
+    if change.taps and not Rule.TAPS_STAY.applies(context.view):
+        raise DecodeError(f"a report of tap positions needs protocol version {Rule.TAPS_STAY.since}")
     if change.changes_lines or not has_profiles:
         _check_changeable(context)
     parameters, open_s = books.parameters, books.first_open_s

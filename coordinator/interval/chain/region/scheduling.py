@@ -29,6 +29,7 @@ from coordinator.interval.chain.region.gates import close_missed_gate
 from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
 from coordinator.interval.chain.region.silence import note_silent
 from coordinator.interval.chain.region.suspension import EXCHANGED_KEY, note_suspension, write_off
+from coordinator.interval.chain.region.taps import keep_scheduled_taps
 from coordinator.interval.chain.region_records import (
     Position,
 )
@@ -70,6 +71,10 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     feeders = schedule.voltages.feeders if schedule.voltages else ()
     if any(map(has_additions, feeders)) and not books.applies(Rule.FEEDER_CONTROLS, interval):
         raise DecodeError(f"tap changers and inverters need protocol version {Rule.FEEDER_CONTROLS.since}")
+    if schedule.voltages and schedule.voltages.taps:
+        if not books.applies(Rule.TAPS_STAY, interval):
+            raise DecodeError(f"lasting positions of tap changers need protocol version {Rule.TAPS_STAY.since}")
+        keep_scheduled_taps(books, schedule.voltages.taps)
     has_reactive = any(row.reactive_var is not None for row in (*schedule.rows, *schedule.unoffered))
     if has_reactive and not books.applies(Rule.REACTIVE_SETPOINTS, interval):
         raise DecodeError(f"reactive set points need protocol version {Rule.REACTIVE_SETPOINTS.since}")
