@@ -36,6 +36,8 @@ def save_with_taps(net: Any, name: str, step_percent: float, band_pu: tuple[floa
     )
     net.trafo = net.trafo.assign(tap_step_percent=step_percent, tap_step_degree=0.0)
     net.bus = net.bus.assign(min_vm_pu=0.9, max_vm_pu=1.05)
+    for table in (net.line, net.trafo):
+        table["max_loading_percent"] = 100.0
     control.DiscreteTapControl(net, list(net.trafo.index), *band_pu)
     save(net, f"{name}-taps")
 

@@ -6,8 +6,8 @@ leaves less than that, so no energy appears. It also does if that part leaves a 
 
 inputs      all that a worker needs, without any file
 strategies  refuses strategies that learn
-spans       divides a market into parts, and cuts one out
 seams       the states on both sides of a seam, and their differences
+spans       divides a market into parts, and cuts one out
 accuracy    how far the cost of the parts can be from the optimum
 worker      simulates one part
 notices     the warnings of all parts together

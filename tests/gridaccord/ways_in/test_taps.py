@@ -13,6 +13,7 @@ import pytest
 
 import gridaccord as ga
 from coordinator.interval.statements.grids import GridChange
+from gridaccord.api.studies import StudyWarning
 from gridaccord.cli.consortium.grid_file import TapEntry
 from gridaccord.runs.runner.driver import Driver
 from tests.gridaccord.runs.runner.support import METERS
@@ -66,7 +67,7 @@ def test_a_fallback_to_a_reserve_is_said(tmp_path):
     header, _dawn, noon = (case / "series.csv").read_text().splitlines()
     (case / "series.csv").write_text(f"{header}\n{noon}\n")
     study = ga.Study(case, voltage=True, organizations=["alpha"], devices={"meters": 30})
-    with pytest.warns(ga.StudyWarning, match="keep a reserve to their limits, and may curtail"):
+    with pytest.warns(StudyWarning, match="keep a reserve to their limits, and may curtail"):
         study.simulate()
     run = ga.run(study.scenario, tmp_path / "run", in_process=True)
     assert "keep a reserve to their limits" in str(run.warnings)

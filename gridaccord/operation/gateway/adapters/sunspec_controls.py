@@ -89,7 +89,7 @@ class Steering:
             return Fraction(self.sign * power)
         full = self.full[power > 0]
         if self._is_limit and power < 0:
-            raise Unsteerable(f"a limit cannot be {power:,} W; give the device a negative lowest_w")
+            raise Unsteerable(f"an inverter's limit cannot be set to {power:,} W; give the device a negative lowest_w")
         if abs(power) > full and not self._is_limit:
             problem = f"{self.function.value} reaches {int(full):,} {self.unit}, but not {abs(power):,}"
             raise Unsteerable(f"{problem}; narrow the range in the gateway's file")
