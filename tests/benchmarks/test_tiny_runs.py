@@ -85,6 +85,7 @@ RUNS = (
     Run("first_report --repository {repository}", r"HEAD: \d+ s \(install \d+, plan \d+, start \d+, intervals \d+, r"),
     Run("first_prices --against . --rounds 1", r"clear: \d+\.\d\d CPU s before, \d+\.\d\d now", "of the time"),
     Run("invoices --houses 20", "PASS  20 houses are right", "times as long"),
+    Run("pypsa_benefit {pypsa_towns} --link coast town 10 --battery coast 5 --part-days 1", "undivided: 12,000 "),
     Run("pypsa_examples {pypsa_network}", r"\| day \| 4 \|"),
     Run("random_commitment --cases 1", "broken limits: 0\n.*above it: 0"),
     Run("tree --regions 2,4 --group-size 2 --intervals 1", "PASS  objective equals the central optimum", "CPU for"),

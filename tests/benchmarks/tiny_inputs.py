@@ -12,6 +12,7 @@ from benchmarks.cases import case_path
 from benchmarks.processes import ROOT
 from tests.support.programs import program
 from tests.topology.imports.raw_files import raw
+from topology.pypsa.reading import pypsa_library
 
 FEEDER = Path(__file__).parent / "feeder"
 _LOAD_MW, _WIND_MW = 100, 20
@@ -84,6 +85,22 @@ def pypsa_network(folder: Path) -> Path:
 
     seasonal_network(1, days=1, step_h=6, buses=3).export_to_netcdf(folder / "day.nc")
     return folder / "day.nc"
+
+
+def pypsa_towns(folder: Path) -> Path:
+    """Write two days in which wind is curtailed behind a line, and a cyclic reservoir gets its water late."""
+    network = pypsa_library("towns").Network()
+    network.set_snapshots(pd.date_range("2030-01-01", periods=8, freq="6h"))
+    network.snapshot_weightings.loc[:, :] = 6.0
+    network.add("Bus", ["coast", "town"], v_nom=380, country=["north", "south"])
+    network.add("Line", "tie", bus0="coast", bus1="town", x=10, s_nom=40)
+    network.add("Load", "homes", bus="town", p_set=100)
+    network.add("Generator", "wind", bus="coast", carrier="onwind", p_nom=90, p_max_pu=[1, 0.1] * 4)
+    network.add("Generator", "gas", bus="town", p_nom=200, marginal_cost=50)
+    dam = {"p_nom": 30, "p_min_pu": 0, "max_hours": 20, "inflow": [0] * 6 + [40] * 2, "cyclic_state_of_charge": True}
+    network.add("StorageUnit", "dam", bus="town", **dam)
+    network.export_to_netcdf(folder / "towns.nc")
+    return folder / "towns.nc"
 
 
 def feeders(folder: Path) -> Path:
