@@ -161,20 +161,25 @@ class Store(Bidder):
 
 
 class Asking(Store):
-    """A store under a pricing rule that may pay no more than it asks. It sells only at the price that it expects."""
+    """A store under a pricing rule that may settle at its offer. It trades only at the price that it expects."""
 
     def offer(self, number: int) -> Curve:
-        """Return the store's offer, with no sale below the expected price."""
+        """Return an offer with no sale below the expected price, and no purchase for a later sale above it."""
         curve = super().offer(number)
         if self._store.is_price_taker:
             return curve
         expected = self._target_in(number).price_micro_per_mwh
-        least = min(expected, self._rules.price_cap_micro_per_mwh) - HELD_MICRO_PER_MWH
+        cap = self._rules.price_cap_micro_per_mwh
+        least = min(expected, cap) - HELD_MICRO_PER_MWH
+        most = max(expected, self._rules.price_floor_micro_per_mwh) + HELD_MICRO_PER_MWH
+        can_sell = self._store.limits_in(number).discharge_w > 0
         steps = []
         begin_w = curve.fixed_w
         for width_w, price in curve.steps:
             bought_w = min(width_w, max(-begin_w, 0))
-            steps += [Step(bought_w, price), Step(width_w - bought_w, max(price, least))]
+            # A bid at the cap is for energy that the market needs later.
+            bid = min(price, most) if can_sell and price < cap else price
+            steps += [Step(bought_w, bid), Step(width_w - bought_w, max(price, least))]
             begin_w += width_w
         fixed_cost = max(curve.fixed_w, 0) * least // MILLION
         return Curve(curve.fixed_w, tuple(step for step in steps if step.width_w), fixed_cost)

@@ -93,7 +93,7 @@ class PlannedStrategy:
 
     `unit` is the id of a unit or the name of a store. `code` is the module's source, or None for an installed module.
     The units of a `firm` share one object. With `prices_minimum`, the mark-up of an offer's first step also applies to
-    the unit's fixed power. Runs before 0.6.0 offered that power at cost.
+    the unit's fixed power. Gateways, and runs before 0.6.0, offer that power at cost.
     """
 
     unit: str

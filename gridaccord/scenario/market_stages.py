@@ -101,6 +101,9 @@ class DayPlanner:
         later = self._look_ahead(range(first, first + count))
         ahead = market.region_days(later.start, len(later), newer, self._effort_in(later.start)) if later else {}
         worth_of = market.outlook().recorded_values(later.stop, later.start if market.planning.is_priced else None)
+        for day in given.values() if later else ():
+            # A strategy may count its calls, so its copy must hear of the day before the look-ahead.
+            self.as_offered(day, first)
         ahead = {region: self.as_offered(day, later.start) for region, day in ahead.items()}
         return {region: looking_ahead(day, ahead.get(region), worth_of) for region, day in given.items()}
 

@@ -280,7 +280,7 @@ class DayAccounts:
         power_w = np.array([interval.power_w for interval in billed]).T
         duration_s = billed[0].timed.duration_s
         operated = operated or [
-            (region, unit, replace(plan, power_w=tuple(power_w[self._place[unit.name]].tolist())))
+            (region, day.true_unit(unit), replace(plan, power_w=tuple(power_w[self._place[unit.name]].tolist())))
             for region, unit, plan in day.units
         ]
         products = {unit.name: self._sites[self._place[unit.name]].product for _, unit, _ in day.units}

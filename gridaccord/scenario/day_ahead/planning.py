@@ -106,8 +106,8 @@ def gap_warning(day: RegionDay, turn: Turn, others: Iterable[RegionDay] = ()) ->
 class PlannedDay:
     """The inputs and plans of all regions for the intervals of one day.
 
-    `cut_off` names the units whose series force them to break a rule as the day begins. If real time follows
-    the bands of this plan, `true_outputs` has the costs of the units for which `inputs` has a strategy's offers.
+    `cut_off` names the units whose series force them to break a rule as the day begins. `true_outputs` has the
+    costs of the units for which `inputs` has a strategy's offers.
     """
 
     intervals: Sequence[MarketInterval]
@@ -134,15 +134,32 @@ class PlannedDay:
         honest = dict(self.outputs)
         for _, unit, plan in self.units:
             if unit.name in self.true_outputs:
-                true = self._true_unit(unit)
+                true = self.true_unit(unit)
                 honest[unit.name] = [
                     within(cost, Band(offer.min_w, offer.max_w)) if is_on and (cost := true.output(number)) else offer
                     for number, (offer, is_on) in enumerate(zip(self.outputs[unit.name], plan.on, strict=True))
                 ]
         return honest
 
-    def _true_unit(self, unit: Unit) -> Unit:
+    def true_unit(self, unit: Unit) -> Unit:
+        """Return a planned unit with its true costs."""
         return replace(unit, outputs=self.true_outputs.get(unit.name, unit.outputs))
+
+    def covered_assets(self, region: str) -> Assets:
+        """Return a region's assets with the costs that uplift covers.
+
+        These are the offers, but a minimum power counts at no more than its cost. Its mark-up only steers the plan.
+        """
+        assets = self.inputs[region].assets
+
+        def covered(unit: Unit) -> Unit:
+            true = self.true_unit(unit)
+            outputs = tuple(_covered(unit.output(number), true.output(number)) for number in range(assets.count))
+            return replace(unit, outputs=outputs if len(set(outputs)) > 1 else outputs[:1])
+
+        return replace(
+            assets, units=tuple(covered(one) if one.name in self.true_outputs else one for one in assets.units)
+        )
 
     def offers(self, number: int) -> dict[str, Offer]:
         """Return the honest offers of planned units and stores in an interval, by the names of their resources."""
@@ -195,12 +212,12 @@ class PlannedDay:
             credit_of = {line.resource: line for line in day_lines(planned, billed, {})}
             for unit, plan in zip(units, planned.plan.units, strict=True):
                 power_w = tuple(results[timed.start_s][unit.name][0] for timed in self.intervals)
-                yield self.account(region, unit, replace(plan, power_w=power_w), credit_of[unit.name])
+                yield self.account(region, self.true_unit(unit), replace(plan, power_w=power_w), credit_of[unit.name])
 
     def account(self, region: str, unit: Unit, real: UnitPlan, credit: SidePayment) -> Account:
-        """Return a unit's money, with the true costs of how it has run."""
+        """Return the money of a unit that has its true costs, given how it has run."""
         duration_s = (self.intervals[-1].end_s - self.intervals[0].start_s) // len(real.on)
-        cost = day_cost_micro(self._true_unit(unit), real.on, real.power_w, duration_s)
+        cost = day_cost_micro(unit, real.on, real.power_w, duration_s)
         money = (cost, sum(switching_costs_micro(unit, real.on)), credit.revenue, credit.amount)
         return Account(unit.name, region, *(amount * self.scale for amount in money))
 
@@ -221,6 +238,12 @@ class PlannedDay:
     def warnings(self) -> Iterator[str]:
         """What the plans could not achieve."""
         return plan_warnings([self])
+
+
+def _covered(offer: Output | None, cost: Output | None) -> Output | None:
+    if offer is None or cost is None:
+        return offer
+    return replace(offer, min_cost_micro_per_h=min(offer.min_cost_micro_per_h, cost.min_cost_micro_per_h))
 
 
 def plan_warnings(planned: Sequence[PlannedDay]) -> Iterator[str]:
@@ -246,7 +269,13 @@ def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:
     """Return each region's plan as its chain takes it."""
     span = Interval(day.intervals[0].start_s, day.intervals[-1].end_s - day.intervals[0].start_s)
     return {
-        region: DayPlan(span, own.assets, day.stage.planned[region].plan, tuple(own.reserve_w), day.priced.get(region))
+        region: DayPlan(
+            span,
+            day.covered_assets(region),
+            day.stage.planned[region].plan,
+            tuple(own.reserve_w),
+            day.priced.get(region),
+        )
         for region, own in day.inputs.items()
     }
 

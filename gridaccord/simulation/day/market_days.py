@@ -269,6 +269,7 @@ class MarketDays:
         )
         focus_w = {name: w for planned in day.stage.planned.values() for name, w in (planned.focus_w or {}).items()}
         true = {region: with_focus(inputs, focus_w, rules) for region, inputs in true.items()}
+        day = day.at_true_costs(true)
         self._planned_costs = planned_costs(day, true, self._setting.market.identities)
         for name, period, position in positions(day, true, self.bidders, rules):
             parts = numbers[period * self._parts : (period + 1) * self._parts]

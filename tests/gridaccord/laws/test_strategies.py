@@ -3,6 +3,7 @@
 import warnings
 from dataclasses import replace
 
+import numpy as np
 import pytest
 
 import gridaccord as ga
@@ -14,6 +15,7 @@ pytestmark = pytest.mark.slow
 SEEDS = range(4)
 MARK_UPS = {"gas": 31.7, "coal": 12.3, "boiler": -4.1}
 OFFERED = ("dispatch", "prices", "lmp", "payments", "stored", "positions", "day_ahead_prices")
+OFFERED += ("day_ahead_payments", "real_time_payments")
 
 
 def capped(auction):
@@ -36,6 +38,15 @@ class MarkUp:
 
 def only(figures, names):
     return {key: values for key, values in figures.items() if key[0] in names}
+
+
+def before_uplift(figures, mode):
+    """Uplift is paid in a day's last interval. It covers a cost of the minimum power, but no mark-up on that."""
+    offered = only(figures, OFFERED)
+    if mode == "plain":
+        return offered
+    payments = {key: values[:-1] for key, values in only(offered, ["payments"]).items() if np.ndim(values)}
+    return only(offered, {*OFFERED} - {"payments"}) | payments
 
 
 def with_strategies(market, mark_ups):
@@ -66,7 +77,7 @@ def test_a_strategy_that_returns_its_input_changes_nothing(seed, mode, rule):
 def test_a_mark_up_gives_the_dispatch_prices_and_payments_of_the_same_cost(seed, mode, rule):
     market = drawn_market(seed, mode)
     both = with_strategies(market, MARK_UPS), with_dearer_units(market)
-    assert_same(*(only(simulated(one, RULES[rule]), OFFERED) for one in both))
+    assert_same(*(before_uplift(simulated(one, RULES[rule]), mode) for one in both))
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -107,5 +118,5 @@ def test_both_laws_hold_on_chains(mode, tmp_path):
     marked_up = with_strategies(market, dict.fromkeys(with_empty_strategies(market).strategies, 0) | MARK_UPS)
     reported = on_chains(marked_up, tmp_path)
     assert_same(reported, ways.as_reported(simulated(with_strategies(market, MARK_UPS)), reported))
-    offered = only(reported, OFFERED)
-    assert_same(offered, ways.as_reported(simulated(with_dearer_units(market)), offered))
+    dearer = ways.as_reported(simulated(with_dearer_units(market)), reported)
+    assert_same(before_uplift(reported, mode), before_uplift(dearer, mode))

@@ -72,16 +72,30 @@ def test_a_rival_starts_if_a_unit_asks_too_much_or_withholds(key):
     assert withheld.dispatch[["mid", "peak"]].iloc[3].tolist() == pytest.approx([60, 10], abs=1e-4)
 
 
-@pytest.mark.parametrize("mark_up", [20, 40])
-def test_an_agent_acts_in_the_day_ahead_market(mark_up):
-    """The unit sets the price with 70 MW for four hours. It earns nothing as offered, so uplift pays its start."""
-    study = ga.Study(EVENING, day_ahead=True)
+@pytest.mark.parametrize("key", ["commitment", "day_ahead"])
+@pytest.mark.parametrize(("mark_up", "profit"), [(5, 1000), (20, 5100), (40, 10_700), (-5, -1400)])
+def test_an_agent_acts_in_the_plans_and_uplift_covers_no_mark_up_of_the_minimum(key, mark_up, profit):
+    """The unit sets the price with 70 MW for four hours, and starts for 500.
+
+    Uplift pays what the mark-up on its 80 MWh of minimum leaves of that start. It does not pay for a lower offer.
+    """
+    study = ga.Study(EVENING, **{key: True})
     environment = study.environment(["mid"])
     environment.reset()
     reward = sum(environment.step({"mid": [mark_up]})[1]["mid"] for _ in range(8))
     result = study.simulate({"mid": Bid(mark_up)})
-    assert [reward, result.profits["mid"].sum()] == pytest.approx([280 * mark_up] * 2, abs=0.1)
-    assert reward - result.side_payments["mid"].sum() == pytest.approx({20: 5100, 40: 10_700}[mark_up], abs=0.1)
+    assert [reward, result.profits["mid"].sum()] == pytest.approx([profit] * 2, abs=0.1)
+
+
+@pytest.mark.parametrize("key", ["commitment", "day_ahead"])
+def test_chains_pay_no_uplift_for_the_mark_up_of_a_minimum(key, tmp_path):
+    """For one hour, the mark-up on the minimum of 20 MW pays 400 of the start."""
+    case = EVENING | {"series": EVENING["series"].iloc[2:4]}
+    keys = {key: True, "organizations": ["alpha"], "devices": {"meters": 8}}
+    study = ga.Study(case, strategies=[{"units": ["mid"], "class": Bid(20)}], **keys)
+    run = study.run(output=tmp_path / "run", in_process=True)
+    assert run.verified, run.verification.failures
+    assert run.totals["side_payments_eur"] == pytest.approx(100, abs=0.01)
 
 
 def test_a_battery_trades_between_the_offered_prices():
@@ -100,6 +114,25 @@ def test_under_pay_as_bid_a_battery_asks_the_price_that_it_expects(commitment):
     sold_mw = result.dispatch["battery-b"].clip(lower=0)
     assert result.payments["battery-b"].clip(lower=0).sum() == pytest.approx((sold_mw * result.lmp["a"]).sum(), abs=1)
     assert result.totals["store_profits"] == pytest.approx(2 * 80 * (90 * 0.9**0.5 - 20 / 0.9**0.5), rel=1e-3)
+
+
+def test_under_pay_as_bid_a_battery_bids_its_lmp_where_other_buyers_pay_more():
+    """Behind a full line, it buys 47.4 MWh of wind at 2, and sells 42.7 MWh at 30. Buyers share a price of over 50."""
+    sizes = {"wind": ("n", 200, 2), "local": ("n", 100, 30), "gas": ("s", 300, 80)}
+    units = {name: (bus, "generator", 0, most_mw, 0, cost) for name, (bus, most_mw, cost) in sizes.items()}
+    series = {"demand:s": [250] * 8, "demand:n": [20] * 4 + [170] * 4}
+    case = market_of({"n": "Z", "s": "Z"}, units, series, {"ns": ("n", "s", 0.2, 50)}).tables
+    study = ga.Study(case, stores=[ga.Battery(name="b", bus="n", power_mw=15, energy_mwh=45, initial=0)])
+    profit = study.simulate(pricing="pay-as-bid").totals["store_profits"]
+    assert profit == pytest.approx(45 * (30 * 0.9**0.5 - 2 / 0.9**0.5), abs=0.5)
+
+
+def test_under_pay_as_bid_a_battery_does_not_pay_for_a_dear_minimum():
+    """The LMP is 10 and then 40, but the unit that must run at 70 raises the price that buyers share."""
+    case = tables({"must": (150, 150, 70), "cheap": (0, 45, 10), "mid": (0, 65, 40)}, [170] * 4 + [250] * 4)
+    case["commitment/units"] = pd.DataFrame({"must_run": {"must": True}})
+    result = ga.Study(case, stores=battery(15, 45, initial=0), commitment=True).simulate(pricing="pay-as-bid")
+    assert result.totals["store_profits"] == pytest.approx(45 * (40 * 0.9**0.5 - 10 / 0.9**0.5), abs=0.5)
 
 
 @pytest.mark.parametrize("commitment", [False, True])
@@ -162,6 +195,23 @@ def test_each_day_is_planned_with_what_a_strategy_has_learned_and_previews_teach
     hours = list(result.dispatch.index)
     days = [hours[first : first + 24] for first in (0, 24, 48)]
     assert result.strategies["mid"].asked == [hour for day in days for hour in day * (1 + (key == "day_ahead"))]
+
+
+def test_previews_come_in_the_order_of_time():
+    """The strategy counts its calls, and asks 200 more on the first day only. The plan looks into the second day."""
+
+    class Counting(Bid):
+        calls = 0
+
+        def offer(self, unit):
+            self.calls += 1
+            self.mark_up = 200 * (self.calls <= 24)
+            return super().offer(unit)
+
+    case = RIVALS | {"series": RIVALS["series"].iloc[:48]}
+    result = ga.Study(case, commitment=True, look_ahead_h=24).simulate({"mid": Counting()})
+    by_day = result.dispatch[["mid", "peak"]].resample("D").sum()
+    assert by_day.to_numpy() == pytest.approx(np.array([[0, 80], [80, 0]]), abs=1e-3)
 
 
 LEARNING = tables({"base": (0, 170, 40), "peak": (0, 100, 42)}, DAY * 3)

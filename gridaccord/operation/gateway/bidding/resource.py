@@ -70,7 +70,6 @@ class ResourceBidder:
         self.strategy: GuardedStrategy | None = None
         if settings.strategy:
             strategy = with_code(settings.strategy, folder).class_for(name.removeprefix(UNIT))
-            strategy = replace(strategy, prices_minimum=True)
             self.strategy = GuardedStrategy(name, strategy, duration_s, alerts)
 
     def observe(self, market: Market) -> None:
