@@ -63,6 +63,10 @@ class Bidder:
         """Return the true cost of the power that the resource can have in the next interval."""
         return self.offer(number)
 
+    def incurred_cost(self, number: int, power_w: int) -> Curve:
+        """Return the cost that counts for the profit of the next interval, if the resource runs at this power."""
+        return self.cost(number)
+
     def idle_w(self, number: int) -> int:
         """Return the power at which the resource runs if it gets no instruction."""
         return self.cost(number).fixed_w
@@ -134,6 +138,12 @@ class Store(Bidder):
             return storage.offer(self._store, number, self._values[number], self.level, self._duration_s)
         target = self._target_in(number)
         return offer_from_target(self._store, number, target, self.level, self._duration_s, self._rules)
+
+    def incurred_cost(self, number: int, power_w: int) -> Curve:
+        """Return the cost of fuel. The prices of a planned offer hold the store to its plan, and are no costs."""
+        if self._store.is_price_taker:
+            return self.cost(number)
+        return Curve(power_w, (), (self._store.fuel_micro_per_mwh or 0) * power_w // MILLION)
 
     def idle_w(self, number: int) -> int:
         """Return the store's power without an instruction. It charges just enough to meet its owner's needs."""
@@ -414,7 +424,7 @@ class Strategic(Bidder):
         `extra_per_h` is the money that a study's pricing rule pays in addition to the price.
         """
         self.offer(number)
-        cost = self._honest.cost(number)
+        cost = self._honest.incurred_cost(number, power_w)
         sold = self._course.positions.get(number)
         self.strategy.operate(self._plan.intervals[number], cost, sold, power_w, price, extra_per_h)
         self._honest.operate(number, power_w, price)

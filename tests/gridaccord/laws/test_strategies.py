@@ -74,7 +74,7 @@ def test_a_strategy_that_returns_its_input_changes_nothing(seed, mode, rule):
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("mode", "rule"), WAYS)
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_mark_up_gives_the_dispatch_prices_and_payments_of_the_same_cost(seed, mode, rule):
+def test_a_mark_up_gives_the_dispatch_prices_and_energy_payments_of_the_same_cost(seed, mode, rule):
     market = drawn_market(seed, mode)
     both = with_strategies(market, MARK_UPS), with_dearer_units(market)
     assert_same(*(before_uplift(simulated(one, RULES[rule]), mode) for one in both))

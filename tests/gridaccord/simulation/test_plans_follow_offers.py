@@ -177,6 +177,23 @@ def test_a_strategy_changes_the_offer_of_a_battery_and_not_its_planner():
     assert profits == pytest.approx([3306] * 2, abs=0.5)
 
 
+@pytest.mark.parametrize("keys", [{}, {"commitment": True}, {"day_ahead": True}])
+def test_the_strategy_of_a_battery_is_told_the_profit_that_the_study_shows(keys):
+    """It buys 15 MW at 45 for an hour, and sells 13.5 MW at 90."""
+
+    class Noting(Bid):
+        profits = ()
+
+        def operate(self, result):
+            self.profits += (result.profit,)
+
+    result = ga.Study(tables(THREE, [130, 190]), stores=battery(15, 45, initial=0), **keys).simulate(
+        {"battery-b": Noting()}
+    )
+    assert result.strategies["battery-b"].profits == pytest.approx([-15 * 45, 13.5 * 90], abs=0.05)
+    assert result.profits["battery-b"].tolist() == pytest.approx([-15 * 45, 13.5 * 90], abs=0.05)
+
+
 def test_the_commitment_does_not_count_on_a_store_that_withholds():
     case = tables({"base": (0, 170, 20), "peak": (10, 100, 90)}, DAY[14:22], {"peak": 200})
     study = ga.Study(case, stores=battery(25, 100, initial=1), commitment=True)
