@@ -32,7 +32,6 @@ from topology.tables.text import LARGEST_BYTES, LARGEST_TEXT_BYTES
 
 BY_AREA = "area"
 _TEXT_FORMATS = (".m", ".raw", ".json")
-"""The limits for a file in one of `_TEXT_FORMATS`, and for any other file of a case."""
 _FORMATS = (
     "MATPOWER (.m), PyPSA (.nc), PSS/E (.raw), pandapower or PGLib-UC (.json), CGMES (.zip) or a folder of CSV files"
 )
