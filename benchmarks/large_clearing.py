@@ -2,7 +2,8 @@
 
     python -m benchmarks.large_clearing [--reference FILE.py] [--texas case_ACTIVSg2000.m] [--only 2000] [--repeats 3]
 
-The reference is called as `FILE.py CASE.m --secure` or `FILE.py CASE.m --series FILE.csv`, and prints its cost first.
+The reference is called as `FILE.py CASE.m --secure [--overload PRICE]` or `FILE.py CASE.m --series FILE.csv`, and
+prints its cost first.
 Each time is that of a whole process, with its imports. Both programs take turns, and the fastest repetition counts.
 The exit code is 1 if a cost differs or a target is missed.
 """
@@ -90,6 +91,10 @@ def works(folder: Path, texas: Path | None) -> Iterator[Work]:
     for name, path in cases.items():
         if path:
             yield Work(f"N-1, {name}", (*secure, path), (path, "--secure"))
+    for name, path in {"2000_goc": cases["2000_goc"], "ACTIVSg2000": texas, "2736sp_k": case_path("2736sp_k")}.items():
+        if path:
+            ours = (*secure, path, "--violation-price", "2000")
+            yield Work(f"overloads at 2,000, {name}", ours, (path, "--secure", "--overload", "2000"), 3.0)
     yield Work("N-1, 9241_pegase", (*secure, case_path("9241_pegase")))
     yield Work("N-1, 9241_pegase in 8 regions", (*secure, case_path("9241_pegase"), "--regions", "8"))
     write_day("2000_goc", folder)

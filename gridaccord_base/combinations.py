@@ -40,6 +40,16 @@ class Option(StrEnum):
     MESHED_VOLTAGE = "`voltage` in a meshed region"
     GROUPS = "`groups`"
     SECURITY = "`security`"
+    MONITORED = "`monitored`"
+    MONITORED_FROM_KV = "`monitored_from_kv`"
+    EMERGENCY_FACTOR = "`emergency_factor`"
+    LOST_LOAD = "`value_of_lost_load`"
+    LOW_LOST_LOAD = "a `value_of_lost_load` of 9,000 or less"
+    VIOLATION_PRICE = "`violation_price`"
+    LOW_VIOLATION_PRICE = "a `violation_price` below the value of lost load"
+    LOSSES = "`losses`"
+    VOLTAGE = "`voltage`"
+    DAY_AHEAD_ON_CHAINS = "`day_ahead` on chains"
     CONVERTERS = "converters or links with losses"
     TIE_METERS = "`tie_meters`"
     HELD_FALLBACK = "`fallback: held`"
@@ -65,6 +75,7 @@ class Refusal:
 
 # `day_ahead` sets `commitment`. It comes first, so that an error names the key that the user gave.
 _STAGES = (Option.DAY_AHEAD, Option.COMMITMENT)
+_PENALTIES = (Option.LOST_LOAD, Option.VIOLATION_PRICE)
 _BOTH_DECIDE = "both decide which units run"
 _IN_MEMORY = "leave it out, or use `Study.simulate` or a sweep without `chains`"
 _BOTH = "give both or neither"
@@ -101,6 +112,19 @@ REFUSALS = (
     Refusal(Option.PART_DAYS, (Option.CHAINS,), "each block follows from the one before", _IN_MEMORY),
     Refusal(Option.FIRM, (Option.CHAINS,), "the devices of a firm may run in different processes", _IN_MEMORY),
     Refusal(Option.WINDOW, (Option.CHAINS,), "nodes keep their own window", _IN_MEMORY),
+    *(
+        Refusal(option, (Option.SECURITY,), "it defines the limits after an outage", _BOTH, needs=True)
+        for option in (Option.MONITORED, Option.MONITORED_FROM_KV, Option.EMERGENCY_FACTOR)
+    ),
+    Refusal(Option.LOW_LOST_LOAD, (Option.CHAINS,), "chains accept offers of up to 9,000", "give a higher value"),
+    Refusal(
+        Option.LOW_VIOLATION_PRICE,
+        (Option.LOSSES, Option.VOLTAGE),
+        "the market would break these rows too, instead of shedding demand",
+        "give a higher price, or leave out one of the two",
+    ),
+    Refusal(Option.DAY_AHEAD_ON_CHAINS, _PENALTIES, "chains check day-ahead prices against the usual penalties"),
+    Refusal(Option.GROUPS, _PENALTIES, "a tree has the usual penalties"),
     Refusal(
         Option.GROUPS,
         (*_STAGES, Option.SECURITY, Option.CONVERTERS),

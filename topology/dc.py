@@ -16,7 +16,7 @@ On request, the model also has outages with emergency ratings, and resistances. 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
 from functools import cached_property
@@ -669,7 +669,7 @@ def build_dc_network(grid: Grid, convention: Convention | None = None, outside: 
         carriers=tuple(bus.carrier for bus in grid.buses),
         measures=grid.measures,
         angle_scales=tuple(scales) if set(scales) != {1.0} else (),
-        security=_security(outages, branches) if grid.security else None,
+        security=_security(grid, outages, branches) if grid.security else None,
         resistance=_integers(_resistance(grid, branch) for branch in branches) if grid.losses else None,
         sums=tuple(map(_interface, grid.interfaces)),
         joint_outages=tuple(found for one in outages if len(one.branches) > 1 and (found := joint_outage(grid, one))),
@@ -736,17 +736,39 @@ def joint_outage(grid: Grid, outage: NamedOutage) -> JointOutage | None:
     return JointOutage(outage.id, tuple(choices)) if any(choices) else None
 
 
-def _security(outages: Sequence[NamedOutage], branches: Sequence[Branch]) -> Security:
-    failing = {one.branches[0] for one in outages if len(one.branches) == 1}
+def branch_levels_kv(grid: Grid) -> dict[str, float]:
+    """Return the voltage level of each branch, which is that of its lower end. It is 0 if an end has none."""
+    kv = {bus.id: bus.base_kv for bus in grid.buses}
+    return {one.id: min(kv[one.from_bus], kv[one.to_bus]) for one in grid.branches}
 
-    def limits_w(ratings: Iterable[Ratings]) -> IntArray:
-        ratings_mw = (one.emergency_mw for one in ratings)
-        return _integers(UNLIMITED_W if mw is None else min(watts(mw), UNLIMITED_W) for mw in ratings_mw)
+
+def monitored_branches(grid: Grid) -> set[str]:
+    """Return the branches that have limits after an outage. An unknown voltage counts as high. Raises GridError."""
+    listed, from_kv, _ = grid.monitoring
+    known = {one.id for one in grid.branches}
+    for name in listed:
+        if name not in known:
+            remedy = suggestion(name, sorted(known)).removeprefix("; ")
+            raise GridError(grid.name, "monitored", f"there is no branch {name}", remedy)
+    if from_kv is None:
+        return {*listed} or known
+    return {*listed, *(name for name, kv in branch_levels_kv(grid).items() if not 0 < kv < from_kv)}
+
+
+def _security(grid: Grid, outages: Sequence[NamedOutage], branches: Sequence[Branch]) -> Security:
+    failing = {one.branches[0] for one in outages if len(one.branches) == 1}
+    monitored = monitored_branches(grid)
+
+    def limit_w(branch: Branch, ratings: Ratings) -> int:
+        if ratings.emergency_mw is None or branch.id not in monitored:
+            return UNLIMITED_W
+        factor = grid.monitoring.emergency_factor if ratings[1:] == (None, None) else None
+        return min(watts(ratings.emergency_mw * (factor or 1)), UNLIMITED_W)
 
     return Security(
         can_fail=np.array([one.id in failing for one in branches], dtype=np.bool_),
-        flow_min_w=-limits_w(one.reverse or one.ratings for one in branches),
-        flow_max_w=limits_w(one.ratings for one in branches),
+        flow_min_w=-_integers(limit_w(one, one.reverse or one.ratings) for one in branches),
+        flow_max_w=_integers(limit_w(one, one.ratings) for one in branches),
     )
 
 

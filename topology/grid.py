@@ -78,9 +78,16 @@ def outage_list(given: object) -> Outages:
     """Return the outages that a user names: `n-1`, or branch ids in a list or separated by commas."""
     if given is None or isinstance(given, bool | dict):
         raise ValueError("give n-1 or a list of branch ids; an empty list means no outages")
-    parts = given if isinstance(given, list | tuple) else str(given).split(",")
-    names = tuple(name for part in parts if (name := str(part).strip()))
+    names = branch_list(given)
     return "n-1" if [name.lower() for name in names] == ["n-1"] else names
+
+
+def branch_list(given: object) -> tuple[str, ...]:
+    """Return the branch ids that a user gives in a list, or separated by commas."""
+    if given is None or isinstance(given, bool | dict):
+        raise ValueError("give a list of branch ids")
+    parts = given if isinstance(given, list | tuple) else str(given).split(",")
+    return tuple(name for part in parts if (name := str(part).strip()))
 
 
 def load_name(bus: str) -> str:
@@ -273,6 +280,20 @@ class NamedOutage:
         return [(kind, name) for kind, names in kinds.items() for name in names]
 
 
+class Monitoring(NamedTuple):
+    """The limits after an outage. They apply to the `branches`, and to all whose ends have at least `from_kv`.
+
+    Without either, they apply to every branch. A missing emergency rating is the normal one times `emergency_factor`.
+    """
+
+    branches: tuple[str, ...] = ()
+    from_kv: float | None = None
+    emergency_factor: float | None = None
+
+
+NO_MONITORING_RULES = Monitoring()
+
+
 @dataclass(frozen=True)
 class Grid:
     """A whole network, with its elements in the order of the input. Error messages call the grid by its `name`."""
@@ -301,6 +322,7 @@ class Grid:
     """The units that were taken out of the demand of their buses (see `DemandPart`)."""
     left_out: frozenset[str] = field(default=frozenset(), compare=False)
     """The units that the file has switched off, and that the grid lacks. Series and curves may still name them."""
+    monitoring: Monitoring = NO_MONITORING_RULES
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:
@@ -772,12 +794,15 @@ class Case:
         """Return the case with another convention. With None, the case keeps its own."""
         return self if convention is None else replace(self, grid=replace(self.grid, convention=convention))
 
-    def operated_with(self, security: Outages, losses: bool, voltage: bool = False) -> Case:
+    def operated_with(
+        self, security: Outages, losses: bool, voltage: bool = False, monitoring: Monitoring = NO_MONITORING_RULES
+    ) -> Case:
         """Return the case with a market that survives these outages, and on request has losses and voltages."""
         data = self.reactive if voltage else None
-        if (security, losses, data) == (self.grid.security, self.grid.losses, self.grid.voltage):
+        grid = self.grid
+        if (security, losses, data, monitoring) == (grid.security, grid.losses, grid.voltage, grid.monitoring):
             return self
-        return replace(self, grid=replace(self.grid, security=security, losses=losses, voltage=data))
+        return replace(self, grid=replace(grid, security=security, losses=losses, voltage=data, monitoring=monitoring))
 
     @cached_property
     def table(self) -> Series:

@@ -14,7 +14,14 @@ from itertools import compress
 import numpy as np
 
 from gridaccord_base.text import printable
-from topology.dc import DcNetwork, selected_outages, splitting_branches, splitting_sets
+from topology.dc import (
+    DcNetwork,
+    branch_levels_kv,
+    monitored_branches,
+    selected_outages,
+    splitting_branches,
+    splitting_sets,
+)
 from topology.errors import GridError
 from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, Grid
 from topology.validation import counted
@@ -80,9 +87,16 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
         found["outages of units or links, which the market does not secure; `clear --saved` lists their overloads"] = [
             one.id for one in selected_outages(grid) if one.units or one.links
         ]
-        found["branches without an emergency rating, which keep their normal one after an outage"] = [
-            one.id for one in branches if one.ratings.normal_mw is not None and one.ratings[1:] == (None, None)
-        ]
+        monitored = monitored_branches(grid)
+        if grid.monitoring.emergency_factor is None:
+            rated = (one for one in branches if one.id in monitored and one.ratings.normal_mw is not None)
+            found["branches without an emergency rating, which keep their normal one after an outage"] = [
+                one.id for one in rated if one.ratings[1:] == (None, None)
+            ]
+        if grid.monitoring.from_kv is not None:
+            found["branches at buses without `base_kv`, which stay monitored"] = [
+                name for name, kv in branch_levels_kv(grid).items() if not kv
+            ]
     if network.resistance is not None:
         found["branches whose negative resistance counts as zero"] = [
             one.id for one in branches if one.resistance_pu < 0

@@ -339,6 +339,7 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
             unpublished_more_w=nothing,
             unpublished_less_w=nothing,
             magnification=problem.rules.magnification,
+            firm_micro_per_mwh=problem.rules.firm_micro_per_mwh,
         )
         optimum = solve_flowgates(program, seed, likely)
         accepted, link = optimum.quantity_w[:step_count], optimum.quantity_w[step_count:]

@@ -79,7 +79,7 @@ _BUS_PRICE_FACTOR = 100.0
 
 
 def imbalance_price_factor(balance: ComponentBalance) -> float:
-    """Return the ratio of two penalties: imbalance price / line violation price.
+    """Return the ratio of two penalties: imbalance price / `MarketRules.firm_micro_per_mwh`.
 
     Suppose that heat is scarce, and that a heat pump turns 1 W of electricity into 3 W of heat. The imbalance penalty
     then sets the price of heat, and the price of electricity can be three times as high. Such a high price might
@@ -159,6 +159,8 @@ class FlowgateProgram:
     unpublished_more_w: IntArray
     unpublished_less_w: IntArray
     magnification: int = MAGNIFICATION
+    firm_micro_per_mwh: int | None = None
+    """As in `MarketRules`. By default, it is the line violation price."""
 
     @property
     def component_count(self) -> int:
@@ -318,7 +320,8 @@ class _LazyProgram:
         """The solver's number for each of the program's `_columns`."""
         gates, components = len(program.gate_base_w), program.component_count
         self._rows = np.arange(gates) if likely is None or gates <= FEW_GATES else np.flatnonzero(likely)
-        penalty = np.full(components, self._line_price * imbalance_price_factor(program.balance))
+        firm_price = (program.firm_micro_per_mwh or program.line_violation_micro_per_mwh) / MICRO
+        penalty = np.full(components, firm_price * imbalance_price_factor(program.balance))
         lower, upper = self._balance_bounds(np.zeros(components + gates))
         self._model = LinearProgram(
             cost=np.concatenate([program.price_micro_per_mwh[own] / MICRO, penalty, penalty]),

@@ -11,7 +11,7 @@ Prices are in micro-units of the currency per MWh. If a price is positive, consu
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -26,6 +26,8 @@ MICRO = 1_000_000
 POWER_LIMIT_W = 1 << 50
 """Every quantity must be below this value. As a line limit, the value means "no limit"."""
 PRICE_LIMIT_MICRO_PER_MWH = 1 << 40
+USUAL_VIOLATION_PER_MWH = 100_000
+"""The default price of an overload. It is also the highest penalty that a user may state."""
 MAGNIFICATION = 256
 LOAD = "load-"
 """The name of a load begins like this. Only loads take reactive power."""
@@ -46,7 +48,7 @@ class MarketRules:
 
     * `gap_parts_per_million` of the objective,
     * `gap_floor_micro_per_h`, which matters if the objective is near zero,
-    * `tolerance_w` times the highest price in the clearing. If the line violation price is lower, it is used instead.
+    * `tolerance_w` times the highest price in the clearing. If `firm_micro_per_mwh` is lower, it is used instead.
 
     `is_exact` is False on chains without `Rule.EXACT_CLEARING`. Their prices belong to limits that are up to 111 W
     wider, and they ignore overloads within `tolerance_w`. So they refuse some markets whose lines are nearly full.
@@ -56,7 +58,7 @@ class MarketRules:
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
     price_cap_micro_per_mwh: int = 9_000 * MICRO
     price_floor_micro_per_mwh: int = -9_000 * MICRO
-    line_violation_micro_per_mwh: int = 100_000 * MICRO
+    line_violation_micro_per_mwh: int = USUAL_VIOLATION_PER_MWH * MICRO
     tolerance_w: int = 64
     gap_parts_per_million: int = 1
     gap_floor_micro_per_h: int = 10_000
@@ -77,10 +79,29 @@ class MarketRules:
                 "market rules: the line violation price is too high; "
                 f"lower it to less than {PRICE_LIMIT_MICRO_PER_MWH} micro-units per MWh"
             )
-        if self.line_violation_micro_per_mwh < lost:
-            raise OfferError(
-                "market rules: a line violation must cost at least the value of lost load; raise its price"
-            )
+        if self.line_violation_micro_per_mwh <= 0:
+            raise OfferError("market rules: a line violation must cost something; raise its price")
+
+    def with_penalties(self, lost_load_per_mwh: int | None, violation_per_mwh: int | None) -> MarketRules:
+        """Return the rules with the penalties that are given. Offers must stay below the value of lost load."""
+        lost = lost_load_per_mwh * MICRO if lost_load_per_mwh else self.value_of_lost_load_micro_per_mwh
+        violation = violation_per_mwh * MICRO if violation_per_mwh else self.line_violation_micro_per_mwh
+        rules = self
+        if lost <= self.price_cap_micro_per_mwh:
+            rules = replace(self, price_cap_micro_per_mwh=lost * 9 // 10, price_floor_micro_per_mwh=-lost * 9 // 10)
+        return replace(rules, value_of_lost_load_micro_per_mwh=lost, line_violation_micro_per_mwh=violation)
+
+    @property
+    def overloads_first(self) -> bool:
+        """Whether an overload costs less than shed demand."""
+        return self.line_violation_micro_per_mwh < self.value_of_lost_load_micro_per_mwh
+
+    @property
+    def firm_micro_per_mwh(self) -> int:
+        """The penalty from which that of an imbalance follows. Unlike a cheap overload, it is beyond every step."""
+        if self.overloads_first:
+            return max(self.value_of_lost_load_micro_per_mwh, USUAL_VIOLATION_PER_MWH * MICRO)
+        return self.line_violation_micro_per_mwh
 
     def is_scarcity(self, price_micro_per_mwh: int) -> bool:
         """Return whether a price is beyond all possible offers."""
@@ -97,7 +118,7 @@ class MarketRules:
 
     def gap_tolerance_micro_per_h(self, objective_micro_per_h: int, highest_price_micro_per_mwh: int) -> int:
         """Return the largest allowed welfare gap for this objective, given the highest price in the clearing."""
-        watts = self.tolerance_w * min(highest_price_micro_per_mwh, self.line_violation_micro_per_mwh) // MICRO
+        watts = self.tolerance_w * min(highest_price_micro_per_mwh, self.firm_micro_per_mwh) // MICRO
         return self.gap_floor_micro_per_h + abs(objective_micro_per_h) * self.gap_parts_per_million // MICRO + watts
 
 

@@ -2,4 +2,5 @@
 
 chains         the pace of a chain, and its rules for suspected meters and for connections
 contract_file  contracts in YAML files
+security       penalties, and the limits after an outage
 """

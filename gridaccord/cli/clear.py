@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import asdict, replace
 from enum import StrEnum
+from math import isfinite
 from pathlib import Path
 from typing import Annotated
 
@@ -14,6 +15,8 @@ import typer
 
 from coordinator.commitment.model import DEFAULT_NODES, GAP_MAX, NODES_MAX
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
+from coordinator.market.offers import USUAL_VIOLATION_PER_MWH
+from coordinator.settings.security import LEAST_PENALTY_PER_MWH, MOST_EMERGENCY_FACTOR
 from gridaccord.inputs.series_files.cases import described
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, LOOK_AHEAD_MAX_H, read_scenario
@@ -45,7 +48,7 @@ from topology.ac.check import summary_lines
 from topology.ac.demand_parts import with_parts_apart
 from topology.case_files import BY_AREA, actual_files, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
-from topology.grid import Case, outage_list
+from topology.grid import Case, branch_list, outage_list
 from topology.plausibility import convention_warnings
 from topology.pypsa.reading import NETCDF
 from topology.pypsa.writing import write_pypsa
@@ -59,6 +62,19 @@ class ConventionName(StrEnum):
 
     PGLIB = "pglib"
     MATPOWER = "matpower"
+
+
+class ReferenceName(StrEnum):
+    """The reference of the parts of a price."""
+
+    FIRST_BUS = "first-bus"
+    LOAD = "load"
+
+
+def _finite(value: float | None) -> float | None:
+    if value is not None and not isfinite(value):
+        raise typer.BadParameter("give a finite number")
+    return value
 
 
 CasePath = Annotated[
@@ -115,6 +131,45 @@ Security = Annotated[
         show_default=False,
         help="Keep emergency ratings after the outage of any one electric branch, or of any one of these.",
     ),
+]
+Monitored = Annotated[
+    str, typer.Option(metavar="ID,ID", show_default=False, help="Keep limits after an outage only on these branches.")
+]
+MonitoredFromKv = Annotated[
+    float | None,
+    typer.Option(
+        min=0,
+        callback=_finite,
+        help="Keep limits after an outage only from this voltage on, and on the --monitored branches.",
+    ),
+]
+EmergencyFactor = Annotated[
+    float | None,
+    typer.Option(
+        min=1,
+        max=MOST_EMERGENCY_FACTOR,
+        callback=_finite,
+        help="A missing emergency rating is the normal one times this.",
+    ),
+]
+LostLoad = Annotated[
+    int | None,
+    typer.Option(
+        min=LEAST_PENALTY_PER_MWH,
+        max=USUAL_VIOLATION_PER_MWH,
+        help="The penalty per MWh of shed demand; default: 10,000.",
+    ),
+]
+ViolationPrice = Annotated[
+    int | None,
+    typer.Option(
+        min=LEAST_PENALTY_PER_MWH,
+        max=USUAL_VIOLATION_PER_MWH,
+        help="The penalty per MWh beyond a limit; default: 100,000.",
+    ),
+]
+Reference = Annotated[
+    ReferenceName, typer.Option(help="The part `energy` of a price is that of the first bus, or the mean of the load.")
 ]
 Losses = Annotated[bool, typer.Option("--losses", help="Produce the losses of lines, and include them in prices.")]
 Voltage = Annotated[
@@ -260,6 +315,12 @@ def clear(
     ac: AcOption = False,
     plan_gap: PlanGap = None,
     plan_nodes: PlanNodes = DEFAULT_NODES,
+    value_of_lost_load: LostLoad = None,
+    violation_price: ViolationPrice = None,
+    monitored: Monitored = "",
+    monitored_from_kv: MonitoredFromKv = None,
+    emergency_factor: EmergencyFactor = None,
+    price_reference: Reference = ReferenceName.FIRST_BUS,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -283,6 +344,12 @@ def clear(
         plan_gap=plan_gap,
         plan_nodes=plan_nodes,
         co2_price=co2_price,
+        value_of_lost_load=value_of_lost_load,
+        violation_price=violation_price,
+        monitored=branch_list(monitored),
+        monitored_from_kv=monitored_from_kv,
+        emergency_factor=emergency_factor,
+        price_reference=price_reference.value,
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings), allow_unread=allow_unread)
@@ -357,6 +424,12 @@ def couple(
     ac: AcOption = False,
     plan_gap: PlanGap = None,
     plan_nodes: PlanNodes = DEFAULT_NODES,
+    value_of_lost_load: LostLoad = None,
+    violation_price: ViolationPrice = None,
+    monitored: Monitored = "",
+    monitored_from_kv: MonitoredFromKv = None,
+    emergency_factor: EmergencyFactor = None,
+    price_reference: Reference = ReferenceName.FIRST_BUS,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -381,6 +454,12 @@ def couple(
         plan_gap=plan_gap,
         plan_nodes=plan_nodes,
         co2_price=co2_price,
+        value_of_lost_load=value_of_lost_load,
+        violation_price=violation_price,
+        monitored=branch_list(monitored),
+        monitored_from_kv=monitored_from_kv,
+        emergency_factor=emergency_factor,
+        price_reference=price_reference.value,
     )
     scenarios = scenario_folders(case)
     if output is not None:

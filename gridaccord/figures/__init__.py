@@ -6,6 +6,7 @@ pandas.
 tables       the resources, and what they did in consecutive intervals
 definitions  one function for each figure, with its unit and meaning
 totals       the figures of many intervals together
+price_parts  the parts of LMPs, with the load as their reference
 gains        who gets the saving of a variant
 columns      a column of a stored table, with its unit and meaning
 overview     the figures of a stored study or run, as reports and comparisons read them

@@ -67,7 +67,7 @@ def _notices(record: RunRecord, limits: _Limits, market: ScenarioMarket | None, 
     resources = {name: resource for region in record.regions for name, resource in region.resources.items()}
     buses = {*record.study.grid.network.bus_ids}
     identities = registered_identities(resources, buses, stores, market.identities if market else {})
-    monitor = Monitor(Roster(identities, RULES, stores, market.case if market else None))
+    monitor = Monitor(Roster(identities, record.study.rules, stores, market.case if market else None))
     of_case = {timed.start_s: timed for timed in market.intervals} if market else {}
     levels_mwh = {store.name: store.stored_wh / W_PER_MW for store in stores}
     changed_mwh = defaultdict[int, dict[str, float]](dict)

@@ -12,7 +12,7 @@ from actors.fleet.plan import BATTERY, MILLION, PER_MILLE, Late, Lie, Lying
 from actors.fleet.roles import HOUSEHOLD, Identity, Role, unit_identities
 from actors.fleet.storage import check_store
 from coordinator.commitment.model import Effort
-from coordinator.market.offers import MarketRules
+from coordinator.settings.security import monitoring_of
 from gridaccord.scenario.case_plan import (
     FleetParameters,
     Focus,
@@ -43,7 +43,7 @@ from gridaccord.scenario.horizon import (
     without_series,
 )
 from gridaccord.scenario.households import battery_sites, homes_of
-from gridaccord.scenario.market_checks import check_devices_fit, check_keys, warnings_about
+from gridaccord.scenario.market_checks import check_devices_fit, check_keys, checked_rules, warnings_about
 from gridaccord.scenario.market_model import Planning
 from gridaccord.scenario.market_model import ScenarioMarket as ScenarioMarket
 from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
@@ -54,7 +54,6 @@ from gridaccord.scenario.scenario import (
     owner_of,
 )
 from gridaccord.scenario.stores import Battery, CaseStore, Store, doubts_about, planned_at
-from gridaccord.scenario.units import rules_for
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError
 from topology.ac.demand_parts import with_parts_apart
@@ -107,7 +106,7 @@ def market_of(
     if scenario.voltage and not (keeps_saved(scenario, case) or (choices and choices.is_before_0_5)):
         case = with_free_inverters(case)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
-    case = case.operated_with(scenario.security, scenario.losses, scenario.voltage)
+    case = case.operated_with(scenario.security, scenario.losses, scenario.voltage, monitoring_of(scenario))
     of_intervals = partial(_market, on_chains=on_chains, choices=choices)
     if scenario.day_ahead:
         expected = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
@@ -182,7 +181,7 @@ def _market(
     clock = _clock(scenario, case, intervals, is_plain=is_before_0_6)
     parameters = replace(
         fleet_parameters(scenario, case, intervals, network, clock, prices_minimum=not is_before_0_6),
-        rules=MarketRules() if on_chains or scenario.cap_offers else rules_for(case),
+        rules=checked_rules(scenario, case, on_chains),
         focus_w=choices.focus_w if choices else {},
         forecast=choices.forecast if choices else None,
         on_chains=on_chains,

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from actors.fleet.plan import MILLION
 from coordinator.interval.statements.schedules import STEPS_MAX
 from coordinator.market.offers import MICRO, MarketRules
+from coordinator.settings.security import security_options
 from gridaccord.scenario.case_plan import (
     FleetParameters,
 )
@@ -24,6 +25,7 @@ from gridaccord.scenario.scenario import (
     Scenario,
 )
 from gridaccord.scenario.stores import CaseStore, Store
+from gridaccord.scenario.units import dearest_per_mwh, rules_for
 from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.text import suggestion
@@ -59,6 +61,28 @@ def check_keys(scenario: Scenario, on_chains: bool) -> None:
     check_combination(ConfigurationError, used, {Option.OTHER_PRICING: f"`pricing: {scenario.pricing}`"})
 
 
+def checked_rules(scenario: Scenario, case: Case, on_chains: bool) -> MarketRules:
+    """Return the rules of a market, with the scenario's penalties. Raises ConfigurationError, OfferError."""
+    usual = MarketRules() if on_chains or scenario.cap_offers else rules_for(case)
+    used = {
+        Option.CHAINS: on_chains,
+        Option.DAY_AHEAD_ON_CHAINS: on_chains and scenario.day_ahead,
+        # The tree itself refuses `security`, and only if it has more than one hub.
+        Option.GROUPS: scenario.groups and (scenario.value_of_lost_load or scenario.violation_price),
+    }
+    check_combination(ConfigurationError, security_options(scenario, usual) | used)
+    rules = usual.with_penalties(scenario.value_of_lost_load, scenario.violation_price)
+    is_lowered = rules.price_cap_micro_per_mwh < usual.price_cap_micro_per_mwh
+    if (
+        is_lowered
+        and not scenario.cap_offers
+        and (cost := dearest_per_mwh(case)) * MICRO > rules.price_cap_micro_per_mwh
+    ):
+        problem = f"offers may reach only 90 % of it, but a unit costs {cost:,.2f} per MWh"
+        raise ConfigurationError(f"value_of_lost_load: {problem}; give a higher value")
+    return rules
+
+
 def warnings_about(
     scenario: Scenario, case: Case, network: DcNetwork, parameters: FleetParameters, regions: int
 ) -> Iterator[str]:
@@ -88,7 +112,7 @@ def warnings_about(
         if curved := [one.resource for one in case.costs if one.resource in planned and any(one.polynomial[2:])]:
             problem = "planned units whose quadratic costs set prices in ten steps (`day_ahead` or `segments` is finer)"
             yield counted(problem, curved)
-    if rules != MarketRules():
+    if rules.price_cap_micro_per_mwh > MarketRules().price_cap_micro_per_mwh and not scenario.value_of_lost_load:
         lost = rules.value_of_lost_load_micro_per_mwh // MICRO
         yield f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh"
     if scenario.regions.isdecimal() and int(scenario.regions) != regions:

@@ -44,6 +44,7 @@ from coordinator.consensus.validators import MAX_VALIDATORS
 from coordinator.market.tree.layout import Tree
 from coordinator.settings.chains import Blocks, Micro, OptionalLimits, OutageList, Pace, Seconds, SuspectSettings
 from coordinator.settings.contract_file import ContractTerms
+from coordinator.settings.security import SECURITY_KEYS, BranchList, EmergencyFactor, Kilovolts, Penalty, PriceReference
 from gridaccord.inputs.series_files.cases import Period, with_series_files
 from gridaccord.inputs.series_files.keys import SeriesFile
 from gridaccord.inputs.variants.cases import with_changes
@@ -305,7 +306,8 @@ MARKET_KEYS = (
     "part_days",
     *("look_ahead_h", "plan_gap", "plan_nodes", "day_ahead", "forecast_errors", "real_time_minutes"),
     *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
-    *("min_margin", "co2_price", "voltage"),
+    *("min_margin", "co2_price", "voltage", "price_reference"),
+    *SECURITY_KEYS,
     *STORE_KEYS,
     *("strategies", "households", "events", "devices.flexible_share", "market.round_limit", "market.window_per_mwh"),
 )
@@ -400,6 +402,18 @@ class Scenario(Strict):
     """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
     security: OutageList = ()
     """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
+    monitored: BranchList = ()
+    """With `security`, only these branches have limits after an outage. By default, all have."""
+    monitored_from_kv: Kilovolts | None = None
+    """With `security`, monitors only the branches with at least this voltage at both ends, and those in `monitored`."""
+    emergency_factor: EmergencyFactor | None = None
+    """With `security`, a branch without an emergency rating may carry its normal rating times this after an outage."""
+    value_of_lost_load: Penalty | None = None
+    """The penalty for each MWh of shed demand or curtailed fixed power. Without this key, it is 10,000."""
+    violation_price: Penalty | None = None
+    """The penalty for each MWh beyond a limit. It may be the lower of the two. Without this key, it is 100,000."""
+    price_reference: PriceReference = "first-bus"
+    """The part `energy` of an LMP is the price at the `first-bus` of its AC island, or the mean weighted by `load`."""
     losses: bool = False
     """Whether the market produces the losses of lines, and includes them in prices."""
     voltage: bool = False

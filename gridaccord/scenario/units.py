@@ -37,14 +37,14 @@ _SHARED_STEPS = 4096
 
 def rules_for(case: Case) -> MarketRules:
     """Return the usual rules, or wider ones if a cost needs them. Raises OfferError if it is too high for any."""
-    usual, cap = MarketRules(), math.ceil(_dearest_per_mwh(case)) * MICRO
+    usual, cap = MarketRules(), math.ceil(dearest_per_mwh(case)) * MICRO
     if cap <= usual.price_cap_micro_per_mwh:
         return usual
     lost = min(_LOST_LOAD_PER_CAP * cap, _HIGHEST_LOST_LOAD_PER_MWH * MICRO)
     return MarketRules(lost, cap, -cap, min(_VIOLATION_PER_LOST_LOAD * lost, PRICE_LIMIT_MICRO_PER_MWH - 1))
 
 
-def _dearest_per_mwh(case: Case) -> float:
+def dearest_per_mwh(case: Case) -> float:
     """Return the highest marginal cost of any unit, without its sign."""
     units, dearest = {unit.id: unit for unit in case.grid.resources if unit.in_service}, 0.0
     costs = {cost.resource: cost for cost in case.costs}

@@ -19,7 +19,7 @@ LARGER_UNIT = 10
 
 
 def needs_larger_unit(rules: MarketRules) -> bool:
-    return rules.line_violation_micro_per_mwh > MarketRules().line_violation_micro_per_mwh
+    return rules.firm_micro_per_mwh > MarketRules().firm_micro_per_mwh
 
 
 def rules_in_larger_unit(rules: MarketRules) -> MarketRules:

@@ -18,7 +18,13 @@ from topology.arrays import FloatArray
 from topology.units import W_PER_MW
 
 
-def tables_of_offers(resources: Resources, books: Iterable[Book], power_w: FloatArray, hours: FloatArray) -> Tables:
+def tables_of_offers(
+    resources: Resources,
+    books: Iterable[Book],
+    power_w: FloatArray,
+    hours: FloatArray,
+    rules: MarketRules | None = None,
+) -> Tables:
     """Return the costs and energies of some intervals. `books` has the true costs, and the bids of stores."""
     wanted_w, unserved_w, curtailed_w, cost, value, forgone = np.zeros((6, *power_w.shape))
     for row, book in enumerate(books):
@@ -28,7 +34,7 @@ def tables_of_offers(resources: Resources, books: Iterable[Book], power_w: Float
         cost[row], value[row], forgone[row] = book.money_per_h(power_w[row])
     return Tables(
         resources,
-        MarketRules().value_of_lost_load_micro_per_mwh / MICRO,
+        (rules or MarketRules()).value_of_lost_load_micro_per_mwh / MICRO,
         hours,
         power_w / W_PER_MW,
         wanted_mw=wanted_w / W_PER_MW,

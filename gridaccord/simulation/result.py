@@ -15,6 +15,7 @@ from rich.progress import track
 from coordinator.market.clearing import loss_and_voltage_prices
 from coordinator.market.limits import LimitResult
 from gridaccord.figures.overview import regional_frame
+from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.scenario.market_stages import forecast_and_actual
 from gridaccord.simulation.ac_check import SimulatedAcCheck
 from gridaccord.simulation.clearing import Dispatch
@@ -161,15 +162,19 @@ class _Causes:
         self._references: list[IntArray] = []
         self._components: IntArray | None = None
         self._added: dict[int, FloatArray] = {}
+        self._demand_w: dict[int, FloatArray] = {}
         self.voltage_pu: dict[int, FloatArray] = {}
 
-    def add(self, cleared: Dispatch) -> None:
+    def add(self, cleared: Dispatch, demand_w: FloatArray | None) -> None:
+        """With the `demand_w` of each site, that is the reference of the parts."""
         network, number = cleared.network, len(self._references)
         assert network is not None, "a simulation's dispatch has its network"
         if self._components is not network.components:
             self._components = network.components
             self._reference = np.unique(self._components, return_index=True)[1][self._components]
         self._references.append(self._reference)
+        if demand_w is not None:
+            self._demand_w[number] = demand_w[: network.bus_count]
         if cleared.rows and (added := loss_and_voltage_prices(network, cleared.rows)).any():
             self._added[number] = added
         if stated := cleared.voltages:
@@ -179,6 +184,9 @@ class _Causes:
         energy, added = np.take_along_axis(lmp, np.array(self._references), axis=1), np.zeros((2, *lmp.shape))
         for number, own in self._added.items():
             added[:, number] = own
+        for number, demand_w in self._demand_w.items():
+            at_first_bus = lmp[number], energy[number], added[:, number], self._references[number]
+            energy[number], added[:, number] = seen_from_load(*at_first_bus, demand_w)
         parts = {"energy": energy, "loss": added[0], "congestion": lmp - energy - added.sum(0), "voltage": added[1]}
         columns = pd.MultiIndex.from_product([list(parts), buses], names=("part", "bus"))
         return pd.DataFrame(np.hstack([one[:, is_shown] for one in parts.values()]), index, columns)
@@ -223,7 +231,11 @@ class Recorder:
         stated = outcome.cleared.voltages
         self.taps.append(stated.tap_positions if stated else {})
         self.reactive_var.append(stated.reactive_var if stated else {})
-        self.causes.add(outcome.cleared)
+        simulation, demand_w = self._simulation, None
+        if network and simulation.setting.scenario.price_reference == "load":
+            withdrawn_w = np.maximum(-outcome.cleared.power_w, 0) * ~simulation.tally.resources.gives_back
+            demand_w = np.bincount(simulation.setting.site, withdrawn_w, len(network.site_ids)).astype(np.float64)
+        self.causes.add(outcome.cleared, demand_w)
         for key, columns in self._columns.items():
             values = getattr(outcome, key)[columns]
             if not self.count:

@@ -53,6 +53,7 @@ _RESTARTS_MAX = 2
 """A region may restart an interval twice with a summary: one from before its gate closed may still be on its way."""
 _INJECTED, _HELD, _TREE, _SALES = b"injected/", b"held/", b"tree", b"sales/"
 _TERMS = b"terms/"
+_PENALTIES = b"penalties"
 _MARKET_RULES = {Rule.EXACT_CLEARING: b"exact", Rule.FEEDER_CONTROLS: b"apart"}
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
@@ -98,6 +99,17 @@ class Parameters(Record):
     holds: bool = False
     price_seed: bytes = b""
     suspension_price: Int64 = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Penalties(Record):
+    """The penalties that the genesis states, per MWh. 0 stands for the default."""
+
+    value_of_lost_load: Uint32 = 0
+    violation_price: Uint32 = 0
+
+    def applied_to(self, rules: MarketRules) -> MarketRules:
+        return rules.with_penalties(self.value_of_lost_load, self.violation_price)
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,7 +213,14 @@ class HubIntervals:
             self.records.get(key) is not None or (self.running is None and rule.applies(self.context.view))
             for rule, key in _MARKET_RULES.items()
         )
-        return replace(rules, is_exact=is_exact, keeps_apart=keeps_apart)
+        return replace(self.penalties.applied_to(rules), is_exact=is_exact, keeps_apart=keeps_apart)
+
+    @property
+    def penalties(self) -> Penalties:
+        return self.records.find(_PENALTIES, Penalties) or Penalties()
+
+    def put_penalties(self, penalties: Penalties) -> None:
+        self.records.put(_PENALTIES, penalties.encode())
 
     def member(self, number: int) -> Member:
         """Return the size of a member. Without groups, each member is one region."""

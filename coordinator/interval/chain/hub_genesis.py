@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from coordinator.escrow.protocol.types import ASSET_BYTES_MAX, LEGS_MAX, REGION_BYTES_MAX
 from coordinator.interval.chain.exchange import read_tie_rules
-from coordinator.interval.chain.hub_books import HELD, NAME, ZERO_EXCHANGE, HubIntervals, Parameters
+from coordinator.interval.chain.hub_books import HELD, NAME, ZERO_EXCHANGE, HubIntervals, Parameters, Penalties
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_state import Member, TreeRules
 from coordinator.interval.statements.changes import SUSPENSION_PRICE_MAX
@@ -14,6 +14,7 @@ from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of, objects_of, text_of
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
+from coordinator.market.offers import MICRO, USUAL_VIOLATION_PER_MWH, MarketRules
 
 REGIONS_MAX = LEGS_MAX - 1
 """Maximum number of regions. A settlement needs one credit or debit (leg) per region, plus one for rounding."""
@@ -47,6 +48,10 @@ def initialize(context: Context, section: Mapping[str, object]) -> None:
     )
     books = HubIntervals(context)
     books.put_parameters(parameters)
+    if (penalties := read_penalties(section)) != Penalties():
+        if not Rule.PENALTIES.applies(context.view):
+            raise GenesisError(f"{NAME}: penalties need protocol version {Rule.PENALTIES.since}; remove them")
+        books.put_penalties(penalties)
     books.outages.initialize(section, names, NAME)
     rules = read_tie_rules(section, NAME)
     if rules is not None:
@@ -55,6 +60,14 @@ def initialize(context: Context, section: Mapping[str, object]) -> None:
         if rules is not None or parameters.holds:
             raise GenesisError(f"{NAME}: a tree supports neither `tie_meters` nor the fallback {HELD}; remove them")
         books.put_tree(_tree(section["tree"], len(names)))
+
+
+def read_penalties(section: Mapping[str, object]) -> Penalties:
+    """Return the penalties that the section states. Raises GenesisError."""
+    least = {"value_of_lost_load": MarketRules().price_cap_micro_per_mwh // MICRO + 1, "violation_price": 1}
+    stated = (key for key in least if key in section)
+    most = USUAL_VIOLATION_PER_MWH
+    return Penalties(**{key: number_of(section, key, NAME, least=least[key], most=most) for key in stated})
 
 
 def _suspension_price(context: Context, section: Mapping[str, object]) -> int:

@@ -134,10 +134,10 @@ class RegionDuty:
             self._use_grid(on_hub, here, here.gate)
         if self._terms_fault:
             return
+        self._party.follow_rules(on_hub)
         attempt = self._attempt_of(on_hub, here)
         if attempt is not None and here.gate == attempt.interval and self._is_new(attempt, on_hub, here):
             self._begin(attempt, on_hub, here)
-        self._party.follow_rules(on_hub)
         self._close_gate(on_hub)
         self._follow_hub()
 

@@ -85,6 +85,7 @@ class Rule(Enum):
     LARGE_REGIONS = LARGE_SINCE, "A transaction may have 64 MiB, and a plan 10,000 units and stores."
 
     SHARED_TURNS = 5, "One validator gathers the signatures of a step for all its regions, which saves messages."
+    PENALTIES = 5, "The hub's genesis can set the value of lost load and the violation price."
     READINGS_AT_ANY_TIME = 5, "The interval of a reading may begin at any second, such as a full hour in India."
     CHARGES_BY_CARRIER = 5, "Uplift falls on the demand for its unit's carrier; reserve and losses on electric demand."
     DELIVERABLE_RESERVE = 5, "An award of reserve is paid only as far as its holder could deliver it."

@@ -196,6 +196,7 @@ class Hub:
             line_violation_micro_per_mwh=self._rules.line_violation_micro_per_mwh,
             rows=self._rows,
             magnification=self._rules.magnification,
+            firm_micro_per_mwh=self._rules.firm_micro_per_mwh,
         )
         self._problem = market.problem(by_site=True)
         return self._problem

@@ -58,6 +58,7 @@ class DisplacedProblem:
     unpublished_more_w: IntArray
     unpublished_less_w: IntArray
     magnification: int = MAGNIFICATION
+    firm_micro_per_mwh: int | None = None
 
     @property
     def site_factors(self) -> SiteFactors:
@@ -109,7 +110,8 @@ def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tol
     """
     shadow, energy = _shadow_price(problem, result), integers(result.energy_price)
     problem, witness, missed = _witnessed(problem, result)
-    ceiling = round(problem.line_violation_micro_per_mwh * imbalance_price_factor(problem.balance)) << PRICE_BITS
+    firm = problem.firm_micro_per_mwh or problem.line_violation_micro_per_mwh
+    ceiling = round(firm * imbalance_price_factor(problem.balance)) << PRICE_BITS
     called_for = np.abs(energy) >= ceiling - price_tolerance(energy, shadow)
     imbalance = integers(result.imbalance_w)
     excused = called_for & (np.sign(energy) == -np.sign(np.where(imbalance == 0, missed, imbalance)))

@@ -83,6 +83,7 @@ class PublishedMarket:
     rows: ActiveRows | None = None
     """The table that `gates` belong to. Without it, the flowgates are the only limits."""
     magnification: int = MAGNIFICATION
+    firm_micro_per_mwh: int | None = None
 
     def problem(self, *, by_site: bool = False) -> RoundProblem:
         """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor.
@@ -106,6 +107,7 @@ class PublishedMarket:
             unpublished_more_w=displaced.unpublished_more_w,
             unpublished_less_w=displaced.unpublished_less_w,
             magnification=self.magnification,
+            firm_micro_per_mwh=self.firm_micro_per_mwh,
         )
         rest_fine = np.stack([kept.rest_fine for kept in self.published]).sum(axis=0)
         problem = RoundProblem(program, displaced, component, from_fine(rest_fine))
@@ -137,6 +139,7 @@ class PublishedMarket:
             unpublished_more_w=np.stack([kept.unpublished_more_w for kept in self.published]).sum(axis=0),
             unpublished_less_w=np.stack([kept.unpublished_less_w for kept in self.published]).sum(axis=0),
             magnification=self.magnification,
+            firm_micro_per_mwh=self.firm_micro_per_mwh,
         )
 
     def _factors(self, rows: ActiveRows) -> SiteFactors:

@@ -86,6 +86,7 @@ from coordinator.settings.chains import (
     SuspectSettings,
 )
 from coordinator.settings.contract_file import ContractTerms
+from coordinator.settings.security import PENALTY_KEYS, BranchList, EmergencyFactor, Kilovolts, Penalty, monitoring_of
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import File, Name, Strict
 from gridaccord_base.text import suggestion
@@ -199,6 +200,16 @@ class IntervalSettings(Strict):
     """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
     security: OutageList = ()
     """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
+    monitored: BranchList = ()
+    """With `security`, only these branches have limits after an outage. By default, all have."""
+    monitored_from_kv: Kilovolts | None = None
+    """With `security`, monitors only the branches with at least this voltage at both ends, and those in `monitored`."""
+    emergency_factor: EmergencyFactor | None = None
+    """With `security`, a branch without an emergency rating may carry its normal rating times this after an outage."""
+    value_of_lost_load: Penalty | None = None
+    """The penalty for each MWh of shed demand or curtailed fixed power. Without this key, it is 10,000."""
+    violation_price: Penalty | None = None
+    """The penalty for each MWh beyond a limit. It may be the lower of the two. Without this key, it is 100,000."""
     allow_unread: bool = False
     """Whether the grid is read even if a part of it that changes active power cannot be."""
     losses: bool = False
@@ -258,6 +269,7 @@ class PublicMarket:
         rules: dict[str, object] = {"fallback": settings.fallback}
         if settings.suspension_price:
             rules["suspension_price"] = settings.suspension_price
+        rules |= {key: price for key in PENALTY_KEYS if (price := getattr(settings, key))}
         if settings.price_seed is not None:
             rules["price_seed"] = settings.price_seed
         return {hub_books.NAME: {**section, **self._tie_rules(), **rules, "regions": list(self.names)}}
@@ -427,7 +439,7 @@ def market_case(settings: IntervalSettings, base: Path, case: Case | None = None
             raise ConfigurationError(f"intervals.grid: is missing; {remedy}")
         case = read_case(base / settings.grid, allow_unread=settings.allow_unread, can_import=can_import)
     case = with_parts_apart(case) if settings.split_loads else case
-    return case.operated_with(settings.security, settings.losses, settings.voltage)
+    return case.operated_with(settings.security, settings.losses, settings.voltage, monitoring_of(settings))
 
 
 def cut_grid(

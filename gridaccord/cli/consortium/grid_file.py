@@ -195,6 +195,8 @@ def _rated_w(normal_w: int, emergency_w: int, normal: Rating | None, emergency: 
     new_w, new_emergency_w = (UNLIMITED_W if mw == "unlimited" else watts(mw or 0) for mw in (normal, emergency))
     if normal is None:
         return normal_w, emergency_w if emergency is None else new_emergency_w
+    if emergency is None and normal_w < emergency_w == UNLIMITED_W:  # The line is not monitored.
+        return new_w, UNLIMITED_W
     if emergency is None:
         has_ratio = 0 < normal_w <= emergency_w < UNLIMITED_W
         new_emergency_w = min(new_w * emergency_w // normal_w, UNLIMITED_W) if has_ratio else new_w

@@ -10,10 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 import numpy as np
 
 from actors.fleet.production import per_mwh
+from coordinator.interval.chain import hub_books
+from coordinator.interval.chain.hub_genesis import read_penalties
 from coordinator.interval.party.changed_public import changed_public, is_same_model
 from coordinator.interval.party.dispatch import offered
 from coordinator.interval.party.suspended_market import bus_prices, suspended_dispatch
@@ -99,6 +102,12 @@ class Switched:
     transfer: PowerTransferFactors
 
 
+def rules_of(run: RunLedgers) -> MarketRules:
+    """Return the rules with the penalties in the hub's genesis."""
+    modules: Any = {} if run.hub.is_format_2 else run.hub.genesis.content["modules"]
+    return read_penalties(modules.get(hub_books.NAME, {})).applied_to(RULES)
+
+
 def flow_columns(flow_w: float, flow_min_w: int, flow_max_w: int, shadow_price: float) -> TableRow:
     """Return a branch's flow and its limit in MW, whether the limit is binding, and its shadow price."""
     limit_w = int(flow_max_w if flow_w >= 0 else -flow_min_w)
@@ -144,7 +153,7 @@ def _with_stated(own: FeederRows, stated: FeederVoltages) -> FeederRows:
 
 
 def suspended_outcome(
-    grid: RegionGrid, region: RegionHistory, interval: Interval, terms: Suspension
+    grid: RegionGrid, region: RegionHistory, interval: Interval, terms: Suspension, rules: MarketRules = RULES
 ) -> tuple[ClearedAlone | None, FloatArray]:
     """Return a suspended market's clearing, if it has one, and each bus's price per MWh before any compensation."""
     if not terms.prices_micro_per_mwh.keys() >= {*grid.network.carriers}:
@@ -154,15 +163,16 @@ def suspended_outcome(
     # Without offers there are no exports, and a grid that stands in for an unpublished one may have other buses.
     if len(terms.exports) != len(grid.boundary):
         return None, price / _FIXED
-    dispatch = suspended_dispatch(grid, RULES, region.sorted_offers(interval), region.resources, terms)
+    dispatch = suspended_dispatch(grid, rules, region.sorted_offers(interval), region.resources, terms)
     return dispatch.cleared, np.where(dispatch.is_suspended, price, dispatch.cleared.clearing.price) / _FIXED
 
 
 class GridStudy:
     """Computes outcomes on one grid. The network is factorized once for each combination of tie-line outages."""
 
-    def __init__(self, grid: WholeGrid) -> None:
+    def __init__(self, grid: WholeGrid, rules: MarketRules = RULES) -> None:
         self.grid = grid
+        self.rules = rules
         self._switched: dict[tuple[str, ...], Switched] = {}
         self._site = {site: place for place, site in enumerate(grid.network.site_ids)}
         self._branch = {branch: place for place, branch in enumerate(grid.network.branch_ids)}
@@ -229,7 +239,9 @@ class GridStudy:
         for number, delivered in alone.items():
             grid = self.grid.regions[number]
             if (terms := known[number].suspension) is not None:
-                cleared, suspension_price[grid.buses] = suspended_outcome(grid, regions[number], interval, terms)
+                cleared, suspension_price[grid.buses] = suspended_outcome(
+                    grid, regions[number], interval, terms, self.rules
+                )
             else:
                 cleared = self.cleared_alone(number, regions[number], interval, delivered)
             if cleared is None:
@@ -359,7 +371,7 @@ class GridStudy:
         lines, sign = np.append(at_lower, at_upper), np.repeat([1, -1], [len(at_lower), len(at_upper)])
         factors, rows = sign[:, None] * KronReduction(own).private_rows(lines), found.schedule.rows
         is_overloaded = beyond_w[lines] > RULES.tolerance_w
-        size = is_overloaded * RULES.line_violation_micro_per_mwh / MICRO
+        size = is_overloaded * self.rules.line_violation_micro_per_mwh / MICRO
         buses = integers(network.bus_ids.index(region.resources[row.resource].bus) for row in rows)
         if rows and not is_overloaded.all():
             rest = [per_mwh(row.price) for row in rows] - (price[own.buses] + size @ factors)[buses]
@@ -398,8 +410,8 @@ class GridStudy:
     ) -> ClearedAlone:
         """Clear a region's own market again, from the offers on its chain and the power that it delivers."""
         own = self.grid.regions[number]
-        table = offered(region.sorted_offers(interval), region.resources, own.network, RULES).table
-        return clear_alone(own, table.steps, RULES, delivered_w)
+        table = offered(region.sorted_offers(interval), region.resources, own.network, self.rules).table
+        return clear_alone(own, table.steps, self.rules, delivered_w)
 
     def _put_scheduled(
         self, regions: Sequence[RegionHistory], schedules: Sequence[ScheduleSet], price: FloatArray
@@ -456,10 +468,10 @@ class ChangedStudy:
             if not is_same_model(own or run.public.equivalents[number], known.network.equivalents[number]):
                 seen[number] = as_published(grids[number], known.network)
                 stated[number] = replace(GridSummary.decode(stated.get(number, AS_AT_GENESIS)), equivalent=own).encode()
-        coupled = real = GridStudy(join_changed(first, known.network.interconnection, seen))
+        coupled = real = GridStudy(join_changed(first, known.network.interconnection, seen), rules_of(run))
         if any(one is not other for one, other in zip(seen, grids, strict=True)):
             public = changed_public(run.public, tuple(sorted(stated.items()))).network
-            real = GridStudy(join_changed(first, public.interconnection, grids))
+            real = GridStudy(join_changed(first, public.interconnection, grids), rules_of(run))
         connected = (_connected(one, grid.network, ended.interval) for one, grid in zip(regions, grids, strict=True))
         return ChangedStudy(real, coupled, tuple(connected))
 

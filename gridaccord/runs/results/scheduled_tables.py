@@ -19,7 +19,7 @@ from actors.fleet.storage import UNITS_PER_WH
 from actors.look_ahead.inventory import Inventory
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.offers import MICRO
+from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.sites import electric_shares
 from gridaccord.figures.definitions import all_figures
 from gridaccord.figures.tables import Resources, Tables
@@ -61,6 +61,7 @@ class ScheduledTables:
         regions: Sequence[RegionHistory],
         intervals: Sequence[Interval],
         members: Members | None = None,
+        rules: MarketRules | None = None,
     ) -> None:
         self._regions = regions
         self.intervals = intervals
@@ -83,7 +84,7 @@ class ScheduledTables:
                 lmp[cell] = per_mwh(scheduled.price)
         self.is_scheduled = ~np.isnan(lmp)
         hours = np.array([interval.duration_s / SECONDS_PER_HOUR for interval in intervals]).reshape(-1, 1)
-        offered = tables_of_offers(self.resources, (self._book(one, costs) for one in intervals), power_w, hours)
+        offered = tables_of_offers(self.resources, (self._book(one, costs) for one in intervals), power_w, hours, rules)
         switching_cost = self._switching_cost()
         withdrawn_mwh = cache(partial(self._withdrawn_mwh, offered.power_mw * hours))
         side_payment = self._side_payments(withdrawn_mwh)

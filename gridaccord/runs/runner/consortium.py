@@ -38,6 +38,7 @@ from coordinator.node.setup.interval_genesis import (
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ChainRole
 from coordinator.settings.contract_file import ContractTerms
+from coordinator.settings.security import SECURITY_KEYS
 from gridaccord.runs.runner.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
@@ -94,6 +95,7 @@ def _interval_settings(
         allow_unread=scenario.allow_unread,
         convention=scenario.convention,
         security=scenario.security,
+        **scenario.model_dump(include={*SECURITY_KEYS}, exclude_defaults=True),
         losses=scenario.losses,
         connection_limits=scenario.connection_limits,
         voltage=scenario.voltage,

@@ -99,7 +99,8 @@ class RunFolder:
         self.path.mkdir(parents=True, exist_ok=True)
         if any(self.path.iterdir()) and not again:
             raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue the run in it")
-        self.write_manifest(scenario, RUNNING, started=now_iso(), releases=[release()])
+        of_tables = scenario.model_dump(include={"price_reference"}, exclude_defaults=True)
+        self.write_manifest(scenario, RUNNING, started=now_iso(), releases=[release()], **of_tables)
         for folder in (self.logs, self.path / "fleets"):
             folder.mkdir(exist_ok=True)
         copies = _series_copies(scenario)

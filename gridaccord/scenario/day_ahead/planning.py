@@ -381,7 +381,10 @@ def planned_day(
     day = next(iter(inputs.values()))
     networks = [tuple(of_network(one.changes).items()) for one in intervals[: day.horizon]]
     # A rehearsal only looks for limits, so the usual price caps serve every case.
-    session_of = {key: CouplingSession(cut_with(dict(key)), MarketRules()) for key in dict.fromkeys(networks)}
+    usual = MarketRules()
+    violation = min(usual.line_violation_micro_per_mwh, rules.line_violation_micro_per_mwh)
+    rehearsed = replace(usual, line_violation_micro_per_mwh=violation)
+    session_of = {key: CouplingSession(cut_with(dict(key)), rehearsed) for key in dict.fromkeys(networks)}
     sessions = [session_of[key] for key in networks]
     in_order = [inputs[region.name] for region in sessions[0].cut.regions]
     stage = plan_day(in_order, sessions, rules, say)

@@ -74,11 +74,14 @@ def _without_changes(scenario: Scenario, case: Case) -> Scenario:
         for entry in scenario.strategies
     )
     security = scenario.security
+    if scenario.monitored and lines.issuperset(scenario.monitored) and scenario.monitored_from_kv is None:
+        raise ConfigurationError("monitored: it has only new lines; add a branch that exists without the project")
     update = {
         "name": f"{scenario.name}, without its changes",
         "changes": (),
         "series": tuple(entry for entry in scenario.series if entry.element == "demand" or entry.id not in ids),
         "strategies": tuple(entry for entry in strategies if entry.units),
+        "monitored": tuple(line for line in scenario.monitored if line not in lines),
         "security": security if isinstance(security, str) else tuple(line for line in security if line not in lines),
     }
     return scenario.model_copy(update=update)

@@ -33,8 +33,8 @@ class NamedPower:
 class BusPrice:
     """The price at a bus per MWh, and its parts.
 
-    `energy` is the price at the reference (first) bus of the component. `loss` pays for the marginal losses on
-    the way from there, `voltage` for the limits of voltages, and `congestion` is the rest.
+    `energy` is the price at the reference (first) bus of the component, or its mean weighted by load. `loss` pays for
+    the marginal losses on the way from there, `voltage` for the limits of voltages, and `congestion` is the rest.
     """
 
     bus: str

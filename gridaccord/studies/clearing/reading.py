@@ -19,6 +19,8 @@ from coordinator.market.limits import LimitResult, Limits
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
 from coordinator.market.outages import OutageLimits
 from coordinator.market.sites import injection_at_buses
+from coordinator.settings.security import PriceReference
+from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.figures.tables import LEAST_SHADOW_PRICE_PER_MWH, Resources
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
@@ -54,6 +56,7 @@ class CoupledInterval:
     outcome: Outcome
     identities: Mapping[str, Identity] = field(default_factory=dict)
     """What each offer comes from, by its id. By default, that is a unit without a kind."""
+    price_reference: PriceReference = "first-bus"
 
     @cached_property
     def resources(self) -> Resources:
@@ -94,7 +97,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         disclosed_share=outcome.disclosed_share,
         flowgates=outcome.active_flowgates,
         regions=_regions(coupled, price, steps.injection_w(clearing.accepted_w), clearing.loss_w, dispatch),
-        prices=_prices(coupled, price, clearing.limits),
+        prices=_prices(coupled, price, clearing.limits, dispatch),
         flows=flows,
         links=(*_link_flows(cut, outcome.public.link_w), *_conversions(cut, steps.injection_w(clearing.accepted_w))),
         dispatch=dispatch,
@@ -112,7 +115,9 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
     )
 
 
-def _prices(coupled: CoupledInterval, price: FloatArray, limits: Sequence[Limits]) -> tuple[BusPrice, ...]:
+def _prices(
+    coupled: CoupledInterval, price: FloatArray, limits: Sequence[Limits], dispatch: Sequence[UnitDispatch]
+) -> tuple[BusPrice, ...]:
     cut = coupled.cut
     network, names = cut.network, cut.interconnection.region_names
     region_of = np.zeros(network.bus_count, dtype=np.int64)
@@ -120,7 +125,12 @@ def _prices(coupled: CoupledInterval, price: FloatArray, limits: Sequence[Limits
         region_of[region.buses] = region.index
     _, references = np.unique(network.components, return_index=True)
     energy = price[references][network.components]
-    parts = loss_and_voltage_prices(network, limits).T.tolist()
+    added = loss_and_voltage_prices(network, limits)
+    if coupled.price_reference == "load":
+        priced = _priced_demand(coupled, price, _withdrawn_w(coupled, dispatch), dispatch)
+        demand_mw = np.array([sum(part.demand for part in of_bus) for of_bus in priced], np.float64)
+        energy, added = seen_from_load(price, energy, added, network.components, demand_mw)
+    parts = added.T.tolist()
     columns = (network.bus_ids, region_of.tolist(), network.carriers, price.tolist(), energy.tolist(), parts)
     return tuple(
         BusPrice(bus, names[region], carrier, lmp, base, lmp - base - sum(own), *own)

@@ -13,6 +13,7 @@ from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
 from coordinator.market.direct.refinement import focused, refined, true_optimum
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book, tabulate
+from coordinator.settings.security import SECURITY_KEYS, PriceReference
 from gridaccord.scenario.cases import UNDATED, MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.market import relaxes_minimums
 from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, LOOK_AHEAD_H, Devices, Market, Scenario
@@ -61,6 +62,12 @@ class Settings:
     voltage: bool = False
     plan_gap: float | None = None
     plan_nodes: int = DEFAULT_NODES
+    value_of_lost_load: int | None = None
+    violation_price: int | None = None
+    monitored: tuple[str, ...] = ()
+    monitored_from_kv: float | None = None
+    emergency_factor: float | None = None
+    price_reference: PriceReference = "first-bus"
 
     def scenario(self, name: str) -> Scenario:
         """Return the scenario of a case with these settings. The commands have checked their values."""
@@ -69,7 +76,16 @@ class Settings:
         of_plans = ("look_ahead_h", "plan_gap", "plan_nodes")
         keys = {
             key: getattr(self, key)
-            for key in (*same, *of_plans, "real_time_minutes", "idle_stores", "saved", "co2_price")
+            for key in (
+                *same,
+                *of_plans,
+                *SECURITY_KEYS,
+                "price_reference",
+                "real_time_minutes",
+                "idle_stores",
+                "saved",
+                "co2_price",
+            )
         } | {
             "minimums": {None: None, True: "relaxed", False: "kept"}[None if self.commitment else self.relax_minimum],
             "groups": self.group_size,
@@ -213,7 +229,15 @@ class Study:
         book, cut = _book(self.case, interval, offers, market.rules), market.cut
         own = [tabulate(regional_book(cut, book, region.index), market.rules) for region in cut.regions]
         coupled = CoupledInterval(
-            cut, market.rules, interval, offers, book, own, outcome.cleared.coupling, self._identities
+            cut,
+            market.rules,
+            interval,
+            offers,
+            book,
+            own,
+            outcome.cleared.coupling,
+            self._identities,
+            self.settings.price_reference,
         )
         # The offers of stores are no costs, so only the simulation knows the cost of production.
         cost = outcome.honest.cost_per_h(outcome.cleared.power_w)[self._simulation.setting.is_unit].sum()

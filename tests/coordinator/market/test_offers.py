@@ -92,7 +92,7 @@ def test_equal_prices_are_convex() -> None:
         {"price_cap_micro_per_mwh": 10_000 * MICRO},
         {"price_floor_micro_per_mwh": -10_000 * MICRO},
         {"price_floor_micro_per_mwh": 9_001 * MICRO},
-        {"line_violation_micro_per_mwh": 9_999 * MICRO},
+        {"line_violation_micro_per_mwh": 0},
         {"tolerance_w": -1},
         {"gap_parts_per_million": -1},
         {"gap_floor_micro_per_h": -1},

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 import gridaccord as ga
+from coordinator.settings.security import PENALTY_KEYS, SECURITY_KEYS
 from gridaccord.api.studies import StudyWarning
 from gridaccord.cli import clear as command
 from gridaccord.runs.runner import consortium
@@ -51,6 +52,12 @@ CHANGES = {
     "intervals": (1, {}),
     "convention": ("matpower", {}),
     "security": ("n-1", {}),
+    "monitored": (["ab"], {"security": "n-1"}),
+    "monitored_from_kv": (220, {"security": "n-1"}),
+    "emergency_factor": (1.2, {"security": "n-1"}),
+    "value_of_lost_load": (20_000, {"changes": [{"change": "unit", "id": "gas", "max_mw": 35}], "security": "n-1"}),
+    "violation_price": (20, {"security": "n-1"}),
+    "price_reference": ("load", {"security": "n-1"}),
     "losses": (True, {}),
     "voltage": (True, {"case": "feeder"}),
     "connection_limits": (True, {"case": "feeder", "voltage": True}),
@@ -94,7 +101,7 @@ REFUSED_BY_RUNS = {"plan", "part_days", "pricing", "min_margin", "market.window_
 KEY_OF_OPTION = {
     **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
     **{key: key for key in ("allow_unread", "day_ahead", "real_time_minutes", "co2_price", "voltage")},
-    **{key: key for key in ("plan_gap", "plan_nodes")},
+    **{key: key for key in ("plan_gap", "plan_nodes", "price_reference", *SECURITY_KEYS)},
     **{
         "commitment": "commitment",
         "idle_stores": "idle_stores",
@@ -111,7 +118,7 @@ OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output
 @pytest.fixture(scope="module")
 def cases(tmp_path_factory):
     """A triangle of three areas, in which the line from the wind binds."""
-    buses = (Bus("a", area="x"), Bus("b", 10, area="y"), Bus("c", 80, area="z"))
+    buses = (Bus("a", area="x", base_kv=110), Bus("b", 10, area="y", base_kv=110), Bus("c", 80, area="z", base_kv=110))
     lines = [
         Branch(near + far, near, far, r, 0.1, ratings=Ratings(45))
         for near, far, r in (("a", "b", 0.03), ("b", "c", 0), ("a", "c", 0))
@@ -159,7 +166,7 @@ def simulated(given, key, _):
     # A direct clearing has neither regions nor rounds, and no ties between prices.
     is_coupled = key in ("regions", "seed", "part_days") or key.startswith("market.")
     result = given.simulate(coupled=is_coupled, workers=1 if key == "part_days" else None)
-    frames = result.dispatch, result.payments, result.redispatch, result.export_limits
+    frames = result.dispatch, result.payments, result.redispatch, result.export_limits, result.price_parts
     return [frame.round(4).to_dict() for frame in frames]
 
 
@@ -214,7 +221,8 @@ def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path,
     others = {} if key == "min_margin" and way is prepared else others
     usual = outcome(others, "usual", is_refused=key == "cap_offers")
     changed = outcome(others | {key: value}, "changed", is_refused=key in REFUSED_BY_RUNS)
-    assert changed != usual
+    # Only the parts of prices show their reference. A sweep has none, and `test_security_rules` reads those of a run.
+    assert (changed != usual) == (key != "price_reference" or way is simulated)
     assert key != "intervals" or outcome(others, "again", is_refused=False) == usual
 
 
@@ -276,6 +284,8 @@ def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, case
     assert set(KEY_OF_OPTION.values()) <= {*MARKET_KEYS, "market.asset"}
     texts = {
         "plan_gap": "0.1",
+        "price_reference": "load",
+        **dict.fromkeys(PENALTY_KEYS, "2000"),
         "convention": "matpower",
         "security": "n-1",
         "time": hour(1),

@@ -37,6 +37,7 @@ from coordinator.node.setup.interval_genesis import (
 from coordinator.node.setup.roles import Sections
 from coordinator.settings.chains import OutageList
 from coordinator.settings.contract_file import ContractTerms
+from coordinator.settings.security import BranchList
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import File
 from gridaccord_base.text import suggestion
@@ -66,6 +67,8 @@ class RegionFile(RegionBooks):
     """The same for controllable links."""
     security: OutageList = "n-1"
     """If the terms have `security: n-1`, a list of branch ids limits the region's outages to these."""
+    monitored: BranchList = ()
+    """As in `intervals`. Both regions of a tie-line must monitor it, or neither."""
     allow_unread: bool = False
     """As in `intervals`."""
     split_loads: bool = False
@@ -121,6 +124,8 @@ def prepare_region(terms: Consortium, own: RegionFile, base: Path, secret: bytes
 def _check_keys(own: RegionFile, agreed: IntervalSettings) -> None:
     if own.grid is None:
         raise ConfigurationError("grid: is missing; name the region's grid, with its tie-lines and their far buses")
+    if own.monitored and not agreed.security:
+        raise ConfigurationError("monitored: the terms secure no outages; remove this key")
     if "security" in own.model_fields_set and not (agreed.security and own.security):
         raise ConfigurationError("security: the terms decide whether outages count; list some only if they have n-1")
     for one in own.contracts:

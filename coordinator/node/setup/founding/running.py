@@ -28,6 +28,7 @@ from coordinator.node.setup.interval_files import read_terms, terms_folder
 from coordinator.node.setup.interval_genesis import public_files
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.roles import ChainRole
+from coordinator.settings.security import PENALTY_KEYS
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 
@@ -104,6 +105,10 @@ def check_market(terms: Consortium, running: Running) -> None:
     for key in ("asset", "duration_s"):
         if getattr(terms.intervals, key) != market[key]:
             raise ConfigurationError(f"intervals.{key}: new terms cannot change this; write {market[key]}")
+    for key in PENALTY_KEYS:
+        if getattr(terms.intervals, key) != market.get(key):
+            remedy = f"write {market[key]}" if key in market else "remove it"
+            raise ConfigurationError(f"intervals.{key}: new terms cannot change this; {remedy}")
     if late_s := (int(terms.intervals.opens.timestamp()) - market["opens_s"]) % market["duration_s"]:
         problem = f"this is {late_s} s after the start of an interval"
         raise ConfigurationError(f"intervals.opens: {problem}; give the start of the first interval under these terms")

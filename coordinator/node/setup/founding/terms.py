@@ -17,10 +17,21 @@ from coordinator.node.setup.interval_genesis import IntervalSettings
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ESCROW_MODULES, ChainRole, ChainSettlement, check_roles
 from coordinator.settings.chains import Pace
+from coordinator.settings.security import security_options
+from gridaccord_base.combinations import Option, check_combination
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import File, Name, Strict
 
-OWN_MARKET_KEYS = ("grid", "regions", "allow_unread", "split_loads", "resources", "connections", "contracts")
+OWN_MARKET_KEYS = (
+    "grid",
+    "regions",
+    "allow_unread",
+    "split_loads",
+    "resources",
+    "connections",
+    "contracts",
+    "monitored",
+)
 """The keys of `intervals` that belong to single regions."""
 
 
@@ -190,5 +201,9 @@ def check_consortium(consortium: Consortium) -> None:
     check_roles({chain.name: chain for chain in consortium.chains})
     if consortium.intervals is None and consortium.day_ahead is not None:
         raise ConfigurationError("day_ahead: there is no market to plan for; add the section `intervals`")
+    if consortium.intervals is not None:
+        used = {Option.CHAINS: True, Option.DAY_AHEAD_ON_CHAINS: consortium.day_ahead is not None}
+        names_of = {Option.CHAINS: "a consortium"}
+        check_combination(ConfigurationError, security_options(consortium.intervals) | used, names_of)
     if consortium.intervals is not None and not consortium.regions:
         raise ConfigurationError("intervals: there are no regions; give one chain `role: hub`, others `role: region`")

@@ -16,26 +16,32 @@ from coordinator.market.direct.objectives import objectives_without
 from coordinator.market.errors import CertificateError, SolverError
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MICRO
+from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.outages import OutageFactors, OutageLimits
 from coordinator.market.voltages import Voltages
 from gridaccord.runs.results.checks.verdict import Check
 from gridaccord.runs.results.interval_outcome import RULES
 from gridaccord.runs.results.tables import Row
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import RESISTANCE_BITS, DcNetwork
 from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
 _LOSS_SHARE = 0.02
-_PRICED, _UNKEPT = 1 << PRICE_BITS, round(RULES.line_violation_micro_per_mwh * (1 - 1e-6)) << PRICE_BITS
+_PRICED = 1 << PRICE_BITS
 _COSTED_OUTAGES = 12
 """Each cost takes a central program, so only the outages with the highest shadow prices get one."""
 
 
-def unkept_w(network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> float:
+def _is_unkept(limits: OutageLimits, rules: MarketRules) -> BoolArray:
+    return np.asarray(
+        np.abs(limits.shadow_price) >= round(rules.line_violation_micro_per_mwh * (1 - 1e-6)) << PRICE_BITS
+    )
+
+
+def unkept_w(network: DcNetwork, limits: OutageLimits, flow_w: FloatArray, rules: MarketRules = RULES) -> float:
     """Return the overloads after outages for which the market chose to pay the penalty."""
-    return float(_excess_w(network, limits[np.abs(limits.shadow_price) >= _UNKEPT], flow_w).sum())
+    return float(_excess_w(network, limits[_is_unkept(limits, rules)], flow_w).sum())
 
 
 def _excess_w(network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> FloatArray:
@@ -48,7 +54,8 @@ def _excess_w(network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> F
 class LineChecks:
     """The checks of outages, losses and voltages in one run. `outage_rows` are the rows of the table `outages`."""
 
-    def __init__(self) -> None:
+    def __init__(self, rules: MarketRules = RULES) -> None:
+        self._rules = rules
         self._outages = Check("outages", float(RULES.tolerance_w), "W")
         self._losses = Check("losses", _LOSS_SHARE, "relative to the losses")
         self._voltages = Check("voltages", 0.0, "")
@@ -66,13 +73,13 @@ class LineChecks:
     def check_outages(self, interval: Interval, network: DcNetwork, limits: OutageLimits, flow_w: FloatArray) -> None:
         """Check every line after every outage, and that only true limits that bind have a shadow price."""
         factors, labels, size = OutageFactors.of(network), network.branch_labels, np.abs(limits.shadow_price)
-        broken = factors.screened(flow_w, limits[size >= _UNKEPT], RULES.tolerance_w).limits
+        broken = factors.screened(flow_w, limits[_is_unkept(limits, self._rules)], RULES.tolerance_w).limits
         self._outages.checked += int(factors.security.can_fail.sum()) + len(factors.joints)
         for place, excess_w in enumerate(_excess_w(network, broken, flow_w).tolist()):
             self._outages.add_deviation(excess_w, interval, "", broken.label(place, labels))
         priced = limits[size >= _PRICED]
         true = factors.with_true_factors(priced)
-        miss_w = np.abs(_excess_w(network, true, flow_w)) * (np.abs(priced.shadow_price) < _UNKEPT)
+        miss_w = np.abs(_excess_w(network, true, flow_w)) * ~_is_unkept(priced, self._rules)
         miss_w += abs(true.matrix(len(flow_w)) - priced.matrix(len(flow_w))) @ np.abs(flow_w)
         for place, deviation_w in enumerate(miss_w.tolist()):
             self._outages.add_deviation(deviation_w, interval, "", f"price of {priced.label(place, labels)}")
@@ -98,7 +105,7 @@ class LineChecks:
             return
         self._voltages.checked += sum(len(one.feeder.bus_ids) + len(one.rows) for one in stated.feeders)
         try:
-            stated.with_found_slopes().certified_gap(flow_w, RULES)
+            stated.with_found_slopes().certified_gap(flow_w, self._rules)
         except (CertificateError, SolverError) as error:
             self._voltages.add_condition(False, interval, "", "", str(error))
 

@@ -26,7 +26,7 @@ from coordinator.market.direct.objectives import central_objective
 from coordinator.market.fixed_point import dot
 from coordinator.market.limits import Operation
 from coordinator.market.losses import Losses
-from coordinator.market.offers import MICRO, OfferBook, StepTable, build_book, sheddable_w, tabulate
+from coordinator.market.offers import MICRO, MarketRules, OfferBook, StepTable, build_book, sheddable_w, tabulate
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import values_at_sites
 from coordinator.market.voltages import Voltages
@@ -52,9 +52,6 @@ _FLOOR_EUR_PER_H = RULES.gap_floor_micro_per_h / MICRO
 _PRICE_EUR_PER_MWH = 1e-6
 _TOLERANCE_W = float(RULES.tolerance_w)
 _LOST_MICRO = RULES.value_of_lost_load_micro_per_mwh
-_VIOLATION_EUR_PER_MWH = RULES.line_violation_micro_per_mwh / MICRO
-_UNKEPT_EUR_PER_MWH = _VIOLATION_EUR_PER_MWH * (1 - _RELATIVE)
-"""At this shadow price, the market may overload a line: paying the penalty is cheaper than relieving the line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +95,11 @@ class MarketChecks:
     def __init__(self, record: RunRecord) -> None:
         self._run = self._record = record
         """The run, and the run with the grid of the part that is being checked."""
+        self._rules = record.study.rules
+        self._lost_micro = self._rules.value_of_lost_load_micro_per_mwh
+        self._violation_per_mwh = self._rules.line_violation_micro_per_mwh / MICRO
+        self._unkept_per_mwh = self._violation_per_mwh * (1 - _RELATIVE)
+        """At this shadow price, the market may overload a line: paying the penalty is cheaper than relieving it."""
         self.coupled = Check("coupled", 0.0, "")
         self.optimum = Check("optimum", _RELATIVE, "relative to the objective")
         self.cost = Check("schedule_cost", _RELATIVE, "relative to the objective")
@@ -106,7 +108,7 @@ class MarketChecks:
         self.binding = Check("shadow_prices", _TOLERANCE_W, "W from the limit")
         self.prices = Check("prices", _PRICE_EUR_PER_MWH, "EUR/MWh")
         self.acceptance = Check("acceptance", _FLOOR_EUR_PER_H, "EUR/h")
-        self.lines = LineChecks()
+        self.lines = LineChecks(self._rules)
         self.limit_rows: list[Row] = []
         """The rows of the table `limits`."""
         self.abandoned: list[Interval] = []
@@ -222,14 +224,14 @@ class MarketChecks:
 
     def _part(self, part: Part, outcome: IntervalOutcome) -> None:
         voltages = stated_voltages(part.network, (one.schedules[outcome.interval].schedule for one in part.regions))
-        problem = _problem(part, outcome, voltages)
+        problem = _problem(part, outcome, voltages, self._rules)
         optimum = central_objective(problem) / MICRO
         least = max(abs(optimum), _LEAST_COST_EUR_PER_H)
         cost = self._cost_eur_per_h(part, outcome)
         agreed = part.agreed_micro_per_h
         allowed = _RELATIVE + _FLOOR_EUR_PER_H / least
         if voltages is not None:
-            cost += float(voltages.violation_w.sum()) / W_PER_MW * _VIOLATION_EUR_PER_MWH
+            cost += float(voltages.violation_w.sum()) / W_PER_MW * self._violation_per_mwh
             # Slopes are fractions, so no dispatch in whole watts meets a row exactly.
             allowed += ROUNDING_W / W_PER_MW * sum(map(per_mwh, np.abs(voltages.shadow_price).tolist())) / least
         if agreed is not None:
@@ -255,7 +257,7 @@ class MarketChecks:
         interval, flow_w = outcome.interval, np.rint(_flow_w(part)).astype(np.int64)
         if stated is not None:
             injection_w = part.injection_w - part.exchange_w + (0 if part.losses is None else part.losses.bus_w)
-            stated = stated.at(Operation(steps, _accepted_w(part, outcome, steps), injection_w))
+            stated = stated.at(Operation(steps, _accepted_w(part, outcome, steps, self._lost_micro), injection_w))
             self.lines.check_set_points(interval, stated, (row for *_, row in _rows(part, outcome)))
             slack_w = stated.bounds_w()[1] - stated.values(flow_w) + stated.violation_w
             slack_w = slack_w[(stated.shadow_price | stated.violation_w) != 0]
@@ -283,11 +285,13 @@ class MarketChecks:
 
         If the market chose to overload a line, the cost includes the penalty for this overload.
         """
-        exact = sum(cost_exact(curve, row.power_w) for _, curve, row in _rows(part, outcome))
-        beyond = _excess_w(part)[outcome.shadow_price[part.branches] >= _UNKEPT_EUR_PER_MWH]
-        beyond_w = float(beyond.sum()) + (unkept_w(part.network, part.outages, _flow_w(part)) if part.outages else 0)
-        beyond_w += sum(one.beyond_w for one in _sums(part) if one.shadow_price >= _UNKEPT_EUR_PER_MWH)
-        return exact / MICRO**2 + beyond_w / W_PER_MW * _VIOLATION_EUR_PER_MWH
+        exact = sum(cost_exact(curve, row.power_w, self._lost_micro) for _, curve, row in _rows(part, outcome))
+        beyond = _excess_w(part)[outcome.shadow_price[part.branches] >= self._unkept_per_mwh]
+        beyond_w = float(beyond.sum()) + (
+            unkept_w(part.network, part.outages, _flow_w(part), self._rules) if part.outages else 0
+        )
+        beyond_w += sum(one.beyond_w for one in _sums(part) if one.shadow_price >= self._unkept_per_mwh)
+        return exact / MICRO**2 + beyond_w / W_PER_MW * self._violation_per_mwh
 
     def _balance(self, part: Part, outcome: IntervalOutcome) -> None:
         sums = np.zeros(int(part.network.components.max()) + 1, dtype=np.int64)
@@ -307,7 +311,7 @@ class MarketChecks:
             self._limit(outcome.interval, region, name, beyond, float(shadow[branch]))
 
     def _limit(self, interval: Interval, region: str, line: str, beyond_w: float, shadow_price: float) -> None:
-        if shadow_price >= _UNKEPT_EUR_PER_MWH:
+        if shadow_price >= self._unkept_per_mwh:
             return
         self.limits.add_deviation(max(beyond_w, 0.0), interval, region, line)
         if shadow_price >= _PRICE_EUR_PER_MWH:
@@ -316,11 +320,11 @@ class MarketChecks:
     def _sums(self, part: Part, interval: Interval) -> None:
         """Check the public sums of flows like the lines, and add a row for each one that binds."""
         for one in _sums(part):
-            if one.shadow_price < _UNKEPT_EUR_PER_MWH:
+            if one.shadow_price < self._unkept_per_mwh:
                 excess_w = max(one.flow_w - one.limit.max_w, one.limit.min_w - one.flow_w, 0.0)
                 self.limits.add_deviation(excess_w, interval, "", one.limit.label)
             if one.shadow_price >= _PRICE_EUR_PER_MWH:
-                slack_w = abs(one.beyond_w) if one.shadow_price < _UNKEPT_EUR_PER_MWH else max(-one.beyond_w, 0.0)
+                slack_w = abs(one.beyond_w) if one.shadow_price < self._unkept_per_mwh else max(-one.beyond_w, 0.0)
                 self.binding.add_deviation(slack_w, interval, "", one.limit.label)
                 numbers = (
                     one.flow_w / W_PER_MW,
@@ -346,7 +350,7 @@ class MarketChecks:
         tolerance = (RULES.gap_floor_micro_per_h + abs(optimum) * RULES.gap_parts_per_million) / MICRO
         price = per_mwh(row.price)
         allowed = tolerance + _TOLERANCE_W / W_PER_MW * abs(price)
-        regret = regret_eur_per_h(region.offers[interval][row.resource], row.power_w, price)
+        regret = regret_eur_per_h(region.offers[interval][row.resource], row.power_w, price, self._lost_micro)
         self.acceptance.add_deviation(regret, interval, region.name, row.resource, allowed)
 
 
@@ -379,48 +383,48 @@ def _rows(part: Part, outcome: IntervalOutcome) -> Iterator[tuple[RegionHistory,
             yield region, offers[row.resource], row
 
 
-def _segments(curve: Curve) -> list[tuple[int, int]]:
+def _segments(curve: Curve, lost_micro: int) -> list[tuple[int, int]]:
     """Return an offer's steps as (width in W, price in micro-units per MWh), cheapest first.
 
     The first step starts at the lowest possible injection.
     """
     found = [(step.width_w, step.price_micro_per_mwh) for step in curve.steps]
     if curve.fixed_w > 0:
-        return [(curve.fixed_w, -_LOST_MICRO), *found]
+        return [(curve.fixed_w, -lost_micro), *found]
     shed_w = sheddable_w(curve.fixed_w, curve.steps)
-    return [*found, (shed_w, _LOST_MICRO)] if shed_w else found
+    return [*found, (shed_w, lost_micro)] if shed_w else found
 
 
-def _accepted_w(part: Part, outcome: IntervalOutcome, steps: StepTable) -> IntArray:
+def _accepted_w(part: Part, outcome: IntervalOutcome, steps: StepTable, lost_micro: int) -> IntArray:
     """Return the power that the schedules take from each step of the part's offers."""
     taken_w = Counter[tuple[str, int]]()
     for region, curve, row in _rows(part, outcome):
         left = row.power_w - curve.lowest_w
-        for width, price in _segments(curve):
+        for width, price in _segments(curve, lost_micro):
             taken_w[region.resources[row.resource].bus, price] += min(width, left)
             left -= min(width, left)
     sites, columns = part.network.site_ids, (steps.bus.tolist(), steps.price_micro_per_mwh.tolist())
     return np.array([taken_w[sites[site], price] for site, price in zip(*columns, strict=True)], dtype=np.int64)
 
 
-def cost_exact(curve: Curve, power_w: int) -> int:
+def cost_exact(curve: Curve, power_w: int, lost_micro: int = _LOST_MICRO) -> int:
     """Return the cost of an injection according to an offer, in W * micro-units per MWh.
 
     The result includes the offer's fixed cost. Shedding demand or curtailing fixed injection is penalized at the value
     of lost load.
     """
     left = power_w - curve.lowest_w
-    cost = curve.fixed_cost_micro_per_h * MICRO + max(curve.fixed_w, 0) * _LOST_MICRO
-    for width, price in _segments(curve):
+    cost = curve.fixed_cost_micro_per_h * MICRO + max(curve.fixed_w, 0) * lost_micro
+    for width, price in _segments(curve, lost_micro):
         taken = min(width, left)
         cost, left = cost + taken * price, left - taken
     return cost
 
 
-def regret_eur_per_h(curve: Curve, power_w: int, price_eur_per_mwh: float) -> float:
+def regret_eur_per_h(curve: Curve, power_w: int, price_eur_per_mwh: float, lost_micro: int = _LOST_MICRO) -> float:
     """Return how much more a resource could earn at this price if it chose its power freely instead of `power_w`."""
     left, regret = power_w - curve.lowest_w, 0.0
-    for width, price in _segments(curve):
+    for width, price in _segments(curve, lost_micro):
         taken = min(width, left)
         left -= taken
         margin = price_eur_per_mwh - price / MICRO
@@ -531,14 +535,14 @@ def _flow_w(part: Part) -> FloatArray:
     return np.asarray(network.susceptance_w_per_rad * drop + network.shift_flow_w)
 
 
-def _problem(part: Part, outcome: IntervalOutcome, voltages: Voltages | None) -> Problem:
+def _problem(part: Part, outcome: IntervalOutcome, voltages: Voltages | None, rules: MarketRules) -> Problem:
     """Return the central problem. It has the agreed rows, but finds its own limits after outages."""
     position = {bus: place for place, bus in enumerate(part.network.site_ids)}
-    steps = tabulate(_book(part, outcome, position), RULES).steps
+    steps = tabulate(_book(part, outcome, position), rules).steps
     withdrawal_w = steps.withdrawal_w.copy()
     withdrawal_w[: part.network.bus_count] -= part.exchange_w
     steps = replace(steps, withdrawal_w=withdrawal_w)
-    return Problem(part.network, steps, RULES, part.losses, () if voltages is None else (voltages,))
+    return Problem(part.network, steps, rules, part.losses, () if voltages is None else (voltages,))
 
 
 def _book(part: Part, outcome: IntervalOutcome, position: Mapping[str, int]) -> OfferBook:

@@ -56,4 +56,4 @@ def _only(record: RunRecord, day: list[EndedInterval]) -> RunRecord:
     )
     outcomes = {interval: record.outcomes[interval] for interval in intervals}
     hub = HubHistory(record.hub.parameters, day)
-    return RunRecord(record.folder, GridStudy(record.study.grid), hub, regions, outcomes, [])
+    return RunRecord(record.folder, GridStudy(record.study.grid, record.study.rules), hub, regions, outcomes, [])

@@ -34,7 +34,9 @@ def run_figures(record: RunRecord, costs: Costs | None, rows: Rows, *, has_case:
     """Return the values of each figure in the intervals that have ended. `rows` has the run's other tables."""
     intervals = [ended.interval for ended in record.hub.ended]
     network = record.study.grid.network
-    scheduled = ScheduledTables(record.folder.path, network, costs or {}, record.regions, intervals, record.trading)
+    scheduled = ScheduledTables(
+        record.folder.path, network, costs or {}, record.regions, intervals, record.trading, record.study.rules
+    )
     tables = scheduled.tables
     row_at = {interval.start_s * 1000: row for row, interval in enumerate(intervals)}
 

@@ -14,7 +14,7 @@ from coordinator.market.offers import MICRO
 from coordinator.market.sites import electric_shares
 from gridaccord.runs.results.collect.own_flows import RegionFlows, region_flows
 from gridaccord.runs.results.hub_history import EndedInterval, HubHistory
-from gridaccord.runs.results.interval_outcome import flow_columns, suspended_outcome
+from gridaccord.runs.results.interval_outcome import flow_columns, rules_of, suspended_outcome
 from gridaccord.runs.results.region_history import RegionHistory
 from gridaccord.runs.results.run_grid import RunLedgers
 from gridaccord.runs.results.tables import Row
@@ -46,7 +46,7 @@ def own_rows(
             network = grid.network
             prices = {region.resources[row.resource].bus: per_mwh(row.price) for row in stated.schedule.rows}
             if stated.suspension is not None:
-                _, at_buses = suspended_outcome(grid, region, interval, stated.suspension)
+                _, at_buses = suspended_outcome(grid, region, interval, stated.suspension, rules_of(folder))
                 prices = dict(zip(network.bus_ids, at_buses.tolist(), strict=True))
             carriers = dict(zip(network.bus_ids, network.carriers, strict=True))
             rows["prices"] += (

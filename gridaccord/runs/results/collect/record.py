@@ -13,7 +13,7 @@ from coordinator.interval.statements.topics import Interval
 from gridaccord.ledgers.errors import RunError
 from gridaccord.runs.results.events import Event, read_events
 from gridaccord.runs.results.hub_history import EndedInterval, HubHistory, read_hub_history
-from gridaccord.runs.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome
+from gridaccord.runs.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome, rules_of
 from gridaccord.runs.results.region_history import RegionHistory, read_region_history
 from gridaccord.runs.results.run_grid import RunLedgers, open_run
 from gridaccord.runs.results.whole_grid import join, side_by_side
@@ -64,9 +64,9 @@ def read_run(run: Path) -> RunRecord:
     hub = read_hub_history(folder)
     _add_suspended(hub, regions)
     if folder.is_apart:
-        study = GridStudy(side_by_side(folder.public.interconnection, folder.grids))
+        study = GridStudy(side_by_side(folder.public.interconnection, folder.grids), rules_of(folder))
         return RunRecord(folder, study, hub, regions, {}, [])
-    study = GridStudy(join(folder.public.interconnection, folder.grids))
+    study = GridStudy(join(folder.public.interconnection, folder.grids), rules_of(folder))
     found = ((ended.interval, study.outcome(ended, regions)) for ended in hub.ended)
     if folder.changes:
         found = ((one.interval, ChangedStudy.of(folder, study.grid, one, regions).outcome(one)) for one in hub.ended)
@@ -94,6 +94,11 @@ def complete_manifest(run: Path, counts: dict[str, int]) -> None:
     partial = path.with_name(f"{MANIFEST}.partial")
     partial.write_text(json.dumps(manifest, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     partial.replace(path)
+
+
+def price_reference(run: Path) -> str:
+    """Return the reference of the parts of prices. The ledgers do not depend on it, so only the manifest has it."""
+    return str(_manifest(run).get("price_reference", "first-bus"))
 
 
 def _manifest(run: Path) -> dict[str, Any]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+import numpy as np
+
 from actors.fleet.plan import STORES
 from actors.fleet.production import per_mwh, profit
 from actors.fleet.roles import Identity, Role
@@ -19,13 +21,14 @@ from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
 from coordinator.market.voltages import Voltages
+from gridaccord.figures.price_parts import seen_from_load
 from gridaccord.ledgers.ledger_blocks import read_blocks, validator_names
 from gridaccord.ledgers.run_ledgers import ChainFile
 from gridaccord.runs.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
 from gridaccord.runs.results.collect.figure_rows import figure_rows, run_figures
 from gridaccord.runs.results.collect.link_rows import link_rows
 from gridaccord.runs.results.collect.own_rows import Identities, TieFlow, agreed_ties, own_rows, region_row
-from gridaccord.runs.results.collect.record import RunRecord, complete_manifest, read_run
+from gridaccord.runs.results.collect.record import RunRecord, complete_manifest, price_reference, read_run
 from gridaccord.runs.results.economy_rows import (
     certificate_rows,
     commitment_rows,
@@ -62,6 +65,7 @@ from gridaccord.runs.results.tables import (
 )
 from gridaccord.runs.runner.run_folder import RunFolder
 from topology.ac.feeder_flow import ONE_PU
+from topology.arrays import FloatArray
 from topology.dc import Control
 from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import tie_name
@@ -128,6 +132,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         rows["misfits"] += misfit_rows(
             registers_wh, region, grid, record.folder.public.interconnection, record.hub, record.folder
         )
+    is_seen_from_load = price_reference(record.folder.path) == "load"
     cleared = {row[:3] for row in rows["misfits"] if row[-1] is Blame.OTHER_END}
     for ended in record.hub.ended:
         rows["dispatch"] += (
@@ -137,7 +142,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         if outcome is not None:
             then = record.at(ended)
             rows["regions"] += _region_rows(then, outcome, identities)
-            rows["prices"] += _price_rows(then, outcome)
+            rows["prices"] += _price_rows(then, outcome, identities if is_seen_from_load else None)
             rows["flows"] += _flow_rows(then, outcome)
             rows["tie_lines"] += _tie_rows(then, ended, _scheduled_ties(then, outcome), cleared)
     if record.folder.is_apart:
@@ -281,14 +286,35 @@ def _region_rows(record: RunRecord, outcome: IntervalOutcome, identities: Identi
         yield region_row(region, grid.network, outcome.interval, lmps.tolist(), identities[region.name])
 
 
-def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+def _demand_w(record: RunRecord, interval: Interval, identities: Identities) -> FloatArray:
+    """Return the scheduled demand at each bus, without stores that charge to inject later."""
+    network = record.study.grid.network
+    demand_w = np.zeros(len(network.site_ids))
+    for region in record.regions:
+        for row in region.schedules[interval].schedule.rows:
+            if row.power_w < 0 and not identities[region.name][row.resource].gives_back:
+                demand_w[record.study.site(region.resources[row.resource].bus)] -= row.power_w
+    return demand_w[: network.bus_count]
+
+
+def _price_rows(record: RunRecord, outcome: IntervalOutcome, identities: Identities | None) -> Iterator[Row]:
+    """With the `identities` of the resources, their demand is the reference of the parts."""
     network, start = record.study.grid.network, _start_ms(outcome.interval)
+    energies = outcome.energy
+    added = np.array(
+        [np.zeros_like(energies) if one is None else one for one in (outcome.loss_price, outcome.voltage_price)]
+    )
+    if identities is not None:
+        # A region that has cleared alone has an energy price of its own.
+        island = np.unique(np.c_[network.components, energies], axis=0, return_inverse=True)[1].ravel()
+        demand_w = _demand_w(record, outcome.interval, identities)
+        energies, added = seen_from_load(outcome.price, energies, added, island, demand_w)
     for place, bus in enumerate(network.bus_ids):
         if network.carriers[place] == INSIDE:
             continue
         region = record.regions[int(record.study.grid.region_of_bus[place])].name
-        price, energy = float(outcome.price[place]), float(outcome.energy[place])
-        parts = [0.0 if one is None else float(one[place]) for one in (outcome.loss_price, outcome.voltage_price)]
+        price, energy = float(outcome.price[place]), float(energies[place])
+        parts = added[:, place].tolist()
         yield (start, region, bus, network.carriers[place], price, energy, price - energy - sum(parts), *parts)
 
 

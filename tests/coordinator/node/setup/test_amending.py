@@ -151,6 +151,7 @@ def with_day_ahead(content):
     [
         ({"duration_s": 900}, None, "intervals.duration_s: new terms cannot change this; write 3600"),
         ({"opens": "2030-01-02T00:10:00+00:00"}, None, "intervals.opens: this is 600 s after the start of an interval"),
+        ({"violation_price": 2000}, None, "intervals.violation_price: new terms cannot change this; remove it"),
         ({}, with_seat_for_newcomer, "chain north: the terms give beta a seat that it lacks"),
         ({}, with_day_ahead, "day_ahead: new terms cannot add or remove this section"),
     ],

@@ -140,7 +140,11 @@ def with_strong_lines(grid):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "market"),
-    [(None, {}), (with_lossy_link, {"losses": True}), (with_double_circuit, {"security": "n-1"})],
+    [
+        (None, {}),
+        (with_lossy_link, {"losses": True}),
+        (with_double_circuit, {"security": "n-1", "emergency_factor": 1.2, "violation_price": 2000}),
+    ],
 )
 def test_the_parts_give_the_model_of_the_joined_grid(founding, change, market):
     grid = whole_grid()
@@ -369,6 +373,9 @@ def test_a_consortium_without_a_market_needs_no_region_files(founding):
         ({"owners": {"north": "alpha"}}, {}, "intervals.owners: region south has no owner"),
         ({"security": ["a"]}, {}, "intervals.security: write n-1 here"),
         ({}, {"security": ["a"]}, "north.yaml: security: the terms decide"),
+        ({"security": "n-1", "monitored": ["a"]}, {}, "intervals.monitored: is private to a region"),
+        ({"value_of_lost_load": 5000}, {}, "chains accept offers of up to 9,000"),
+        ({}, {"monitored": ["a"]}, "monitored: the terms secure no outages"),
         ({}, {"region": "south"}, "beta prepares region south, not alpha"),
         ({}, {"region": "nort"}, "did you mean north?"),
         ({}, {"grid": None}, "north.yaml: grid: is missing"),

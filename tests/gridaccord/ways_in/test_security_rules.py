@@ -1,0 +1,123 @@
+"""An operator's own penalties and monitored lines give the values that are worked out by hand, by every way in."""
+
+import json
+
+import pytest
+
+import gridaccord as ga
+from gridaccord.cli.consortium.grid_file import _rated_w
+from gridaccord.runs.results.tables import FOLDER, read_tables
+from tests.gridaccord.support import gridaccord
+from topology.dc import UNLIMITED_W
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+
+LINES = "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw,rating_c_mw\n"
+POCKET = {
+    "buses": "id,area,demand_mw,base_kv\ntown,west,110,69\ncity,east,900,345",
+    "branches": LINES + "one,city,town,0,0.1,100,unlimited\ntwo,city,town,0,0.1,100,unlimited",
+    "units": "id,bus,min_mw,max_mw\ngas,city,0,2000",
+    "cost_polynomials": "unit,c0,c1\ngas,0,30",
+}
+"""After an outage, the other line would carry 110 MW against 100. Gas costs 30."""
+RULES = [
+    ({}, 10, 10_000),
+    ({"value_of_lost_load": 20_000}, 10, 20_000),
+    # Each further MW in the town overloads both lines, each after the outage of the other.
+    ({"violation_price": 2000}, 0, 4030),
+    ({"violation_price": 2000, "monitored": "one"}, 0, 2030),
+    ({"violation_price": 6000}, 10, 10_000),
+    ({"violation_price": 6000, "value_of_lost_load": 20_000}, 0, 12_030),
+    ({"monitored_from_kv": 100}, 0, 30),
+    ({"monitored_from_kv": 69}, 10, 10_000),
+    ({"monitored_from_kv": 100, "monitored": "two"}, 10, 10_000),
+    ({"emergency_factor": 1.05}, 5, 10_000),
+    ({"emergency_factor": 1.15}, 0, 30),
+    ({"value_of_lost_load": 5000}, 10, 5000),
+]
+"""The keys, the shed MW, and the price in the town."""
+
+
+def written(folder, tables):
+    folder.mkdir()
+    for name, text in (tables | {"system": "key,value\nbase_mva,100\nconvention,matpower"}).items():
+        (folder / f"{name}.csv").write_text(text + "\n")
+    return folder
+
+
+@pytest.fixture
+def pocket(tmp_path):
+    return written(tmp_path / "pocket", POCKET)
+
+
+def options(keys):
+    return [word for key, value in keys.items() for word in (f"--{key}".replace("_", "-"), str(value))]
+
+
+def cleared(case, *words):
+    ran = gridaccord("clear", case, "--security", "n-1", "--prices", "--json", *words)
+    assert ran.code == 0, ran.err
+    return json.loads(ran.out)
+
+
+@pytest.mark.parametrize(("keys", "shed_mw", "price"), RULES, ids=str)
+def test_commands_and_studies_follow_the_rules(pocket, keys, shed_mw, price):
+    for regions in ("area", "1"):
+        found = cleared(pocket, "--regions", regions, "--check", *options(keys))
+        assert sum(one["mw"] for one in found["shed"]) == pytest.approx(shed_mw, abs=1e-5)
+        assert [one["lmp"] for one in found["prices"]] == pytest.approx([price, 30])
+        assert found["objective"] == pytest.approx(found["central"]["objective"])
+    for stages in ({}, {"commitment": True}, {"day_ahead": True}):
+        result = ga.Study(pocket, security="n-1", devices={"flexible_share": 0}, **keys, **stages).simulate()
+        assert result.totals["shed_mwh"] == pytest.approx(shed_mw, abs=1e-5)
+        assert result.lmp.iloc[0].tolist() == pytest.approx([price, 30])
+
+
+def test_the_load_is_a_reference_that_does_not_depend_on_the_first_bus(pocket):
+    mean = (100 * 10_000 + 900 * 30) / 1000
+    prices = cleared(pocket, "--price-reference", "load")["prices"]
+    assert [one["energy"] for one in prices] == pytest.approx([mean, mean])
+    assert [one["congestion"] for one in prices] == pytest.approx([10_000 - mean, 30 - mean])
+    parts = ga.Study(pocket, security="n-1", price_reference="load").simulate().price_parts.iloc[0]
+    assert parts["congestion"].tolist() == pytest.approx([10_000 - mean, 30 - mean])
+
+
+@pytest.mark.parametrize(
+    ("keys", "shed_mw", "price"),
+    [
+        ({"violation_price": 2000, "monitored": ["one"]}, 0, 2030),
+        ({"value_of_lost_load": 20_000, "emergency_factor": 1.05}, 5, 20_000),
+    ],
+    ids=str,
+)
+def test_chains_follow_the_rules_and_pass_their_verification(pocket, tmp_path, keys, shed_mw, price):
+    small = {"organizations": ["alpha"], "devices": {"meters": 4, "flexible_share": 0}, "intervals": 1}
+    study = ga.Study(pocket, security="n-1", price_reference="load", **small, **keys)
+    (tmp_path / "scenario.yaml").write_text(study.scenario.resolved)
+    ran = gridaccord("run", tmp_path / "scenario.yaml", "--output", tmp_path / "run", "--in-process", "--quiet")
+    assert ran.code == 0, ran.out + ran.err
+    prices = read_tables(tmp_path / "run" / FOLDER)["prices"].to_pandas().set_index("bus")
+    assert prices.lmp_eur_per_mwh[["town", "city"]].tolist() == pytest.approx([price, 30])
+    mean = ((110 - shed_mw) * price + 900 * 30) / (1010 - shed_mw)
+    assert prices.energy_eur_per_mwh.tolist() == pytest.approx([mean, mean])
+
+
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ("--monitored one", "`monitored` needs `security`"),
+        ("--security n-1 --monitored on", "there is no branch on"),
+        ("--violation-price 2000 --losses", "does not work with `losses`"),
+        ("--violation-price 2000 --group-size 2", "`groups` does not work with `violation_price`"),
+        ("--value-of-lost-load 30", "a unit costs 30.00"),
+        ("--security n-1 --emergency-factor nan", "--emergency-factor"),
+    ],
+)
+def test_a_rule_that_cannot_apply_is_refused(pocket, words, text):
+    ran = gridaccord("clear", pocket, *words.split())
+    assert ran.code
+    assert text in ran.err
+
+
+def test_a_new_rating_does_not_monitor_a_line():
+    assert _rated_w(10**8, UNLIMITED_W, 50, None) == (5 * 10**7, UNLIMITED_W)
