@@ -14,6 +14,7 @@ from itertools import compress
 import numpy as np
 
 from gridaccord_base.text import printable
+from topology.composites import BACK
 from topology.dc import (
     DcNetwork,
     branch_levels_kv,
@@ -23,7 +24,7 @@ from topology.dc import (
     splitting_sets,
 )
 from topology.errors import GridError
-from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, Grid
+from topology.grid import ELECTRICITY, INSIDE, LINK_LOSSES, Case, CostRow, Grid
 from topology.validation import counted
 from topology.varying import COSTS, check_series, series_warnings
 
@@ -87,6 +88,8 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
         found["outages of units or links, which the market does not secure; `clear --saved` lists their overloads"] = [
             one.id for one in selected_outages(grid) if one.units or one.links
         ]
+        if grid.security == "n-1":
+            found["links and units whose outage `n-1` leaves out, because it secures only branches"] = _unsecured(grid)
         monitored = monitored_branches(grid)
         if grid.monitoring.emergency_factor is None:
             rated = (one for one in branches if one.id in monitored and one.ratings.normal_mw is not None)
@@ -104,6 +107,15 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
         if not network.resistance.any():
             found["branches without a resistance, so that the grid has no losses"] = list(network.branch_ids)
     return tuple(counted(problem, names) for problem, names in found.items() if names)
+
+
+def _unsecured(grid: Grid) -> list[str]:
+    """Return the electric links, and then the units from the largest on."""
+    links = (one for one in grid.links if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY)
+    units = (one for one in grid.resources if one.in_service and one.max_mw > 0 and one.kind != LINK_LOSSES)
+    electric = (one for one in units if grid.carrier_of[one.bus] == ELECTRICITY)
+    names = dict.fromkeys(one.id.removesuffix(BACK) for one in links)
+    return [*names, *(one.id for one in sorted(electric, key=lambda one: (-one.max_mw, one.id)))]
 
 
 def convention_warnings(grid: Grid) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ first bus of an island becomes its reference (angle 0), and is published like a 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -208,14 +208,26 @@ def _with_one_owner(network: DcNetwork, owner: IntArray) -> tuple[JointOutage, .
 
     Raise GridError if there is none. Nobody could compute such an outage without another region's private lines.
     """
-    owner_of, found = dict(zip(network.branch_ids, owner.tolist(), strict=True)), []
-    for joint in network.joint_outages:
-        usable = [choice for choice in joint.choices if len({owner_of.get(one) for one in choice} - {None}) <= 1]
+    found = []
+    for joint, usable in _choices_with_one_owner(network, owner):
         if not usable:
             problem = "its branches must lie in one region, or all be tie-lines"
             raise GridError(network.name, f"outage {joint.name}", problem, "choose other regions, or leave it out")
         found.append(replace(joint, choices=(usable[0],)))
     return tuple(found)
+
+
+def _choices_with_one_owner(network: DcNetwork, owner: IntArray) -> Iterator[tuple[JointOutage, list[tuple[str, ...]]]]:
+    owner_of = dict(zip(network.branch_ids, owner.tolist(), strict=True))
+    for joint in network.joint_outages:
+        yield joint, [choice for choice in joint.choices if len({owner_of.get(one) for one in choice} - {None}) <= 1]
+
+
+def outages_across_regions(network: DcNetwork, region_of_bus: Sequence[str]) -> list[str]:
+    """Return the names of the joint outages that `cut_network` refuses."""
+    region = np.unique(region_of_bus, return_inverse=True)[1]
+    owner = np.where(region[network.from_bus] == region[network.to_bus], region[network.from_bus], -1)
+    return [joint.name for joint, usable in _choices_with_one_owner(network, owner) if not usable]
 
 
 def _within(network: DcNetwork, branches: IntArray) -> tuple[JointOutage, ...]:

@@ -62,7 +62,8 @@ from topology.case_files import choose_regions
 from topology.csv_folder.batteries import with_batteries_as_stores
 from topology.dc import DcNetwork
 from topology.grid import Case, Convention, load_name
-from topology.regions import check_feeders
+from topology.regions import check_feeders, outages_across_regions
+from topology.validation import counted
 from topology.varying import Emissions, with_feeder_values
 
 MOST_UNDATED_HOURS = 87_840
@@ -192,6 +193,8 @@ def _market(
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
     notes = tuple(warnings_about(scenario, case, network, parameters, len(regions)))
+    if central := outages_across_regions(network, [region_of_site[bus] for bus in network.bus_ids]):
+        notes += (counted("outages that a coupling cannot carry, so the grid is solved centrally", central),)
     for key, store in scenario.stores.items():
         notes += tuple(f"{key}: {doubt}" for doubt in doubts_about(store, clock))
     planning = Planning(scenario.commitment, scenario.look_ahead_h, Effort(scenario.plan_gap, scenario.plan_nodes))

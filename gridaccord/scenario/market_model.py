@@ -50,7 +50,7 @@ from topology.ac.feeders import market_network, with_reactive_of
 from topology.csv_folder.layout import BORDERS, SHIFT_KEYS
 from topology.dc import DcNetwork
 from topology.grid import Case, Grid
-from topology.regions import RegionCut, cut_network
+from topology.regions import RegionCut, cut_network, outages_across_regions
 from topology.varying import Values
 
 Reshape = Callable[[Grid, Mapping[str, str]], Grid]
@@ -175,6 +175,14 @@ class ScenarioMarket:
     def cut_of(self, network: DcNetwork) -> RegionCut:
         """Divide a network into the market's regions."""
         return cut_network(network, [self.region_of_site[bus] for bus in network.bus_ids])
+
+    @property
+    def central_outages(self) -> list[str]:
+        """The outages that a coupling of the regions cannot carry. In memory, the grid then clears as one region."""
+        if not self.case.grid.security:
+            return []
+        network = self.network_of(self.case.grid)
+        return outages_across_regions(network, [self.region_of_site[bus] for bus in network.bus_ids])
 
     def offers(self, number: int) -> list[Offer]:
         """Return the honest offers of an interval, without those of stores."""

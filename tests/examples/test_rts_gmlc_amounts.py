@@ -47,7 +47,10 @@ def test_the_main_scenario_has_the_optimal_prices() -> None:
 
 @proves("rts_gmlc/secure_day.yaml")
 def test_the_secure_day_survives_outages_produces_its_losses_and_keeps_minimums() -> None:
-    announced = {"split the grid": "unless that splits the grid"}
+    announced = {
+        "split the grid": "unless that splits the grid",
+        "secures only branches": "the outage of a unit or link",
+    }
     result = simulated("rts_gmlc/secure_day.yaml", announced, intervals=2, look_ahead_h=0)
     lines = lines_of(JANUARY)
     units = read(JANUARY, "units").set_index("id")

@@ -145,7 +145,7 @@ class Monitor:
         """A market that has seen an overload has priced it with the penalty."""
         alone = sorted({barrier.name for barrier in cleared.barriers if barrier.phrase == ALONE})
         penalty = self._roster.rules.line_violation_micro_per_mwh / MICRO
-        causes = {"no offer could relieve {} for less than the penalty": [limit.name]}
+        causes = {"no offer could relieve {} for less than the penalty, `violation_price`": [limit.name]}
         if alone and limit.shadow_price_per_mwh < penalty - SAME_PER_MWH:
             causes = {f"{ALONE}, so no market saw the whole flow": alone}
         self.log.add(Kind.OVERLOAD, cleared.interval, {limit.name: limit.overload_w / W_PER_MW}, causes)

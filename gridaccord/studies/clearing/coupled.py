@@ -6,7 +6,7 @@ Money is in currency units. At a positive LMP, consumers pay. The module `readin
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, field, replace
 from math import nan
 from statistics import fmean
 
@@ -99,6 +99,35 @@ class LimitFlow:
     flow_mw: float
     limit_mw: float
     shadow_price: float
+
+
+@dataclass(frozen=True, slots=True)
+class BranchOverload:
+    """A branch that the dispatch overloads: after an `outage`, or with None in the intact grid."""
+
+    branch: str
+    from_bus: str
+    to_bus: str
+    outage: str | None
+    flow_mw: float
+    limit_mw: float
+    excess_mw: float
+
+
+@dataclass(frozen=True, slots=True)
+class Penalties:
+    """The parts of an objective that nobody pays: for shed demand, curtailed fixed power, and broken limits."""
+
+    shed: float = 0.0
+    curtailed: float = 0.0
+    violated: float = 0.0
+
+    @property
+    def total(self) -> float:
+        return self.shed + self.curtailed + self.violated
+
+    def plus(self, per_h: Penalties, hours: float) -> Penalties:
+        return Penalties(*(own + other * hours for own, other in zip(astuple(self), astuple(per_h), strict=True)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,6 +230,9 @@ class IntervalResult:
     co2_t_per_h: float = 0.0
     extra_buses: frozenset[str] = frozenset()
     """The buses inside links with losses."""
+    overloads: tuple[BranchOverload, ...] = ()
+    """The largest comes first."""
+    penalties: Penalties = field(default_factory=Penalties)
 
     @property
     def loss_mw(self) -> float:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
+from functools import partial
 
 from rich.console import Console
 from rich.table import Table
@@ -14,6 +16,7 @@ from gridaccord.studies.clearing.coupled import (
     LimitFlow,
     NamedPower,
     OutageFlow,
+    Penalties,
     RegionResult,
 )
 from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAheadReport
@@ -69,6 +72,7 @@ def show_clear(report: ClearReport, case: str) -> None:
         "case": f"{case} {result.interval.time}".rstrip(),
         "objective": f"{result.objective:,.2f} {asset}/h",
         "production cost": f"{result.production_cost:,.2f} {asset}/h",
+        **_penalty_pairs(result.penalties, f"{asset}/h"),
         **({"CO2": f"{result.co2_t_per_h:,.2f} t/h"} if result.co2_t_per_h else {}),
         "certified gap": f"{result.gap:.6f} {asset}/h ({_relative(result.gap_relative)} of the objective)",
     }
@@ -106,6 +110,10 @@ def show_clear(report: ClearReport, case: str) -> None:
         _line(console, f"{link.name}: {link.flow_mw / measure.mwh_per_unit:.1f} {measure.rate}")
     for label, powers in (("shed", result.shed), ("curtailed", result.curtailed), ("violated", result.violations)):
         _line(console, f"{label}: {_powers(powers)}")
+    if result.overloads:
+        console.print()
+        _show_first(console, "remaining overloads", [asdict(one) for one in result.overloads])
+    _show_remedies(console, result.penalties, "these prices", is_secure=bool(report.settings.security))
     if report.with_prices:
         _show_prices(console, result, asset, with_voltage=report.settings.voltage)
     for name in report.tables:
@@ -113,15 +121,32 @@ def show_clear(report: ClearReport, case: str) -> None:
     _show_warnings(console, report.warnings)
 
 
+def _penalty_pairs(penalties: Penalties, unit: str) -> dict[str, str]:
+    parts = ", ".join(f"{name} {money:,.2f}" for name, money in asdict(penalties).items() if money)
+    return {"penalties": f"{penalties.total:,.2f} {unit} of the objective: {parts}"} if parts else {}
+
+
+def _show_remedies(console: Console, penalties: Penalties, prices: str, *, is_secure: bool) -> None:
+    """Say which penalties set prices, and which options change them."""
+    sizes = {"the value of lost load": penalties.shed + penalties.curtailed, "the violation price": penalties.violated}
+    if causes := " and ".join(name for name, money in sizes.items() if money):
+        _line(
+            console, f"penalties set {prices}: {causes}. Give your own with --value-of-lost-load and --violation-price"
+        )
+        if is_secure:
+            _line(console, "--monitored, --monitored-from-kv and --emergency-factor choose the limits after an outage")
+
+
+def _show_first(console: Console, heading: str, rows: Sequence[Record]) -> None:
+    more = f"; the first {_MOST_ROWS} follow, and --json has all" if len(rows) > _MOST_ROWS else ""
+    _line(console, f"{heading}: {len(rows) or 'none'}{more}")
+    _show_records(console, rows[:_MOST_ROWS])
+    console.print()
+
+
 def _show_saved(console: Console, saved: SavedReport, *, is_secure: bool) -> None:
     """Print the worst overloads at the saved point, and the redispatch that the market has found."""
-
-    def show(heading: str, rows: Sequence[Record]) -> None:
-        more = f"; the first {_MOST_ROWS} follow, and --json has all" if len(rows) > _MOST_ROWS else ""
-        _line(console, f"{heading}: {len(rows) or 'none'}{more}")
-        _show_records(console, rows[:_MOST_ROWS])
-        console.print()
-
+    show = partial(_show_first, console)
     records = overload_records(saved)
     show("overloads at the saved point", [one for one in records if not one["outage"]])
     show("overloads after an outage", after_outage := [one for one in records if one["outage"]])
@@ -230,6 +255,7 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
         {
             "objective": f"{summary.objective:,.2f} {asset} in {summary.hours:g} hours",
             "production cost": f"{summary.production_cost:,.2f} {asset}",
+            **_penalty_pairs(summary.penalties, asset),
             **({"total cost": f"{summary.totals['total_cost']:z,.2f} {asset}"} if summary.totals else {}),
             **({"CO2": f"{summary.co2_t:,.2f} t"} if summary.co2_t else {}),
             "certified gap": f"at most {summary.gap_max:.6f} {asset}/h, "
@@ -254,6 +280,7 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
         | _outage_and_loss_pairs(summary, asset)
         | ({} if summary.day_ahead is None else _day_ahead_pairs(summary.day_ahead, asset)),
     )
+    _show_remedies(console, summary.penalties, "the prices of some intervals", is_secure=bool(summary.outage_hours))
     _show_warnings(console, warnings)
 
 
@@ -309,7 +336,11 @@ def _powers(powers: Sequence[NamedPower]) -> str:
     if not powers:
         return "nothing"
     total = sum(power.mw for power in powers)
-    return f"{total:.3f} MW: " + ", ".join(f"{power.name} {power.mw:.3f} MW" for power in powers)
+    more = ""
+    if len(powers) > _MOST_ROWS:
+        more = f" and {len(powers) - _MOST_ROWS:,} smaller ones, which --json has"
+        powers = sorted(powers, key=lambda power: -power.mw)[:_MOST_ROWS]
+    return f"{total:.3f} MW: " + ", ".join(f"{power.name} {power.mw:.3f} MW" for power in powers) + more
 
 
 def _relative(value: float | None) -> str:

@@ -163,6 +163,8 @@ def _constraints_json(result: IntervalResult) -> Json:
         "shed": [asdict(power) for power in result.shed],
         "curtailed": [asdict(power) for power in result.curtailed],
         "violations": [asdict(power) for power in result.violations],
+        "overloads": [asdict(overload) for overload in result.overloads],
+        "penalties": asdict(result.penalties),
     }
 
 

@@ -12,7 +12,7 @@ from actors.fleet.area_price import PricedDemand, weighted_lmp
 from actors.fleet.production import production_cost
 from actors.fleet.roles import Identity, Role
 from coordinator.interval.statements.schedules import Curve
-from coordinator.market.clearing import Clearing, loss_and_voltage_prices
+from coordinator.market.clearing import Clearing, limits_of, loss_and_voltage_prices
 from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, scaled
 from coordinator.market.limits import LimitResult, Limits
@@ -26,12 +26,14 @@ from gridaccord.scenario.cases import MarketInterval
 from gridaccord.simulation.book import Book
 from gridaccord.studies.clearing.coupled import (
     BranchFlow,
+    BranchOverload,
     BusPrice,
     IntervalResult,
     LimitFlow,
     LinkFlow,
     NamedPower,
     OutageFlow,
+    Penalties,
     RegionResult,
     UnitDispatch,
 )
@@ -110,6 +112,8 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         measures={carrier: cut.network.measure(carrier) for carrier in cut.network.markets},
         outages=outages,
         limits=limits,
+        overloads=_overloads(flows, outages, coupled.rules.tolerance_w),
+        penalties=_penalties(coupled, clearing, sum(shed_w.values()), sum(curtailed_w.values())),
         extra_buses=extra_buses(cut.network.bus_ids, used),
         loss_surplus=0.0 if clearing.losses is None else clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS),
     )
@@ -304,6 +308,32 @@ def _violations(coupled: CoupledInterval, flows: Sequence[BranchFlow], flow_w: I
     excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
     violated = np.flatnonzero(excess_w > coupled.rules.tolerance_w).tolist()
     return tuple(NamedPower(flows[branch].name, int(excess_w[branch]) / W_PER_MW) for branch in violated)
+
+
+def _overloads(
+    flows: Sequence[BranchFlow], outages: Sequence[OutageFlow], tolerance_w: int
+) -> tuple[BranchOverload, ...]:
+    branch_of = {one.id: one for one in flows}
+    # Only a limit with a shadow price can be broken, and then the flow lies beyond it.
+    priced: list[tuple[BranchFlow, str | None, float, float]] = [
+        (one, None, one.flow_mw, one.limit_mw) for one in flows if one.shadow_price and one.limit_mw is not None
+    ]
+    priced += ((branch_of[one.branch], one.outage, one.flow_mw, one.limit_mw) for one in outages)
+    found = (
+        BranchOverload(branch.id, branch.from_bus, branch.to_bus, outage, flow_mw, limit_mw, round(excess_mw, 6))
+        for branch, outage, flow_mw, limit_mw in priced
+        if (excess_mw := abs(flow_mw - limit_mw)) * W_PER_MW > tolerance_w
+    )
+    return tuple(sorted(found, key=lambda one: -one.excess_mw))
+
+
+def _penalties(coupled: CoupledInterval, clearing: Clearing, shed_w: int, curtailed_w: int) -> Penalties:
+    """Return the penalties per hour. Those for a few watts of rounding are left out."""
+    rules = coupled.rules
+    violated_w = sum(one.overload_w for one in limits_of(coupled.cut.network, clearing))
+    lost = rules.value_of_lost_load_micro_per_mwh
+    parts = (shed_w, lost), (curtailed_w, lost), (violated_w, rules.line_violation_micro_per_mwh)
+    return Penalties(*(power_w * price / MICRO**2 * (power_w > rules.tolerance_w) for power_w, price in parts))
 
 
 def _dispatch(

@@ -13,7 +13,7 @@ from math import nan
 from statistics import fmean
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
-from gridaccord.studies.clearing.coupled import IntervalResult, NamedPower, UnitDispatch
+from gridaccord.studies.clearing.coupled import IntervalResult, NamedPower, Penalties, UnitDispatch
 from gridaccord.studies.clearing.day_ahead import COMMITTED, DayAheadReport
 from topology.grid import Resource
 from topology.series import SECONDS_PER_HOUR
@@ -89,6 +89,7 @@ class RunSummary:
     """The figures of the simulation, as a study has them."""
     real_range: tuple[float, float] = (nan, nan)
     """The lowest and the highest LMP without the buses inside links, for printing."""
+    penalties: Penalties = field(default_factory=Penalties)
 
     def with_day_ahead(self, report: DayAheadReport) -> RunSummary:
         """Return the totals with the costs of starts and stops. Units then have their own rules for ramps."""
@@ -137,6 +138,7 @@ def summarize(
         defaultdict[str, float](float) for _ in range(6)
     )
     loss_mwh = loss_surplus = co2_t = 0.0
+    penalties = Penalties()
     unit_of = {unit.id: unit for unit in units}
     previous: IntervalResult | None = None
     names: tuple[str, ...] = ()
@@ -151,6 +153,7 @@ def summarize(
         for other in result.limits:
             limit_hours[other.name] += hours
         loss_mwh, loss_surplus = loss_mwh + result.loss_mw * hours, loss_surplus + result.loss_surplus * hours
+        penalties = penalties.plus(result.penalties, hours)
         co2_t += result.co2_t_per_h * hours
         for energy, powers in ((curtailed, result.curtailed), (shed, result.shed), (violations, result.violations)):
             _add_energy(energy, powers, hours)
@@ -183,6 +186,7 @@ def summarize(
         loss_mwh=loss_mwh,
         loss_surplus=loss_surplus,
         co2_t=co2_t,
+        penalties=penalties,
         curtailed_mwh=dict(curtailed),
         shed_mwh=dict(shed),
         violation_mwh=dict(violations),

@@ -7,7 +7,11 @@ import pytest
 import gridaccord as ga
 from gridaccord.cli.consortium.grid_file import _rated_w
 from gridaccord.runs.results.tables import FOLDER, read_tables
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
 from tests.gridaccord.support import gridaccord
+from tests.gridaccord.ways_in.markets import random_market
+from topology.csv_folder import write_csv_folder
 from topology.dc import UNLIMITED_W
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
@@ -20,6 +24,21 @@ POCKET = {
     "cost_polynomials": "unit,c0,c1\ngas,0,30",
 }
 """After an outage, the other line would carry 110 MW against 100. Gas costs 30."""
+HVDC = {
+    "buses": "id,demand_mw\nnorth,0\nsouth,500",
+    "branches": LINES + "one,north,south,0,0.1,150,180\ntwo,north,south,0,0.1,150,180",
+    "links": "id,from_bus,to_bus,min_mw,max_mw\nhvdc,north,south,-400,400",
+    "units": "id,bus,min_mw,max_mw\nhydro,north,0,900\ngas,south,0,300",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\ngas,0,60",
+}
+TOWER = {
+    "buses": "id,area,demand_mw\na,west,0\nb,west,0\nc,east,150",
+    "branches": LINES + "\n".join(f"{line},{line[0]},{line[1]},0,0.1,100,120" for line in ("ab", "bc", "ac1", "ac2")),
+    "contingencies": "id,kind,element\ntower,branch,ab\ntower,branch,ac1",
+    "units": "id,bus,min_mw,max_mw\ncoal,a,0,300\ngas,c,0,300",
+    "cost_polynomials": "unit,c0,c1\ncoal,0,10\ngas,0,60",
+}
+"""Without the tower, one line carries 120 MW of coal at 10. Gas supplies the other 30 MW at 60."""
 RULES = [
     ({}, 10, 10_000),
     ({"value_of_lost_load": 20_000}, 10, 20_000),
@@ -67,6 +86,7 @@ def test_commands_and_studies_follow_the_rules(pocket, keys, shed_mw, price):
         assert sum(one["mw"] for one in found["shed"]) == pytest.approx(shed_mw, abs=1e-5)
         assert [one["lmp"] for one in found["prices"]] == pytest.approx([price, 30])
         assert found["objective"] == pytest.approx(found["central"]["objective"])
+        assert found["objective"] == pytest.approx((1010 - shed_mw) * 30 + sum(found["penalties"].values()))
     for stages in ({}, {"commitment": True}, {"day_ahead": True}):
         result = ga.Study(pocket, security="n-1", devices={"flexible_share": 0}, **keys, **stages).simulate()
         assert result.totals["shed_mwh"] == pytest.approx(shed_mw, abs=1e-5)
@@ -117,6 +137,50 @@ def test_a_rule_that_cannot_apply_is_refused(pocket, words, text):
     ran = gridaccord("clear", pocket, *words.split())
     assert ran.code
     assert text in ran.err
+
+
+def test_an_insecure_grid_gets_its_overloads_ranked_and_its_penalties_apart(tmp_path):
+    lines = LINES + "one,city,town,0,0.1,100,105\ntwo,city,town,0,0.1,50,102"
+    series = "time,demand:town\n2030-01-01T00:00:00+00:00,110\n2030-01-01T01:00:00+00:00,90"
+    case = written(tmp_path / "weak", POCKET | {"branches": lines, "series": series})
+    found = cleared(case, "--violation-price", "1000")
+    ranked = [tuple(one.values()) for one in found["overloads"]]
+    assert ranked[0] == ("two", "city", "town", "one", 110, 102, 8)
+    assert set(ranked[1:]) == {("one", "city", "town", "two", 110, 105, 5), ("two", "city", "town", None, 55, 50, 5)}
+    assert found["penalties"] == pytest.approx({"shed": 0, "curtailed": 0, "violated": 18_000})
+    for command, unit in (("clear", "EUR/h"), ("couple", "EUR")):
+        text = gridaccord(command, case, "--security", "n-1", "--violation-price", "1000").out
+        assert f"18,000.00 {unit} of the objective: violated 18,000.00" in text
+        assert ": the violation price. Give your own with --value-of-lost-load and --violation-price" in text
+        assert "--monitored-from-kv" in text
+    assert "penalties" not in gridaccord("clear", case, "--time", "2030-01-01T01:00:00+00:00").out
+
+
+def test_plain_n_1_says_that_it_leaves_out_links_and_units(tmp_path):
+    (warning,) = cleared(written(tmp_path / "hvdc", HVDC))["warnings"]
+    assert warning.endswith("`n-1` leaves out, because it secures only branches: 3 (hvdc, hydro, gas)")
+
+
+def test_a_tower_with_a_tie_line_and_an_inner_line_is_solved_centrally_or_refused(tmp_path):
+    case = written(tmp_path / "tower", TOWER)
+    found = cleared(case)
+    assert found["objective"] == pytest.approx(3000)
+    assert "outages that a coupling cannot carry, so the grid is solved centrally: 1 (tower)" in found["warnings"]
+    study = ga.Study(case, security="n-1", devices={"flexible_share": 0, "meters": 4})
+    direct, coupled = study.simulate(), study.simulate(coupled=True)
+    assert coupled.totals["production_cost"] == pytest.approx(3000)
+    assert coupled.regions.to_numpy() == pytest.approx(direct.regions.to_numpy(), abs=1e-3, nan_ok=True)
+    with pytest.raises(ga.GridAccordError, match="outage tower: its branches must lie in one region"):
+        prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("seed", range(8))
+def test_coupling_with_cheap_overloads_finds_the_central_optimum(seed, tmp_path):
+    market = random_market(seed, security="n-1", losses=None, commitment=None, groups=None)
+    write_csv_folder(market.case, tmp_path / "case")
+    found = cleared(tmp_path / "case", "--check", "--violation-price", (20, 2000)[seed % 2])
+    assert found["objective"] == pytest.approx(found["central"]["objective"], rel=1e-6, abs=0.01)
 
 
 def test_a_new_rating_does_not_monitor_a_line():

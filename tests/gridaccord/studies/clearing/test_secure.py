@@ -24,7 +24,9 @@ def test_the_secure_day_costs_what_an_independent_program_finds(tmp_path):
     ]
     assert day["objective"] == pytest.approx(1_263_800.50, 1e-6)
     assert day["rounds_mean"] < 1.6
-    assert day["warnings"] == ["outages that would split the grid, and are left out: 2 (52, 90)"]
+    splitting, unsecured = day["warnings"]
+    assert splitting == "outages that would split the grid, and are left out: 2 (52, 90)"
+    assert unsecured.startswith("links and units whose outage `n-1` leaves out")
     rows = list(csv.DictReader((tmp_path / "out" / "outages.csv").read_text().splitlines()))
     assert len(rows) == sum(day["outage_hours"].values()) > 48
     assert all(float(row["flow_mw"]) == pytest.approx(float(row["limit_mw"]), abs=1e-3) for row in rows)
