@@ -93,6 +93,17 @@ def test_commands_and_studies_follow_the_rules(pocket, keys, shed_mw, price):
         assert result.lmp.iloc[0].tolist() == pytest.approx([price, 30])
 
 
+@pytest.mark.parametrize("coupled", [False, True])
+def test_a_store_offers_below_a_low_value_of_lost_load(pocket, coupled):
+    """The battery saves 4 of the 10 MWh in the second."""
+    battery = {"name": "box", "bus": "town", "power_mw": 4, "energy_mwh": 20}
+    profile = {"start": "2030-01-01T00:00:00+00:00", "factors": [0.5, 1, 0.5]}
+    keys = {"batteries": [battery], "load_profile": profile, "devices": {"flexible_share": 0}}
+    result = ga.Study(pocket, security="n-1", value_of_lost_load=3000, **keys).simulate(coupled=coupled)
+    assert result.totals["shed_mwh"] == pytest.approx(6, abs=1e-3)
+    assert result.lmp["town"].tolist() == pytest.approx([30, 3000, 30])
+
+
 def test_the_load_is_a_reference_that_does_not_depend_on_the_first_bus(pocket):
     mean = (100 * 10_000 + 900 * 30) / 1000
     prices = cleared(pocket, "--price-reference", "load")["prices"]
