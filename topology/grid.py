@@ -774,7 +774,7 @@ class Case:
     batteries: tuple[StoreRow, ...] = ()
     """The stores that replace the units with their ids, once the case has several intervals."""
     refilled: frozenset[str] = frozenset()
-    """The stores that must end with their `initial_mwh`. A study turns cyclic stores into such ones."""
+    """The stores that must end with their first energy, such as cyclic ones. A scenario's own go by their resource."""
 
     @property
     def unit_stores(self) -> tuple[UnitStore, ...]:

@@ -351,4 +351,8 @@ def stores_of(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval
     changes = [one.changes for one in intervals]
     rows = () if scenario.idle_stores and not scenario.commitment else case.stores
     of_case = (CaseStore.of(row, changes, is_refilled=row.id in case.refilled) for row in rows)
-    return [*scenario.stores.values(), *of_case]
+    of_scenario = (
+        store.model_copy(update={"min_final": store.initial}) if store.resource in case.refilled else store
+        for store in scenario.stores.values()
+    )
+    return [*of_scenario, *of_case]

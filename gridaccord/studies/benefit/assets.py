@@ -17,7 +17,7 @@ _FULL_SHARE = 0.999
 
 
 class Use(NamedTuple):
-    """`energy_mwh` is what a line or link carries in both directions, or what a unit or store injects.
+    """`energy_mwh` is what a line or link carries in both directions, what a store injects, or a unit's energy.
 
     `utilization` relates that to full power all the time. `full_hours` is the time at full power, or at a limit.
     `earnings` are the congestion rent of a line or link at LMPs, or the profit of a unit or store.
@@ -43,7 +43,7 @@ def described(change: Change, case: Case) -> str:
         size = f"{_shown(store.discharge_mw)} MW and {_shown(store.max_mwh)} MWh at {store.bus}"
     elif change.kind == "unit":
         unit = next(unit for unit in case.grid.resources if unit.id == change.id)
-        size = f"{_shown(unit.max_mw)} MW at {unit.bus}"
+        size = f"{_shown(max(unit.max_mw, -unit.min_mw))} MW{' of demand' * (-unit.min_mw > unit.max_mw)} at {unit.bus}"
     else:
         from_bus, to_bus, rating_mw = _line(change, case)
         size = f"{f'{_shown(rating_mw)} MW' if rating_mw else 'no limit'} from {from_bus} to {to_bus}"
@@ -66,7 +66,7 @@ def use_of(change: Change, case: Case, study: StoredStudy) -> Use:
         dispatch = study.table("dispatch")
         column, size_mw = _resource(change, case, dispatch.columns)
         earnings = study.table("profits")[column].sum()
-        power_mw = dispatch[column].clip(lower=0)
+        power_mw = dispatch[column].clip(lower=0) if change.kind == "store" else dispatch[column].abs()
         is_full = pd.Series(False, hours.index)
     energy_mwh = float((power_mw * hours).sum())
     if size_mw:
@@ -95,7 +95,7 @@ def _resource(change: Change, case: Case, columns: pd.Index) -> tuple[str, float
         return store.resource if store.resource in columns else store.id, store.discharge_mw
     unit = next(unit for unit in case.grid.resources if unit.id == change.id)
     name = case.grid.resource_names[unit.id]
-    return name if name in columns else unit.id, unit.max_mw
+    return name if name in columns else unit.id, max(unit.max_mw, -unit.min_mw)
 
 
 def _shown(value: object) -> str:

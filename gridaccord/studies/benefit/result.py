@@ -16,10 +16,14 @@ from gridaccord.figures.gains import gains
 from gridaccord.studies.benefit.appraisal import HOURS_PER_YEAR, Costs, periods_per_year
 from gridaccord.studies.benefit.assets import Use, action_of, described, use_of
 from gridaccord.studies.benefit.variants import Pair
-from gridaccord.studies.study_folder.cost_errors import doubt_about, saving_errors
+from gridaccord.studies.study_folder.cost_errors import doubt_about, first_energy_warnings, saving_errors
 from gridaccord.studies.study_folder.overview import StoredStudy
+from topology.errors import counted
 
-EFFECTS = ("total_cost", "production_cost", "co2_t", "curtailed_mwh", "shed_mwh", "loss_mwh", "congested_hours")
+EFFECTS = (
+    *("total_cost", "production_cost", "flexed_cost", "shed_cost", "stored_value", "withdrawal_value"),
+    *("co2_t", "curtailed_mwh", "shed_mwh", "missing_mwh", "loss_mwh", "overload_mwh", "congested_hours"),
+)
 BOTH = "both"
 WITHOUT = "without"
 WITH = "with"
@@ -122,6 +126,7 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
     ]
     assets = pd.DataFrame(labels, columns=["id", "action", "kind", "description"])
     count = periods_per_year(hours)
+    effects = _mean([year.effects for year in years])
     return Benefit(
         name=scenario.name,
         currency=scenario.market.asset,
@@ -133,10 +138,10 @@ def benefit_of(pairs: Sequence[Pair], costs: Costs | None) -> Benefit:
         doubt=doubt_about(benefit, errors, settings),
         regions=_mean([year.regions for year in years]).rename_axis("region"),
         assets=assets.join(_mean([year.uses for year in years])).set_index("id"),
-        effects=_mean([year.effects for year in years]),
+        effects=effects,
         years=table.drop("", errors="ignore"),
         appraisal=costs.appraisal(count * benefit, count * error) if costs else None,
-        notes=[*_notes(first, [year.hours for year in years], costs)],
+        notes=[*_shed_notes(effects), *_notes(first, [year.hours for year in years], costs)],
         warnings=_grouped({name: year.warnings for name, year in by_year.items()}),
         settings=settings,
     )
@@ -157,10 +162,14 @@ def _year(pair: Pair) -> _Year:
     assert of_project, "this release has run the study"
     texts = {WITHOUT: base.folder.warnings(), WITH: project.folder.warnings()}
     common = [text for text in texts[WITHOUT] if text in texts[WITH]]
+    benefit = base.overview.totals["total_cost"] - project.overview.totals["total_cost"]
+    errors = saving_errors(of_base, of_project)
+    stored_value = project.overview.totals["stored_value"] - base.overview.totals["stored_value"]
+    common += first_energy_warnings(benefit, sum(errors.values()), stored_value)
     return _Year(
         float(project.intervals["hours"].sum()),
-        base.overview.totals["total_cost"] - project.overview.totals["total_cost"],
-        saving_errors(of_base, of_project),
+        benefit,
+        errors,
         pd.DataFrame.from_dict(gains(base.overview.region_totals, project.overview.region_totals), orient="index"),
         pd.DataFrame(uses, columns=list(Use._fields), dtype=float),
         effects,
@@ -178,6 +187,15 @@ def _sampling_error(benefits: pd.Series[float]) -> float:
     return float(stdtrit(count - 1, (1 + _CONFIDENCE) / 2) * benefits.std() / sqrt(count)) if count > 1 else 0.0
 
 
+def _shed_notes(effects: pd.DataFrame) -> Iterator[str]:
+    """A few hours of shortage can outweigh all else, at a price that the user has not chosen."""
+    change = effects["change"]
+    if round(change["shed_mwh"], 2):
+        amount = f"the benefit has {-change['shed_cost']:+,.0f} for {abs(change['shed_mwh']):,.2f} MWh"
+        direction = "less" if change["shed_mwh"] < 0 else "more"
+        yield f"{amount} {direction} shed demand, at {change['shed_cost'] / change['shed_mwh']:,.0f} per MWh"
+
+
 def _notes(first: Pair, hours: Sequence[float], costs: Costs | None) -> Iterator[str]:
     scenario = first.project.scenario
     mean_h = sum(hours) / len(hours)
@@ -189,6 +207,8 @@ def _notes(first: Pair, hours: Sequence[float], costs: Costs | None) -> Iterator
         yield f"{scaled} by a factor of {periods_per_year(mean_h):,.4g}{caution}"
     if len(hours) == 1:
         yield "the error holds for these series; it does not cover other weather, demand or fuel prices"
+    if refilled := sorted(first.base.case.refilled | first.project.case.refilled):
+        yield counted("stores that must end with their first energy", refilled)
     if scenario.forecast_errors:
         yield "both studies have the same single draw of forecast errors; try other values of `seed`"
     yield "no random outage is counted; `gridaccord adequacy` draws them"

@@ -55,4 +55,5 @@ def _job(pair: Pair, variant: Variant, *, resume: bool) -> Job:
     inputs = Inputs(SentScenario(scenario))
     name = f"{scenario.name}, weather year {pair.year}" if pair.year else scenario.name
     case = sent_case(scenario, variant.case)
-    return Job(name, inputs, case, StudyFolder(variant.folder), inputs.identity(scenario), resume)
+    made_from = inputs.identity(scenario) | ({"refilled_stores": sorted(case.refilled)} if case.refilled else {})
+    return Job(name, inputs, case, StudyFolder(variant.folder), made_from, resume)

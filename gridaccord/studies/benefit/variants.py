@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import csv
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
+from gridaccord.inputs.variants.keys import Change
 from gridaccord.scenario.day_ahead.look_ahead import look_ahead_hours
 from gridaccord.scenario.market import market_of, stores_of
 from gridaccord.scenario.scenario import Scenario
+from gridaccord.scenario.units import rules_for
 from gridaccord.studies.adequacy.inputs import WeatherSource, in_each_weather
+from gridaccord.studies.benefit.refilling import with_first_energy_kept
 from gridaccord_base.errors import ConfigurationError
 from topology.grid import Case
 
@@ -38,34 +40,55 @@ def pairs_of(scenario: Scenario, case: Case, weather: WeatherSource | None, outp
 
     Their folders are in `output`. The folder `scratch` must last as long as they are used.
     """
-    if not scenario.changes:
-        example = "changes: [{add: line, id: new, like: old}]"
-        raise ConfigurationError(f"{scenario.name} has no `changes` to value; describe the project, as in `{example}`")
+    _check_changes(scenario)
     years = [("", scenario, case)] if weather is None else in_each_weather(scenario, weather)
     pairs = []
     for year, project, project_case in years:
         folder = output / f"weather-{quote(year, safe='')}" if weather else output
         base = _without_changes(project, project_case)
         base_case = base.read_case()
+        if not scenario.cap_offers and rules_for(base_case) != rules_for(project_case):
+            problem = (
+                "they alter the case's highest cost, which is beyond the price cap and sets the value of lost load"
+            )
+            raise ConfigurationError(f"changes: {problem}; keep that cost, so that both studies have the same value")
         equal = dict(_equal_keys((base, base_case), (project, project_case), scratch))
         pairs.append(
             Pair(
                 year,
-                Variant(base.model_copy(update=equal), base_case, folder / "base"),
-                Variant(project.model_copy(update=equal), project_case, folder / "project"),
+                Variant(base.model_copy(update=equal), with_first_energy_kept(base, base_case), folder / "base"),
+                Variant(
+                    project.model_copy(update=equal), with_first_energy_kept(project, project_case), folder / "project"
+                ),
             )
         )
     return pairs
 
 
+def _check_changes(scenario: Scenario) -> None:
+    if not scenario.changes:
+        example = "changes: [{add: line, id: new, like: old}]"
+        raise ConfigurationError(f"{scenario.name} has no `changes` to value; describe the project, as in `{example}`")
+    edited = set()
+    for number, change in enumerate(scenario.changes):
+        name = f"{change.kind} {change.id}"
+        if change.kind == "store" and scenario.idle_stores and not scenario.commitment:
+            raise ConfigurationError(f"changes[{number}]: with `idle_stores`, {name} does nothing; leave out that key")
+        if change.remove and name in edited:
+            raise ConfigurationError(f"changes[{number}]: it undoes an earlier entry for {name}; leave that one out")
+        if not change.remove:
+            edited.add(name)
+
+
 def _without_changes(scenario: Scenario, case: Case) -> Scenario:
-    """Return the scenario without its changes, and without the keys' entries for the elements that these add."""
-    added = [change for change in scenario.changes if change.add]
-    grid = case.grid
-    owners = Counter(
-        element.id for kind in (grid.branches, grid.links, grid.resources, case.stores) for element in kind
-    )
-    ids = {change.id for change in added if owners[change.id] == 1}
+    """Return the scenario without its changes, and without the keys' entries for the elements that these add.
+
+    The files of `series` decide the intervals, so all of them stay. A new element that has one is added and removed.
+    """
+    replaced = {(change.kind, change.id) for change in scenario.changes if change.remove}
+    added = [change for change in scenario.changes if change.add and (change.kind, change.id) not in replaced]
+    named = {entry.id for entry in scenario.series if entry.element != "demand"}
+    with_series = [change for change in added if change.id in named]
     bidders = {change.id for change in added if change.kind in ("unit", "store")}
     bidders |= {store.resource for store in case.stores if store.id in bidders}
     lines = {change.id for change in added if change.kind == "line"}
@@ -78,8 +101,7 @@ def _without_changes(scenario: Scenario, case: Case) -> Scenario:
         raise ConfigurationError("monitored: it has only new lines; add a branch that exists without the project")
     update = {
         "name": f"{scenario.name}, without its changes",
-        "changes": (),
-        "series": tuple(entry for entry in scenario.series if entry.element == "demand" or entry.id not in ids),
+        "changes": (*with_series, *(Change(remove=change.kind, id=change.id) for change in with_series)),
         "strategies": tuple(entry for entry in strategies if entry.units),
         "monitored": tuple(line for line in scenario.monitored if line not in lines),
         "security": security if isinstance(security, str) else tuple(line for line in security if line not in lines),

@@ -16,6 +16,7 @@ SOURCES = {
     "samples": "choice of weather years",
 }
 """The label of each source of error."""
+_NOTABLE_SHARE = 0.01
 
 
 class CostErrors(TypedDict):
@@ -56,6 +57,14 @@ def doubt_about(saving: float, errors: Mapping[str, float], settings: Mapping[st
         return "the total cost does not change beyond rounding"
     problem = f"the saving of {saving:z,.0f} is within its error of {error:,.0f}, so it and the gains may be noise"
     return f"{problem}; most of that error is from the {SOURCES[source]}: {remedy_for(source, settings)}"
+
+
+def first_energy_warnings(saving: float, error: float, stored_value: float) -> list[str]:
+    """Return a warning if `stored_value`, the change of that figure, is a notable part of a saving."""
+    if abs(stored_value) <= max(_NOTABLE_SHARE * abs(saving), error):
+        return []
+    problem = f"the saving has {stored_value:+,.0f} for the first energy of stores, an estimate that its error omits"
+    return [f"{problem}; fix their last levels with `min_final` or the series `min_mwh`"]
 
 
 def remedy_for(source: str, settings: Mapping[str, Any]) -> str:
