@@ -2,11 +2,13 @@
 
     python -m benchmarks.week [--seed 3] [--days 7] [--interval-h 6] [--keep DIR]
 
-The nodes and gateways of the example `unattended` run in one process. Seed 0 is a calm week; others draw mishaps.
+The nodes and gateways of the example `unattended` run in one process, under the terms of the founding guide. Seed 0 is
+a calm week; others draw deviations and mishaps.
 
 processes   programs in one thread, on a simulated clock
 network     gRPC in memory
 consortium  starts, stops and kills the nodes and gateways
+disks       backs up, loses and recovers their disks
 mishaps     draws what goes wrong
 running     runs a week
 books       reads bills and balances from the ledgers

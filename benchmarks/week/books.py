@@ -11,11 +11,12 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region.charges import Reason, charges
 from coordinator.interval.chain.suspension.debts import unpaid_micro
+from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.accounts import balance
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from gridaccord.ledgers.run_ledgers import LEDGER, chain_file, read_ledger
-from gridaccord.runs.results.region_history import read_region_history
+from gridaccord.runs.results.region_history import RegionHistory, read_region_history
 
 _OPENING_EUR = 50_000
 
@@ -31,6 +32,9 @@ class Line:
     energy_wh: int
     is_estimated: bool
     paid_eur: float
+    position_w: int = 0
+    """The power that was sold a day ahead, unless the position has lapsed."""
+    day_ahead_price_per_mwh: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +58,19 @@ def chain_folder(folder: Path, chain: str) -> Path:
     return folder / "nodes" / ("exchange" if chain == "hub" else chain) / "chains" / chain
 
 
+def _position(history: RegionHistory, interval: Interval, resource: str) -> tuple[int, float]:
+    """Return a resource's power in the day-ahead market, and its price per MWh."""
+    if interval in history.day_ahead.settled:
+        day = max(day for day in history.day_ahead.days if day.start_s <= interval.start_s)
+        priced = history.day_ahead.days[day].planned.priced
+        assert priced is not None, "only a plan with prices has positions"
+        number = (interval.start_s - day.start_s) // priced.duration_s
+        for position in priced.positions:
+            if position.name == resource:
+                return position.power_w[number], dict(priced.prices)[position.site][number] / MICRO
+    return 0, 0.0
+
+
 def read_books(folder: Path, region: str) -> Books:
     hub = HubIntervals.of(read_ledger(chain_folder(folder, "hub") / LEDGER))
     history = read_region_history(chain_file(chain_folder(folder, region) / LEDGER))
@@ -69,9 +86,8 @@ def read_books(folder: Path, region: str) -> Books:
             if bill.version:
                 price = bill.price / (MICRO << PRICE_BITS)
                 paid_eur = bill.credited / MICRO
-                lines.append(
-                    Line(interval.start_s, name, bill.power_w, price, bill.metered_wh, bill.substituted, paid_eur)
-                )
+                billed = (bill.power_w, price, bill.metered_wh, bill.substituted, paid_eur)
+                lines.append(Line(interval.start_s, name, *billed, *_position(history, interval, name)))
     for interval in history.gates.keys() | history.schedules.keys():
         for reason in Reason:
             for charge in charges(intervals, reason, interval).values():

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from random import Random
 
 from examples.unattended.files import ORGANIZATIONS, REGIONS, iso_time
-from examples.unattended.physics import DAY_S, HOUR_S
+from examples.unattended.physics import DAY_S, HARBOUR, HOUR_S, SQUARE
 
 OPENS_S = 1_748_822_400
 """Monday, 2 June 2025. Each seed has the weather of another week from then on."""
-GATE_CLOSURE_S = 12
+GATE_CLOSURE_S = 20
+"""As in the founding guide. Chains make a block for each second that they wait, so more would cost much CPU time."""
+_LARGEST_DEVIATION = 0.2
+_RECOVERY_S = 300
 _DAILY_IMPORTS_EUR = 1500
 """The town imports for about this much."""
 
@@ -25,6 +28,8 @@ class Trouble(StrEnum):
     PARTITION = "partition"
     FORECAST_ENDED = "forecast ended"
     ENGINE_FAILED = "engine failed"
+    DISK_LOST = "disk lost"
+    RECOVERY_ABANDONED = "recovery abandoned"
 
 
 _VICTIMS = {
@@ -39,6 +44,7 @@ class Mishap:
     """A trouble of one organization. If it begins at a gate, it waits for `after_blocks` blocks of the clearing.
 
     A partition `splits_hub` if the exchange is cut off with the organization, so that the others lose the hub.
+    A lost disk has its last backup from `backup_s`.
     """
 
     trouble: Trouble
@@ -47,6 +53,7 @@ class Mishap:
     until_s: int
     after_blocks: int = 0
     splits_hub: bool = False
+    backup_s: int | None = None
 
     def __str__(self) -> str:
         victims = f"{self.organization} and exchange" if self.splits_hub else self.organization
@@ -62,10 +69,12 @@ class Week:
     mishaps: tuple[Mishap, ...] = ()
     town_limit_eur: int | None = None
     hub_validators: tuple[str, ...] = ORGANIZATIONS
+    load_factors: dict[int, dict[str, float]] = field(default_factory=dict)
+    """The multiple of its forecast that each load draws, by the start of the interval. Deviations are no mishaps."""
 
     @property
     def is_calm(self) -> bool:
-        return not self.mishaps and self.town_limit_eur is None
+        return not self.mishaps and self.town_limit_eur is None and not self.load_factors
 
 
 def calm_week(seed: int, days: int, interval_h: int) -> Week:
@@ -73,22 +82,37 @@ def calm_week(seed: int, days: int, interval_h: int) -> Week:
     return Week(seed, range(opens_s, opens_s + days * DAY_S, interval_h * HOUR_S))
 
 
+def deviating_week(seed: int, days: int, interval_h: int) -> Week:
+    """Draw the deviations of both loads from their forecasts, in each interval."""
+    chance = Random(f"deviations {seed}")
+    week = calm_week(seed, days, interval_h)
+    factors = {
+        start_s: {load: 1 + chance.uniform(-1, 1) * _LARGEST_DEVIATION for load in (SQUARE, HARBOUR)}
+        for start_s in week.starts_s
+    }
+    return replace(week, load_factors=factors)
+
+
 def bad_week(seed: int, days: int, interval_h: int) -> Week:
-    """Draw each trouble once, and low collateral. Only the troubles of different organizations can overlap."""
+    """Draw deviations, each trouble once, and low collateral. Only the troubles of different organizations can overlap.
+
+    The abandoned recovery comes last, because the hub tolerates no further fault for the rest of its epoch.
+    """
     chance = Random(seed)
-    starts_s = calm_week(seed, days, interval_h).starts_s
+    week = deviating_week(seed, days, interval_h)
+    starts_s = week.starts_s
     limit_eur = round(days * _DAILY_IMPORTS_EUR * chance.uniform(0.8, 1.4))
-    # A hub at the exchange alone, which the other nodes follow, takes a third less CPU time.
-    hub_validators = ORGANIZATIONS if seed % 4 == 1 else ("exchange",)
+    abandoned_s = starts_s[-2] + chance.randrange(600, starts_s.step - 600)
+    abandoned = Mishap(Trouble.RECOVERY_ABANDONED, chance.choice(ORGANIZATIONS), abandoned_s, abandoned_s + _RECOVERY_S)
     for _ in range(100_000):
-        mishaps = [_draw(trouble, starts_s, chance) for trouble in Trouble]
+        mishaps = [_draw(trouble, starts_s, chance) for trouble in Trouble if trouble is not abandoned.trouble]
         mishaps.sort(key=lambda mishap: mishap.from_s)
         if not any(
             earlier.organization == later.organization and later.from_s <= earlier.until_s
             for place, later in enumerate(mishaps)
             for earlier in mishaps[:place]
         ):
-            return Week(seed, starts_s, tuple(mishaps), limit_eur, hub_validators)
+            return replace(week, mishaps=(*mishaps, abandoned), town_limit_eur=limit_eur)
     raise ValueError("the mishaps do not fit; give more days or shorter intervals")
 
 
@@ -100,6 +124,10 @@ def _draw(trouble: Trouble, starts_s: range, chance: Random) -> Mishap:
     within_s = range(60, starts_s.step - 600)
     until_s = start_s + gates * starts_s.step + chance.choice(within_s)
     splits_hub = trouble is Trouble.PARTITION and chance.random() < 0.5
+    backup_s = None
+    if trouble is Trouble.DISK_LOST:
+        backup_s = chance.choice(range(starts_s.start, start_s, starts_s.step)) + chance.choice(within_s)
+    mishap = Mishap(trouble, organization, start_s, until_s, splits_hub=splits_hub, backup_s=backup_s)
     if chance.random() < 0.5:
-        return Mishap(trouble, organization, start_s - GATE_CLOSURE_S, until_s, chance.randrange(30), splits_hub)
-    return Mishap(trouble, organization, start_s + chance.choice(within_s), until_s, splits_hub=splits_hub)
+        return replace(mishap, from_s=start_s - GATE_CLOSURE_S, after_blocks=chance.randrange(30))
+    return replace(mishap, from_s=start_s + chance.choice(within_s))

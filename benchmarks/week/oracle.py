@@ -27,6 +27,7 @@ DEAREST_OFFER = 150
 _SIZES_MW = {"upland": 4.0, "town": 3.5, "coast": 2.5}
 _PENALTY_PER_MWH = 20
 """Half of the hydro plant's cost."""
+_KILLS_GATEWAY = (Trouble.GATEWAY_KILLED, Trouble.COMPUTER_OFF, Trouble.DISK_LOST)
 _WH_PER_MWH = 1e6
 _ROUNDING_W = 10
 _LATE_READING_WH = 1500
@@ -88,6 +89,42 @@ def rest_eur(books: Books) -> float:
     return books.neutral_eur + books.charged_eur(Reason.DEFICIT, Reason.UNOPENED_OFFER)
 
 
+def named_eur(outcome: Outcome, region: str) -> float:
+    """Return the money that a region lacks, according to the alerts that its node shows in the end."""
+    return sum(alert.amount_micro or 0 for observer, alert in outcome.observed.last_alerts if observer == region) / 1e6
+
+
+def fair_income_eur(outcome: Outcome, owner: str) -> float:
+    """Return an owner's income by its meters and the prices. `unfair_charges` judges its adjustments and penalties.
+
+    Where readings are missing, the energy is that of the bills, which `unbilled_energy` compares with the meter.
+    Reserve has no meter, so its amounts are those of the ledger.
+    """
+    books = outcome.books[owner]
+    income_eur = books.charged_eur(Reason.ADJUSTMENT, Reason.UNOPENED_OFFER, Reason.RESERVE)
+    for line in books.lines:
+        energy_wh = line.energy_wh if line.is_estimated else outcome.true_wh(line.resource, line.start_s)
+        sold_wh = line.position_w * outcome.week.starts_s.step / HOUR_S
+        income_eur += (
+            sold_wh * line.day_ahead_price_per_mwh + (energy_wh - sold_wh) * line.price_per_mwh
+        ) / _WH_PER_MWH
+    return income_eur
+
+
+def wrong_incomes(outcome: Outcome) -> Iterator[str]:
+    """Each owner has its fair income, or an alert names the amount that its region lacks."""
+    for owner, books in outcome.books.items():
+        missing_eur = fair_income_eur(outcome, owner) - books.income_eur
+        if abs(missing_eur) > _LATE_READINGS_EUR and not _is_named(outcome, owner):
+            yield f"{owner}: has {books.income_eur:,.2f} EUR, and lacks {missing_eur:,.2f} without an alert"
+
+
+def _is_named(outcome: Outcome, region: str) -> bool:
+    """Return whether alerts name all that a region's owner and its neutral account lack together."""
+    alerted_eur = named_eur(outcome, region)
+    return bool(alerted_eur) and abs(rest_eur(outcome.books[region]) + alerted_eur) <= _LATE_READINGS_EUR
+
+
 def misplaced_money(outcome: Outcome) -> Iterator[str]:
     """Owners get their bills, regions pay each other, and nothing is taken back or left on the way."""
     lost_eur = sum(books.income_eur + books.neutral_eur for books in outcome.books.values())
@@ -97,6 +134,8 @@ def misplaced_money(outcome: Outcome) -> Iterator[str]:
         billed_eur = sum(line.paid_eur for line in books.lines) + books.charged_eur(*Reason)
         if abs(books.income_eur - billed_eur) > 0.01:
             yield f"{region}: its bills say {billed_eur:,.2f} EUR, but its account {books.income_eur:,.2f}"
+        if _is_named(outcome, region):
+            continue
         if abs(rest_eur(books)) > _LATE_READINGS_EUR:
             yield f"{region}: {rest_eur(books):,.2f} EUR are left after its bills"
         if books.charged_eur(Reason.DEFICIT) < -_LATE_READINGS_EUR:
@@ -136,7 +175,7 @@ def _had_bought(outcome: Outcome, region: str, start_s: int) -> bool:
 
 def _was_killed(week: Week, region: str, start_s: int) -> bool:
     return any(
-        mishap.trouble in (Trouble.GATEWAY_KILLED, Trouble.COMPUTER_OFF) and mishap.from_s < start_s < mishap.until_s
+        mishap.trouble in _KILLS_GATEWAY and mishap.from_s < start_s < mishap.until_s
         for mishap in week.mishaps
         if mishap.organization == region
     )
@@ -148,6 +187,7 @@ def _tells_of(mishap: Mishap, observer: str, alert: Alert) -> bool:
         Trouble.GATEWAY_KILLED: "gateway",
         Trouble.FORECAST_ENDED: "forecast",
         Trouble.ENGINE_FAILED: "unit",
+        Trouble.RECOVERY_ABANDONED: "silent",
     }
     if mishap.trouble in at_home:
         return observer == mishap.organization and alert.kind == at_home[mishap.trouble]
@@ -159,9 +199,8 @@ def wrong_alerts(outcome: Outcome) -> Iterator[str]:
     week = outcome.week
     alerts = outcome.observed.alerts
     for mishap in week.mishaps:
-        meanwhile = (
-            (observer, alert) for time_s, observer, alert in alerts if mishap.from_s <= time_s < mishap.until_s
-        )
+        until_s = week.starts_s.stop if mishap.trouble is Trouble.RECOVERY_ABANDONED else mishap.until_s
+        meanwhile = ((observer, alert) for time_s, observer, alert in alerts if mishap.from_s <= time_s < until_s)
         if not any(_tells_of(mishap, *shown) for shown in meanwhile):
             yield f"no alert for {mishap}"
     low_s = [time_s for time_s, _, alert in alerts if (alert.kind, alert.subject) == ("collateral_low", "town")]
@@ -205,6 +244,7 @@ def failures_of_report(outcome: Outcome) -> Iterator[str]:
 CHECKS: dict[str, Callable[[Outcome], Iterator[str]]] = {
     "all metered energy is billed once": unbilled_energy,
     "prices lie between half the cheapest and twice the dearest offer": unfair_prices,
+    "each owner has its income by meters and prices, or an alert": wrong_incomes,
     "the money reaches the other side": misplaced_money,
     "adjustments and penalties are fair": unfair_charges,
     "each mishap raises its alert": wrong_alerts,

@@ -18,6 +18,7 @@ import yaml
 from nacl.bindings import crypto_sign_open
 
 from benchmarks.week.consortium import Program, SimulatedConsortium
+from benchmarks.week.disks import abandon_recovery, back_up, go_on_from_backup
 from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, Week
 from benchmarks.week.processes import Clock, simulated_time
 from coordinator.market.offers import MICRO
@@ -31,14 +32,16 @@ _PLAN_LEAD_S = 300
 _LONGEST_WORK_S = 60
 _COLLATERAL_EUR_PER_H = 400
 """It covers the town's peak at the dearest offer."""
-_WAITS = {"opening_s": 2, "step_s": 4, "absent_s": 3, "billing_delay_s": 4, "tie_meters": {"patience_s": 3}}
-"""Chains make a block for each second that they wait, so long waits would cost much CPU time."""
+_OF_EXAMPLE = ("grid", "opens", "owners", "resources")
+_LAST_LOOKS_S = (120, 240)
+"""A difference in the books must last for a minute before it raises an alert."""
 _PROGRAMS = {
     Trouble.NODE_STOPPED: [Program.NODE],
     Trouble.NODE_KILLED: [Program.NODE],
     Trouble.GATEWAY_STOPPED: [Program.GATEWAY],
     Trouble.GATEWAY_KILLED: [Program.GATEWAY],
     Trouble.COMPUTER_OFF: [Program.NODE, Program.GATEWAY],
+    Trouble.DISK_LOST: [Program.NODE, Program.GATEWAY],
 }
 
 
@@ -50,6 +53,7 @@ class Observed:
     """The true net injection at each meter so far, at each boundary of the intervals."""
     alerts: list[tuple[int, str, Alert]] = field(default_factory=list)
     """The alerts that lasted when the programs were idle, each with the time and its node's organization."""
+    last_alerts: list[tuple[str, Alert]] = field(default_factory=list)
 
 
 @contextmanager
@@ -64,20 +68,23 @@ def _forecast_times_s(week: Week) -> range:
 
 
 def _found(week: Week, folder: Path, version: int) -> None:
-    """Found the example's consortium, with long intervals and whole days."""
+    """Found the example's consortium under the terms of the founding guide, with long intervals and whole days."""
     copy_settings(folder, week.starts_s.start)
     write_forecasts(folder, _forecast_times_s(week))
     with _edited(folder / "consortium.yaml") as settings:
-        settings["intervals"] |= {"duration_s": week.starts_s.step, "gate_closure_s": GATE_CLOSURE_S, **_WAITS}
+        timing = {"duration_s": week.starts_s.step, "timing": "auto", "gate_closure_s": GATE_CLOSURE_S}
+        settings["intervals"] = {key: settings["intervals"][key] for key in _OF_EXAMPLE} | timing
         settings["intervals"]["collateral"] = _COLLATERAL_EUR_PER_H * MICRO * week.starts_s.step // HOUR_S
         settings["day_ahead"] = {"join_s": 3, "round_s": 5}
         for chain in settings["chains"]:
+            chain["assets"] = [{"name": "EUR", "issuer": "quorum"}]
             if chain["name"] == "hub":
                 chain["validators"] = list(week.hub_validators)
             if chain["name"] == "town" and week.town_limit_eur is not None:
                 chain["limits"]["EUR"] = week.town_limit_eur * MICRO + settings["intervals"]["collateral"]
     for region in REGIONS:
         with _edited(folder / f"{region}.yaml") as settings:
+            settings["devices"] = {name: keys for name, keys in settings["devices"].items() if "tie-" not in name}
             settings["plan"].update(day_s=DAY_S, lead_s=_PLAN_LEAD_S)
             if not week.is_calm:
                 settings["plan"]["look_ahead_h"] = 0  # This halves the work of a plan.
@@ -91,6 +98,7 @@ def _busy_times_s(week: Week) -> list[int]:
     starts_s = week.starts_s
     boundaries_s = range(starts_s.start, starts_s.stop + 1, starts_s.step)
     times_s = {*boundaries_s, *(start_s - GATE_CLOSURE_S for start_s in boundaries_s)}
+    times_s.update(starts_s.stop + later_s for later_s in _LAST_LOOKS_S)
     for gate_s in range(starts_s.start - GATE_CLOSURE_S, starts_s.stop, DAY_S):
         # Gateways plan, and a little later replace their offers for the day's first interval.
         times_s.update((gate_s - _PLAN_LEAD_S, gate_s - _PLAN_LEAD_S // 10))
@@ -98,8 +106,8 @@ def _busy_times_s(week: Week) -> list[int]:
             # Regions that plan stop waiting for each other, and then for the hub.
             times_s.update((gate_s - _PLAN_LEAD_S // 2, gate_s - _PLAN_LEAD_S // 5))
     for mishap in week.mishaps:
-        times_s.update((mishap.from_s, mishap.until_s))
-        # A gateway that gets no schedule makes its next offers after half an interval.
+        times_s.update((mishap.from_s, mishap.until_s, mishap.backup_s or mishap.from_s))
+        # A gateway that gets no schedule makes its next offers after half an interval. Bills wait less long.
         middles_s = (start_s + starts_s.step // 2 for start_s in starts_s)
         times_s.update(time_s for time_s in middles_s if mishap.from_s < time_s < mishap.until_s + starts_s.step // 2)
     return sorted(times_s)
@@ -119,7 +127,14 @@ async def _switch(consortium: SimulatedConsortium, week: Week, mishap: Mishap, *
         write_forecast(consortium.folder, SQUARE if victim == "town" else SOLAR, past_s if begins else times_s)
     elif trouble is Trouble.ENGINE_FAILED:
         consortium.grid.has_engine_failed = begins
+    elif trouble is Trouble.RECOVERY_ABANDONED:
+        for organization in ORGANIZATIONS:
+            await (consortium.stop if begins else consortium.start)(Program.NODE, organization)
+        if begins:
+            abandon_recovery(consortium, victim)
     else:
+        if trouble is Trouble.DISK_LOST and not begins:
+            go_on_from_backup(consortium, victim)
         end = consortium.stop if trouble in (Trouble.NODE_STOPPED, Trouble.GATEWAY_STOPPED) else consortium.kill
         for program in _PROGRAMS[trouble]:
             await (end if begins else consortium.start)(program, victim)
@@ -140,18 +155,23 @@ async def _live(consortium: SimulatedConsortium, week: Week, clock: Clock) -> Ob
         for organization in organizations:
             await consortium.start(program, organization)
     await consortium.work(clock.now_s() + _LONGEST_WORK_S)
-    for time_s, next_s in pairwise([*_busy_times_s(week), week.starts_s.stop + _LONGEST_WORK_S]):
+    times_s = _busy_times_s(week)
+    for time_s, next_s in pairwise([*times_s, times_s[-1] + _LONGEST_WORK_S]):
         await clock.skip_to(time_s)
         grid.advance(time_s)
+        grid.load_factors |= week.load_factors.get(time_s, {})
         if time_s % week.starts_s.step == 0:
             observed.net_wh[time_s] = {name: wh - grid.withdrawn_wh[name] for name, wh in grid.injected_wh.items()}
         for mishap in week.mishaps:
+            if time_s == mishap.backup_s:
+                back_up(consortium, mishap.organization)
             if time_s == mishap.from_s:
                 await _wait_for_blocks(consortium, mishap.after_blocks)
             if time_s in (mishap.from_s, mishap.until_s):
                 await _switch(consortium, week, mishap, begins=time_s == mishap.from_s)
         await consortium.work(min(next_s - 1, time_s + _LONGEST_WORK_S))
         observed.alerts += [(time_s, *shown) for shown in consortium.alerts()]
+    observed.last_alerts += consortium.alerts()
     return observed
 
 

@@ -49,6 +49,8 @@ class Grid:
         self.set_points_w = dict.fromkeys(RATED_W, 0.0)
         self.level_wh = BATTERY_WH / 2
         self.has_engine_failed = False
+        self.load_factors = {SQUARE: 1.0, HARBOUR: 1.0}
+        """Each load draws this multiple of its forecast."""
         self.injected_wh = dict.fromkeys(self.powers_w(), 0.0)
         self.withdrawn_wh = dict.fromkeys(self.powers_w(), 0.0)
 
@@ -60,6 +62,8 @@ class Grid:
         """Return the present power at each meter."""
         wanted_w = self.set_points_w
         powers_w: dict[str, float] = dict(weather_w(self._step_start_s + self.weather_ahead_s))
+        for name, factor in self.load_factors.items():
+            powers_w[name] *= factor
         powers_w[SOLAR] = min(powers_w[SOLAR], wanted_w[SOLAR])
         powers_w[ENGINE] = 0 if self.has_engine_failed or wanted_w[ENGINE] < ENGINE_MINIMUM_W else wanted_w[ENGINE]
         powers_w[BATTERY] = wanted_w[BATTERY] if self._battery_lasts_s(wanted_w[BATTERY]) > 0.001 else 0
