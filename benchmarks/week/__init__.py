@@ -12,5 +12,6 @@ disks       backs up, loses and recovers their disks
 mishaps     draws what goes wrong
 running     runs a week
 books       reads bills and balances from the ledgers
+incomes     calculates each owner's income from meters and prices
 oracle      judges a week
 """

@@ -13,7 +13,15 @@ import typer
 
 from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress
 from benchmarks.week.mishaps import bad_week, calm_week
-from benchmarks.week.oracle import CHECKS, Outcome, differences_from_study, failures_of_report, named_eur, rest_eur
+from benchmarks.week.oracle import (
+    CHECKS,
+    Outcome,
+    differences_from_study,
+    failures_of_report,
+    missing_eur,
+    named_eur,
+    rest_eur,
+)
 from coordinator.interval.chain.region.charges import Reason
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 
@@ -30,6 +38,7 @@ def _figures(outcome: Outcome) -> Row:
         "sold EUR": sum(max(0.0, line.paid_eur) for line in outcome.lines),
         "adjusted EUR": sum(abs(eur) for books in regions for eur in books.charges_eur[Reason.ADJUSTMENT].values()),
         "rests EUR": sum(abs(rest_eur(books)) for books in regions),
+        "missing cents": 100 * max(map(abs, missing_eur(outcome).values())),
         "alerted EUR": sum(abs(named_eur(outcome, region)) for region in outcome.books),
         "deficits EUR": abs(sum(books.charged_eur(Reason.DEFICIT) for books in regions)),
         "penalties EUR": abs(sum(books.charged_eur(Reason.UNOPENED_OFFER) for books in regions)),

@@ -22,6 +22,16 @@ _OPENING_EUR = 50_000
 
 
 @dataclass(frozen=True, slots=True)
+class Sold:
+    """What a resource has sold a day ahead. It is nothing if the positions have lapsed."""
+
+    power_w: int = 0
+    price_per_mwh: float = 0.0
+    reserve_w: int = 0
+    reserve_price_per_mwh: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
 class Line:
     """A line of a bill. Injection and income are positive."""
 
@@ -32,9 +42,7 @@ class Line:
     energy_wh: int
     is_estimated: bool
     paid_eur: float
-    position_w: int = 0
-    """The power that was sold a day ahead, unless the position has lapsed."""
-    day_ahead_price_per_mwh: float = 0.0
+    day_ahead: Sold
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +57,8 @@ class Books:
     neutral_eur: float
     """The money that has reached no owner, without that for intervals which are not billed yet."""
     uncoupled_s: list[int]
+    fully_coupled_s: list[int]
+    """The starts of the intervals whose schedule comes from a coupling of all regions."""
 
     def charged_eur(self, *reasons: Reason) -> float:
         return sum(sum(self.charges_eur[reason].values()) for reason in reasons)
@@ -58,8 +68,7 @@ def chain_folder(folder: Path, chain: str) -> Path:
     return folder / "nodes" / ("exchange" if chain == "hub" else chain) / "chains" / chain
 
 
-def _position(history: RegionHistory, interval: Interval, resource: str) -> tuple[int, float]:
-    """Return a resource's power in the day-ahead market, and its price per MWh."""
+def _sold(history: RegionHistory, interval: Interval, resource: str) -> Sold:
     if interval in history.day_ahead.settled:
         day = max(day for day in history.day_ahead.days if day.start_s <= interval.start_s)
         priced = history.day_ahead.days[day].planned.priced
@@ -67,8 +76,10 @@ def _position(history: RegionHistory, interval: Interval, resource: str) -> tupl
         number = (interval.start_s - day.start_s) // priced.duration_s
         for position in priced.positions:
             if position.name == resource:
-                return position.power_w[number], dict(priced.prices)[position.site][number] / MICRO
-    return 0, 0.0
+                price = dict(priced.prices)[position.site][number] / MICRO
+                reserve_price = dict(priced.reserve_prices)["spinning"][number] / MICRO
+                return Sold(position.power_w[number], price, position.up_w[number], reserve_price)
+    return Sold()
 
 
 def read_books(folder: Path, region: str) -> Books:
@@ -87,11 +98,16 @@ def read_books(folder: Path, region: str) -> Books:
                 price = bill.price / (MICRO << PRICE_BITS)
                 paid_eur = bill.credited / MICRO
                 billed = (bill.power_w, price, bill.metered_wh, bill.substituted, paid_eur)
-                lines.append(Line(interval.start_s, name, *billed, *_position(history, interval, name)))
+                lines.append(Line(interval.start_s, name, *billed, _sold(history, interval, name)))
     for interval in history.gates.keys() | history.schedules.keys():
         for reason in Reason:
             for charge in charges(intervals, reason, interval).values():
                 charges_eur[reason][interval.start_s] += charge.amount / MICRO
     income_eur = (balance(history.view, region, "EUR") + intervals.owed(region)) / MICRO - _OPENING_EUR
     uncoupled_s = [interval.start_s for interval, scheduled in history.schedules.items() if scheduled.is_alone]
-    return Books(lines, charges_eur, income_eur, neutral / MICRO, uncoupled_s)
+    fully_coupled_s = [
+        interval.start_s
+        for interval, scheduled in history.schedules.items()
+        if scheduled.schedule.suspension is None and not scheduled.is_alone
+    ]
+    return Books(lines, charges_eur, income_eur, neutral / MICRO, uncoupled_s, fully_coupled_s)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import gridaccord as ga
 from benchmarks.week.books import Books, Line, chain_folder, read_books
+from benchmarks.week.incomes import fair_incomes_eur
 from benchmarks.week.mishaps import Mishap, Trouble, Week
 from benchmarks.week.running import Observed, run_week
 from coordinator.interval.chain.region.charges import Reason
@@ -94,35 +95,21 @@ def named_eur(outcome: Outcome, region: str) -> float:
     return sum(alert.amount_micro or 0 for observer, alert in outcome.observed.last_alerts if observer == region) / 1e6
 
 
-def fair_income_eur(outcome: Outcome, owner: str) -> float:
-    """Return an owner's income by its meters and the prices. `unfair_charges` judges its adjustments and penalties.
-
-    Where readings are missing, the energy is that of the bills, which `unbilled_energy` compares with the meter.
-    Reserve has no meter, so its amounts are those of the ledger.
-    """
-    books = outcome.books[owner]
-    income_eur = books.charged_eur(Reason.ADJUSTMENT, Reason.UNOPENED_OFFER, Reason.RESERVE)
-    for line in books.lines:
-        energy_wh = line.energy_wh if line.is_estimated else outcome.true_wh(line.resource, line.start_s)
-        sold_wh = line.position_w * outcome.week.starts_s.step / HOUR_S
-        income_eur += (
-            sold_wh * line.day_ahead_price_per_mwh + (energy_wh - sold_wh) * line.price_per_mwh
-        ) / _WH_PER_MWH
-    return income_eur
+def missing_eur(outcome: Outcome) -> dict[str, float]:
+    """Return the money that each owner lacks to its income by meters and prices."""
+    fair_eur = fair_incomes_eur(outcome.week.starts_s, outcome.books, outcome.true_wh)
+    return {owner: fair_eur[owner] - books.income_eur for owner, books in outcome.books.items()}
 
 
 def wrong_incomes(outcome: Outcome) -> Iterator[str]:
-    """Each owner has its fair income, or an alert names the amount that its region lacks."""
-    for owner, books in outcome.books.items():
-        missing_eur = fair_income_eur(outcome, owner) - books.income_eur
-        if abs(missing_eur) > _LATE_READINGS_EUR and not _is_named(outcome, owner):
-            yield f"{owner}: has {books.income_eur:,.2f} EUR, and lacks {missing_eur:,.2f} without an alert"
+    """Each owner has its income by meters and prices, or its node's alerts name the difference."""
+    for owner, lacking_eur in missing_eur(outcome).items():
+        if not _is_none_or_named(outcome, owner, lacking_eur):
+            yield f"{owner}: lacks {lacking_eur:,.2f} EUR, and alerts name {named_eur(outcome, owner):,.2f}"
 
 
-def _is_named(outcome: Outcome, region: str) -> bool:
-    """Return whether alerts name all that a region's owner and its neutral account lack together."""
-    alerted_eur = named_eur(outcome, region)
-    return bool(alerted_eur) and abs(rest_eur(outcome.books[region]) + alerted_eur) <= _LATE_READINGS_EUR
+def _is_none_or_named(outcome: Outcome, region: str, lacking_eur: float) -> bool:
+    return min(abs(lacking_eur), abs(lacking_eur - named_eur(outcome, region))) <= _LATE_READINGS_EUR
 
 
 def misplaced_money(outcome: Outcome) -> Iterator[str]:
@@ -134,9 +121,7 @@ def misplaced_money(outcome: Outcome) -> Iterator[str]:
         billed_eur = sum(line.paid_eur for line in books.lines) + books.charged_eur(*Reason)
         if abs(books.income_eur - billed_eur) > 0.01:
             yield f"{region}: its bills say {billed_eur:,.2f} EUR, but its account {books.income_eur:,.2f}"
-        if _is_named(outcome, region):
-            continue
-        if abs(rest_eur(books)) > _LATE_READINGS_EUR:
+        if not _is_none_or_named(outcome, region, -rest_eur(books)):
             yield f"{region}: {rest_eur(books):,.2f} EUR are left after its bills"
         if books.charged_eur(Reason.DEFICIT) < -_LATE_READINGS_EUR:
             yield f"{region}: its owner was charged {books.charged_eur(Reason.DEFICIT):,.2f} EUR for deficits"

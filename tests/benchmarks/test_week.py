@@ -1,11 +1,12 @@
 """Real nodes and gateways run unattended on a simulated clock, and the oracle notices unfair bills."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from benchmarks.week import oracle
-from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, bad_week, calm_week
+from benchmarks.week.mishaps import GATE_CLOSURE_S, Mishap, Trouble, bad_week, calm_week, deviating_week
 from benchmarks.week.oracle import CHECKS, Outcome
 from coordinator.interval.chain.region.charges import Reason
 from tests.support.shortcuts import shortcuts
@@ -13,6 +14,7 @@ from tests.support.shortcuts import shortcuts
 pytestmark = pytest.mark.slow
 
 FAILURE = (Trouble.ENGINE_FAILED, "town", 19, 23)
+WITHOUT_STUDY = [check for check in CHECKS.values() if check is not oracle.differences_from_study]
 
 
 def faults(outcome, *checks):
@@ -38,15 +40,48 @@ def calm(tmp_path_factory):
     return Outcome.of(calm_week(0, 1, 2), tmp_path_factory.mktemp("calm"))
 
 
+@pytest.fixture(scope="module")
+def bad(tmp_path_factory):
+    return Outcome.of(bad_week(1, 1, 2), tmp_path_factory.mktemp("bad"))
+
+
 def test_unattended_calm_days_equal_the_study(calm):
     assert not faults(calm, *CHECKS.values())
     assert {line.resource for line in calm.lines if line.scheduled_w} == {line.resource for line in calm.lines}
 
 
-def test_unattended_days_with_every_mishap_have_fair_bills(tmp_path):
-    outcome = Outcome.of(bad_week(1, 2, 3), tmp_path)
-    assert not faults(outcome, *(check for check in CHECKS.values() if check is not oracle.differences_from_study))
-    assert all(books.uncoupled_s for books in outcome.books.values())
+def test_deviations_are_paid_without_an_alert(tmp_path):
+    outcome = Outcome.of(replace(deviating_week(0, 1, 6), hub_validators=("exchange",)), tmp_path)
+    assert not faults(outcome, *WITHOUT_STUDY)
+    assert not outcome.observed.alerts
+    assert max(abs(line.energy_wh - 6 * line.scheduled_w) for line in outcome.books["upland"].lines) > 100_000
+
+
+def test_unattended_days_with_every_mishap_have_fair_bills(bad):
+    assert not faults(bad, *WITHOUT_STUDY)
+    assert all(books.uncoupled_s for books in bad.books.values())
+
+
+@pytest.mark.parametrize("reason", [Reason.ADJUSTMENT, Reason.RESERVE, Reason.POSITIONS, Reason.DEFICIT])
+def test_money_at_the_wrong_owner_passes_only_if_alerts_name_its_amount(bad, reason):
+    """The books are consistent, and their total is right."""
+    start_s = bad.week.starts_s[-1]
+    books = dict(bad.books)
+    for owner, moved_eur in (("upland", -20), ("town", 20)):
+        own = books[owner]
+        charged_eur = own.charges_eur[reason] | {start_s: own.charges_eur[reason].get(start_s, 0) + moved_eur}
+        charges_eur = own.charges_eur | {reason: charged_eur}
+        books[owner] = replace(own, charges_eur=charges_eur, income_eur=own.income_eur + moved_eur)
+
+    def wronged(**named_eur):
+        alerts = [(region, SimpleNamespace(amount_micro=eur * 1_000_000)) for region, eur in named_eur.items()]
+        outcome = replace(bad, books=books, observed=replace(bad.observed, last_alerts=alerts))
+        return [fault.split(":")[0] for fault in oracle.wrong_incomes(outcome)]
+
+    assert wronged() == ["upland", "town"]
+    assert wronged(upland=15, town=20) == ["upland", "town"]
+    assert wronged(upland=20, coast=-20) == ["town"]
+    assert wronged(upland=20, town=-20) == []
 
 
 def test_unattended_books_fail_the_oracle_once_they_are_changed(calm):
@@ -84,5 +119,6 @@ def test_protocol_version_3_bills_a_stopped_neighbour_as_scarcity(tmp_path):
 )
 def test_no_pay_is_taken_back(week, tmp_path):
     outcome = Outcome.of(week, tmp_path)
-    assert not faults(outcome, oracle.misplaced_money, oracle.unfair_charges, oracle.failures_of_report)
+    assert not faults(outcome, oracle.wrong_incomes, oracle.misplaced_money, oracle.unfair_charges)
+    assert not faults(outcome, oracle.failures_of_report)
     assert outcome.books["upland"].charged_eur(Reason.DEFICIT) == pytest.approx(0, abs=0.01)

@@ -1,0 +1,98 @@
+"""Calculates each owner's income from meters and prices, by the rules of docs/explanation/settlement.md.
+
+The ledgers give the prices, the day-ahead positions and awards, and the regions that were coupled. They also give the
+energy of a gap in the readings, the penalties, and the proportions in which several liable regions bear one difference.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from itertools import groupby
+
+from benchmarks.week.books import Books
+from coordinator.interval.chain.region.charges import Reason
+from examples.unattended.physics import HARBOUR, HOUR_S, SQUARE, weather_w
+
+_REQUIRED_RESERVE_W = 300_000
+_MEGA = 1e6
+
+Meter = Callable[[str, int], float]
+"""Returns a resource's true net injection in Wh, in the interval with this start."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Trade:
+    """An owner in one interval, before adjustments."""
+
+    energy_wh: float
+    worth_eur: float
+    is_fully_coupled: bool
+    is_liable: bool
+    """True if its region was uncoupled, or has a gap in its readings."""
+    adjusted_eur: float
+    """The ledger's adjustment, which serves only as a weight among several liable regions."""
+
+
+_Trades = dict[str, _Trade]
+
+
+def fair_incomes_eur(starts_s: range, books: dict[str, Books], true_wh: Meter) -> dict[str, float]:
+    hours = starts_s.step / HOUR_S
+    intervals = [{owner: _trade(own, start_s, hours, true_wh) for owner, own in books.items()} for start_s in starts_s]
+    incomes_eur = {
+        owner: sum(trades[owner].worth_eur for trades in intervals) + own.charged_eur(Reason.UNOPENED_OFFER)
+        for owner, own in books.items()
+    }
+    for is_disturbed, spell in groupby(intervals, lambda trades: any(one.is_liable for one in trades.values())):
+        if is_disturbed:
+            for owner, adjustment_eur in _adjustments_eur(list(spell)):
+                incomes_eur[owner] += adjustment_eur
+    return incomes_eur
+
+
+def _trade(books: Books, start_s: int, hours: float, true_wh: Meter) -> _Trade:
+    lines = [line for line in books.lines if line.start_s == start_s]
+    demand_w = {load: weather_w(start_s)[load] for load in (SQUARE, HARBOUR)}
+    total_wh = 0.0
+    worth_eur = 0.0
+    for line in lines:
+        energy_wh = line.energy_wh if line.is_estimated else true_wh(line.resource, start_s)
+        sold = line.day_ahead
+        sold_wh = sold.power_w * hours
+        required_w = _REQUIRED_RESERVE_W * demand_w.get(line.resource, 0) / sum(demand_w.values())
+        total_wh += energy_wh
+        worth_eur += sold_wh * sold.price_per_mwh / _MEGA
+        worth_eur += (energy_wh - sold_wh) * line.price_per_mwh / _MEGA
+        worth_eur += (sold.reserve_w - required_w) * hours * sold.reserve_price_per_mwh / _MEGA
+    is_liable = start_s in books.uncoupled_s or any(line.is_estimated for line in lines)
+    adjusted_eur = books.charges_eur[Reason.ADJUSTMENT].get(start_s, 0.0)
+    return _Trade(total_wh, worth_eur, start_s in books.fully_coupled_s, is_liable, adjusted_eur)
+
+
+def _surplus_eur(trades: _Trades) -> float:
+    return -sum(one.worth_eur for one in trades.values())
+
+
+def _adjustments_eur(spell: list[_Trades]) -> Iterator[tuple[str, float]]:
+    """Share what consecutive intervals leave together. Fully coupled ones bear a loss first, and get a surplus last."""
+    left_eur = sum(map(_surplus_eur, spell))
+    is_surplus = left_eur > 0
+    for trades in sorted(spell, key=lambda trades: all(one.is_fully_coupled for one in trades.values()) == is_surplus):
+        if _surplus_eur(trades) * left_eur > 0:
+            shared_eur = min(_surplus_eur(trades), left_eur, key=abs)
+            weights = _weights(trades, shared_eur)
+            if total := sum(weights.values()):
+                yield from ((owner, shared_eur * weight / total) for owner, weight in weights.items())
+                left_eur -= shared_eur
+
+
+def _weights(trades: _Trades, shared_eur: float) -> dict[str, float]:
+    """Raise the exporters that no full coupling has paid to one price. Liable regions bear all other differences."""
+    exporters = {owner: one for owner, one in trades.items() if one.energy_wh >= 1 and not one.is_fully_coupled}
+    if shared_eur > 0 and exporters:
+        worth_eur = shared_eur + sum(one.worth_eur for one in exporters.values())
+        eur_per_wh = worth_eur / sum(one.energy_wh for one in exporters.values())
+        return {owner: max(0.0, one.energy_wh * eur_per_wh - one.worth_eur) for owner, one in exporters.items()}
+    liable = {owner: abs(one.adjusted_eur) for owner, one in trades.items() if one.is_liable}
+    return liable if any(liable.values()) else dict.fromkeys(liable, 1.0)
