@@ -209,6 +209,8 @@ def _notes(first: Pair, hours: Sequence[float], costs: Costs | None) -> Iterator
         yield "the error holds for these series; it does not cover other weather, demand or fuel prices"
     if refilled := sorted(first.base.case.refilled | first.project.case.refilled):
         yield counted("stores that must end with their first energy", refilled)
+    if scenario.cap_offers:
+        yield "with `cap_offers`, a unit that costs more than the price cap counts at the cap; remove it for true costs"
     if scenario.forecast_errors:
         yield "both studies have the same single draw of forecast errors; try other values of `seed`"
     yield "no random outage is counted; `gridaccord adequacy` draws them"

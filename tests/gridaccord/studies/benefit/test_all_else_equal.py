@@ -124,6 +124,7 @@ def test_both_studies_have_one_value_of_lost_load():
     assert valued(SUN | {"marginal_cost": 9000}).benefit == near(10 * 1000)
     with pytest.raises(ga.GridAccordError, match="sets the value of lost load"):
         valued(SUN | {"marginal_cost": 9500})
+    assert any("counts at the cap" in note for note in valued(SUN | {"marginal_cost": 9500}, cap_offers=True).notes)
 
 
 def test_elastic_demand_has_its_size_and_energy():
