@@ -76,7 +76,8 @@ for quarter in quarters:
     net.load["p_mw"] = demand_mw[quarter] * served[quarter]
     net.load["q_mvar"] = demand_mvar[quarter] * served[quarter]
     net.sgen["p_mw"] = fed_mw[quarter]
-    net.sgen["q_mvar"] = set_mvar[quarter]
+    if not (quarter and has_controllers):
+        net.sgen["q_mvar"] = set_mvar[quarter]
     net.storage["p_mw"] = stored_mw[quarter]
     recycled = {"bus_pq": True, "trafo": False, "gen": False} if quarter and not has_controllers else None
     pandapower.runpp(net, calculate_voltage_angles=False, numba=False, recycle=recycled, run_control=has_controllers)
