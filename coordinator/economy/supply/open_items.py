@@ -28,16 +28,31 @@ NO_PERIOD = ""
 BOOKING_DAYS = 7
 """A bank books an order within so many days of its date."""
 _ORDER = re.compile(r"GA-\d{4}-\d{5}", re.ASCII | re.IGNORECASE)
-_INVOICE = re.compile(
-    r"(?:\b(?:inv|invoices?|re|rg|rechnung\w*|fa[ckt]tu+r\w*)[^a-z\d]*(?:n[or]?|number)?[^a-z\d]*|^#?(?=\d+$))(\d+)",
+_TITLE = r"\b(?:inv|invoices?|re|rg|(?:strom)?rechnung[a-z]*|fa[ckt]tu+r[a-z]*)[^a-z\d]*(?:n[or]?|number)?[^a-z\d]*"
+_WHOLE = r"\d+(?![./-]?\d|\.? ?quart)"
+"""A number that begins no date and counts no quarter."""
+_NAMED = re.compile(
+    rf"{_TITLE}({_WHOLE}(?: *(?:[,+&]|and|und|et) *{_WHOLE}\b)*)|^#?(\d+)$",
     re.ASCII | re.IGNORECASE,
 )
+_HINTED = re.compile(
+    rf"{_TITLE}(\d+)[/-]\d{{4}}\b|(?<!\w)(?<!\w-)(?<!\d[./])({_WHOLE})",
+    re.ASCII | re.IGNORECASE,
+)
+"""A number that may be an invoice's: one with a year after a title, or one that is no part of a date or an id."""
 _NUMBER = re.compile(r"\d+", re.ASCII)
 
 
 def references_in(payment: Payment) -> list[str]:
     """Return the references of the bank orders that a payment names."""
     return [*dict.fromkeys(reference.upper() for reference in _ORDER.findall(payment.reference))]
+
+
+def _numbers_in(payment: Payment, pattern: re.Pattern[str]) -> list[int]:
+    """Return the numbers that a pattern finds in a reference. Without a title, the customer's id is not among them."""
+    found = pattern.findall(_ORDER.sub("", payment.reference))
+    texts = (titled or (bare if bare != payment.customer else "") for titled, bare in found)
+    return [*dict.fromkeys(map(int, _NUMBER.findall(" ".join(texts))))]
 
 
 def fits(order: BankOrder, payment: Payment) -> bool:
@@ -174,7 +189,7 @@ class OpenItems:
                     return [Part(item.period, payment.amount)]
             self.instalments += payment.amount
             return []
-        parts = self._invoice_parts(payment)
+        parts = self._invoice_parts(payment, self._invoices_in(payment, _NAMED))
         for order in () if orders else self.pending:
             if fits(order, payment) and {part.period for part in parts} <= {part.period for part in order.parts}:
                 self.pending.remove(order)
@@ -187,20 +202,24 @@ class OpenItems:
                 for part in order.parts
             ]
         if not parts:
+            hinted = [invoice for invoice in self._invoices_in(payment, _HINTED) if invoice.due == payment.amount]
+            parts = self._invoice_parts(payment, hinted)
+        if not parts:
             return None
         return [*parts, Part(parts[-1].period, payment.amount - sum(part.amount for part in parts))]
 
-    def _invoice_parts(self, payment: Payment) -> list[Part]:
-        """Return the invoices that a payment names. After an unknown word, a number needs the invoice's amount."""
-        text = _ORDER.sub("", payment.reference)
-        certain = {*map(int, _INVOICE.findall(text))}
+    def _invoices_in(self, payment: Payment, pattern: re.Pattern[str]) -> list[Invoice]:
+        invoices = (self._by_number.get(number) for number in _numbers_in(payment, pattern))
+        return [invoice for invoice in invoices if invoice and payment.paid_s >= invoice.from_s]
+
+    def _invoice_parts(self, payment: Payment, invoices: Sequence[Invoice]) -> list[Part]:
+        """Give each invoice in turn what it still asks for."""
         parts = []
         left = payment.amount
-        for number in dict.fromkeys(map(int, _NUMBER.findall(text))):
-            invoice = self._by_number.get(number)
-            if invoice and payment.paid_s >= invoice.from_s and (number in certain or invoice.due == payment.amount):
-                parts.append(Part(invoice.month, sorted((0, left, invoice.due))[1]))
-                left -= parts[-1].amount
+        for invoice in invoices:
+            asked = sorted((0, invoice.due, self.items[invoice.month].open))[1]
+            parts.append(Part(invoice.month, sorted((0, left, asked))[1]))
+            left -= parts[-1].amount
         return parts
 
     def _use_credits(self, fixed: Sequence[SetOff]) -> None:

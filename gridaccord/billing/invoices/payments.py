@@ -8,11 +8,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from coordinator.economy.supply.module import ADD_PAYMENTS, AT_ONCE, CORRECT_PAYMENTS, Payments
+from coordinator.economy.supply.open_items import references_in
 from coordinator.economy.supply.records import Payment
 from coordinator.ledger.machine.versions import Rule
 from gridaccord.billing.invoices.customers import PAYMENTS, read_addresses, read_payments
 from gridaccord.billing.invoices.ledger import InvoiceError, Ledger
 from gridaccord.billing.invoices.tariffs import TariffFile
+from gridaccord.ledgers.verify import money
 from topology.validation import counted
 
 
@@ -32,6 +34,7 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
             remedy = "give this row a new reference. If the recorded one is wrong, also list it with the amount 0"
             raise InvoiceError(f"{PAYMENTS}: {_text(row)} is recorded with another date; {remedy}")
         warnings.append(f"{PAYMENTS}: {_text(row)} is {'corrected' if row.amount else 'taken back'}")
+    warnings += _unlike_their_orders([*new, *changed], ledger)
     replacements: list[Payment] = []
     for old, row in _renamed(list(unlisted.values()), new):
         del unlisted[_key(old)]
@@ -49,6 +52,19 @@ async def record_payments(folder: Path, ledger: Ledger, tariffs: TariffFile) -> 
         still = counted("recorded payments that it lacks, and that still count", list(map(_text, unlisted.values())))
         warnings.append(f"{PAYMENTS}: {still}; to take one back, list it with the amount 0")
     return warnings
+
+
+def _unlike_their_orders(rows: Sequence[Payment], ledger: Ledger) -> Iterator[str]:
+    """Warn of rows that name bank orders but have another amount, as when a returned debit includes a fee."""
+    for row in rows:
+        if row.amount and (names := references_in(row)):
+            orders = ledger.books.orders(ledger.supplier, row.customer)
+            ordered = abs(sum(order.amount for order in orders if order.reference in names))
+            if ordered not in (0, abs(row.amount)):
+                yield (
+                    f"{PAYMENTS}: {_text(row)} has {money(abs(row.amount), 'EUR')}, but its order has"
+                    f" {money(ordered, 'EUR')}; the customer's account gets the difference, so omit a bank's fee"
+                )
 
 
 def _renamed(unlisted: Sequence[Payment], new: Sequence[Payment]) -> Iterator[tuple[Payment, Payment]]:

@@ -263,3 +263,17 @@ def test_the_expected_payments_can_be_pasted_below_instalments(house):
     assert house.send() == [100]
     house.add_rows(Path(house.sent["batch"], "expected-payments.csv").read_text("utf-8").partition("\n")[2])
     assert (house.send(), house.sent["pending"], house.open_items("number")) == ([], [], [])
+
+
+@slow
+def test_a_fee_in_a_returned_debit_is_named(house):
+    house.use([400])
+    house.invoice("2024-01")
+    house.send()
+    house.pay("2024-02-17", 100, "GA-0001-00001")
+    house.pay("2024-02-20", -103, "Returned GA-0001-00001")
+    assert house.send() == []
+    assert house.warnings.count("but its order has") == 1
+    assert "has 103.00 EUR, but its order has 100.00 EUR" in house.warnings
+    edit(house.folder / "payments.csv", "-103", "-100")
+    assert (house.send(whole_balance=True), "but its order has" in house.warnings) == ([100], False)
