@@ -80,7 +80,10 @@ def with_pypsa(path: Path, project: Project | None) -> pd.Series[float]:
     consumers = -(hours @ (price[demand_mw.columns] * demand_mw)).groupby(country).sum()
     producers = (hours @ (margin[units.index] * power_mw)).groupby(units.bus.map(country)).sum()
     totals = pd.Series({"benefit": -network.objective, "curtailed_mwh": curtailed_mwh})
-    return pd.concat([totals, consumers.add_prefix("consumers "), producers.add_prefix("producers ")])
+    figures: pd.Series[float] = pd.concat(
+        [totals, consumers.add_prefix("consumers "), producers.add_prefix("producers ")]
+    )
+    return figures
 
 
 def with_gridaccord(path: Path, project: Project, part_days: int | None) -> pd.Series[float]:
@@ -88,7 +91,8 @@ def with_gridaccord(path: Path, project: Project, part_days: int | None) -> pd.S
     result = Study(path, changes=[project.change], part_days=part_days).benefit(workers=1)
     totals = {"benefit": result.benefit, "curtailed_mwh": result.effects.loc["curtailed_mwh", "change"]}
     gains = (result.regions[group].add_prefix(f"{group} ") for group in ("consumers", "producers"))
-    return pd.concat([pd.Series(totals | {"benefit_error": result.benefit_error}), *gains])
+    figures: pd.Series[float] = pd.concat([pd.Series(totals | {"benefit_error": result.benefit_error}), *gains])
+    return figures
 
 
 def main() -> None:
@@ -113,12 +117,12 @@ def main() -> None:
         if not project:
             continue
         table = pd.DataFrame({"PyPSA": with_pypsa(arguments.network, project) - base})
-        if table.loc["benefit", "PyPSA"] < 1:
+        if table["PyPSA"]["benefit"] < 1:
             raise SystemExit(f"the {name} saves nothing in PyPSA; choose another one")
         for way, part_days in (("undivided", None), ("in parts", arguments.part_days)):
             started_s = time.process_time()
             table[way] = figures = with_gridaccord(arguments.network, project, part_days)
-            difference = figures["benefit"] / table.loc["benefit", "PyPSA"] - 1
+            difference = figures["benefit"] / table["PyPSA"]["benefit"] - 1
             text = f"{name}, {way}: {figures['benefit']:,.0f} +- {figures['benefit_error']:,.0f}"
             text += f" in {time.process_time() - started_s:.0f} CPU s differs from PyPSA's by {difference:+z.2%}"
             met.append(is_met(text, abs(difference) <= TOLERANCE))

@@ -68,4 +68,5 @@ def paid_although_cancelled(outbox: Outbox, ledger: Ledger) -> list[str]:
             for payment in ledger.books.payments(ledger.supplier, order.customer)
             if order.reference in references_in(payment)
         )
+        != 0
     ]

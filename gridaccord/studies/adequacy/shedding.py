@@ -10,7 +10,7 @@ would last longest discharges first, and charges last.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
@@ -141,7 +141,7 @@ class SheddingProgram:
         if excess_mw.sum() * W_PER_MW >= ROUNDING_W:
             demand_mw = self._in_region @ self._high[self._shed]
             excess_mw = self._equal_shares_mw(self._excess, sp.identity(len(demand_mw), format="csr"), demand_mw)
-        return excess_mw
+        return np.asarray(excess_mw)
 
     def _equal_shares_mw(self, columns: IntArray, in_region: sp.csr_matrix, claims_mw: FloatArray) -> FloatArray:
         """Return these columns' sum in each region, with the total and the overloads of the last optimum.
@@ -156,7 +156,8 @@ class SheddingProgram:
         # share: the sum of a region <= its claim * the largest share, which is the last column
         # settled: the sum of a region <= the amount at which its share could not shrink
         claims = sp.csr_matrix(-claims_mw[:, None] / claims_mw.max())
-        matrix = sp.bmat([[self._matrix, None], [sp.csr_matrix(totals), None], [sums, claims], [sums, None]])
+        blocks: Any = [[self._matrix, None], [sp.csr_matrix(totals), None], [sums, claims], [sums, None]]
+        matrix = sp.bmat(blocks)
         is_open = claims_mw > 0
         highs = totals @ self._optimum + _SLACK_MW, np.where(is_open, 0, np.inf), np.full(len(claims_mw), np.inf)
         row_high = np.concatenate([self._row_high, *highs])

@@ -253,7 +253,7 @@ def usable_cores() -> int:
 
 def reserved_cpus() -> float:
     """Return the cores that the calling task has reserved. A Ray node may claim more CPUs than it has cores."""
-    context = ray.get_runtime_context()
+    context: Any = ray.get_runtime_context()
     claimed = next(node["Resources"]["CPU"] for node in alive_nodes() if node["NodeID"] == context.get_node_id())
     return float(context.get_assigned_resources()["CPU"] * min(1, usable_cores() / claimed))
 

@@ -304,7 +304,7 @@ def _adjustments(stakes: Sequence[Stake], shortfall: Fraction | int) -> list[Fra
         imports = -(stake.stated or 0) if is_suspended and shortfall > 0 else 0
         admitted = abs(stake.prepaid) + abs(stake.stated or 0) + 2 * abs(stake.shifted) if stake.is_lost else 0
         limits.append(max(0, sign * rest, imports) + admitted)
-    return _divided(-sign * min(abs(shortfall), sum(limits)), limits)
+    return _divided(-sign * min(Fraction(abs(shortfall)), Fraction(sum(limits))), limits)
 
 
 def _divided(amount: Fraction | int, weights: Sequence[Fraction | int]) -> list[Fraction]:
