@@ -42,7 +42,8 @@ def calm(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def bad(tmp_path_factory):
-    return Outcome.of(bad_week(1, 1, 2), tmp_path_factory.mktemp("bad"))
+    """The town loses an adjustment with its disk, and the hub later takes it back."""
+    return Outcome.of(bad_week(7, 1, 2), tmp_path_factory.mktemp("bad"))
 
 
 def test_unattended_calm_days_equal_the_study(calm):

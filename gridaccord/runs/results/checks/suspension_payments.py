@@ -84,11 +84,12 @@ class SuspensionPayments:
         """Check that each adjustment has reached the owners, by the energy of the latest bills."""
         books = RegionIntervals.of(region.view)
         delivered = _totals(shipment for shipment in region.delivered if shipment.cargo is Cargo.ADJUSTMENT)
+        adjusted = sorted({*charged_intervals(books, Reason.ADJUSTMENT), *(at for _, at in delivered)})
         if resumed(books).time_ms:  # The dropped blocks had some of the deliveries.
-            for interval in charged_intervals(books, Reason.ADJUSTMENT):
+            for interval in adjusted:
                 if entry := unsettled(books, interval):
                     delivered[Cargo.ADJUSTMENT, interval] = entry.adjustment
-        for interval in sorted({*charged_intervals(books, Reason.ADJUSTMENT), *(at for _, at in delivered)}):
+        for interval in adjusted:
             positions = books.positions(interval).values()
             is_gap = region.schedules[interval].schedule.suspension is None
             exported_wh = 0 if is_gap else sum(position.metered_wh for position in positions)
