@@ -27,6 +27,7 @@ class _Trade:
 
     energy_wh: float
     worth_eur: float
+    deviation_eur: float
     is_fully_coupled: bool
     is_liable: bool
     """True if its region was uncoupled, or has a gap in its readings."""
@@ -56,32 +57,44 @@ def _trade(books: Books, start_s: int, hours: float, true_wh: Meter) -> _Trade:
     demand_w = {load: weather_w(start_s)[load] for load in (SQUARE, HARBOUR)}
     total_wh = 0.0
     worth_eur = 0.0
+    deviation_eur = 0.0
     for line in lines:
         energy_wh = line.energy_wh if line.is_estimated else true_wh(line.resource, start_s)
         sold = line.day_ahead
         sold_wh = sold.power_w * hours
         required_w = _REQUIRED_RESERVE_W * demand_w.get(line.resource, 0) / sum(demand_w.values())
         total_wh += energy_wh
+        deviation_eur += (energy_wh - line.scheduled_w * hours) * line.price_per_mwh / _MEGA
         worth_eur += sold_wh * sold.price_per_mwh / _MEGA
         worth_eur += (energy_wh - sold_wh) * line.price_per_mwh / _MEGA
         worth_eur += (sold.reserve_w - required_w) * hours * sold.reserve_price_per_mwh / _MEGA
     is_liable = start_s in books.uncoupled_s or any(line.is_estimated for line in lines)
     adjusted_eur = books.charges_eur[Reason.ADJUSTMENT].get(start_s, 0.0)
-    return _Trade(total_wh, worth_eur, start_s in books.fully_coupled_s, is_liable, adjusted_eur)
+    return _Trade(total_wh, worth_eur, deviation_eur, start_s in books.fully_coupled_s, is_liable, adjusted_eur)
 
 
 def _surplus_eur(trades: _Trades) -> float:
     return -sum(one.worth_eur for one in trades.values())
 
 
+def _is_fully_coupled(trades: _Trades) -> bool:
+    return all(one.is_fully_coupled for one in trades.values())
+
+
 def _adjustments_eur(spell: list[_Trades]) -> Iterator[tuple[str, float]]:
     """Share what consecutive intervals leave together. Fully coupled ones bear a loss first, and get a surplus last."""
     left_eur = sum(map(_surplus_eur, spell))
     is_surplus = left_eur > 0
-    for trades in sorted(spell, key=lambda trades: all(one.is_fully_coupled for one in trades.values()) == is_surplus):
+    for trades in sorted(spell, key=lambda trades: _is_fully_coupled(trades) == is_surplus):
         if _surplus_eur(trades) * left_eur > 0:
             shared_eur = min(_surplus_eur(trades), left_eur, key=abs)
-            weights = _weights(trades, shared_eur)
+            if _is_fully_coupled(trades):
+                # A region with a gap in its readings bears at most the worth of its own deviation.
+                sign = -1 if is_surplus else 1
+                weights = {owner: max(0.0, sign * one.deviation_eur) for owner, one in trades.items() if one.is_liable}
+                shared_eur = min(shared_eur, -sign * sum(weights.values()), key=abs)
+            else:
+                weights = _weights(trades, shared_eur)
             if total := sum(weights.values()):
                 yield from ((owner, shared_eur * weight / total) for owner, weight in weights.items())
                 left_eur -= shared_eur
