@@ -298,14 +298,14 @@ def _adjustments(stakes: Sequence[Stake], shortfall: Fraction | int) -> list[Fra
         return _divided(-shortfall, lacking)
     sign = 1 if shortfall > 0 else -1
     had_market = any(stake.was_coupled for stake in stakes)
-    limits = []
+    limits: list[Fraction | int] = []
     for stake in stakes:
         is_suspended = stake.stated is not None and not stake.was_coupled
         rest = stake.claim if stake.has_gap or (is_suspended and had_market) else 0
         imports = -(stake.stated or 0) if is_suspended and shortfall > 0 else 0
         admitted = abs(stake.prepaid) + abs(stake.stated or 0) + 2 * abs(stake.shifted) if stake.is_lost else 0
         limits.append(max(0, sign * rest, imports) + admitted)
-    return _divided(-sign * min(Fraction(abs(shortfall)), Fraction(sum(limits))), limits)
+    return _divided(-sign * min(sign * shortfall, sum(limits)), limits)
 
 
 def _divided(amount: Fraction | int, weights: Sequence[Fraction | int]) -> list[Fraction]:
