@@ -82,7 +82,8 @@ MEANINGS = {
     "IntervalSettings.absent_s": "The same for a region that was already excluded from the last interval.",
     "IntervalSettings.round_limit": "Rounds after which a region that still objects is excluded.",
     "IntervalSettings.session_intervals": "Number of intervals after which the regions forget all flowgates.",
-    "IntervalSettings.imbalance_spread": "Penalty for deviations from the schedule, in $2^{-20}$ micro-units per MWh.",
+    "IntervalSettings.imbalance_spread": "Penalty for deviations from the schedule, in $2^{-20}$ micro-units per MWh. "
+    "Give `imbalance_spread_per_mwh` instead, such as 5 for 5 EUR/MWh.",
     "ExtraResource.name": "The name of the resource, such as `battery-101`.",
     "ExtraResource.bus": "The bus that the resource is connected to.",
     "TieMeters.tolerance_wh": "If the readings at the two ends of a tie-line differ by no more, their mean counts.",

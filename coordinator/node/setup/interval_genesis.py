@@ -52,7 +52,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import numpy as np
-from pydantic import AliasChoices, AwareDatetime, Field, model_validator
+from pydantic import AliasChoices, AwareDatetime, Field, TypeAdapter, ValidationError, model_validator
 
 from coordinator.economy import contracts, origin
 from coordinator.economy.terms import CONTRACTS_MAX, Contracts
@@ -72,7 +72,8 @@ from coordinator.interval.statements.schedules import RESOURCE_MAX_W, ROWS_MAX
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.market.coupling.public import PublicNetwork, topology_id
 from coordinator.market.coupling.region import RegionAgent
-from coordinator.market.offers import MarketRules
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO, MarketRules
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET
 from coordinator.node.setup.interval_files import SECRET_BYTES
 from coordinator.node.setup.roles import Sections
@@ -99,6 +100,8 @@ from topology.grid import Case, load_name
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
 from topology.regions import Interconnection, RegionCut, RegionGrid, check_feeders, cut_network
 
+_SPREAD_PER_MWH = "imbalance_spread_per_mwh"
+_SPREAD_MAX = 1_000_000
 _HORIZON = 96
 _RESERVE_PPM = 50_000
 """The share of each unit's certificates of origin that is held back in case its meter readings are corrected."""
@@ -225,6 +228,23 @@ class IntervalSettings(Strict):
     @classmethod
     def _derive_times(cls, given: object) -> object:
         return with_derived_times(given) if isinstance(given, dict) and given.get("timing") == "auto" else given
+
+    @model_validator(mode="before")
+    @classmethod
+    def _convert_spread(cls, given: object) -> object:
+        """Turn `imbalance_spread_per_mwh` into the agreed integer, so that both keys give the same terms."""
+        if not isinstance(given, dict) or _SPREAD_PER_MWH not in given:
+            return given
+        keys = dict(given)
+        if "imbalance_spread" in keys:
+            raise ValueError(f"`imbalance_spread` and `{_SPREAD_PER_MWH}` are the same setting; leave out one")
+        try:
+            per_mwh = TypeAdapter(Annotated[float, Field(ge=0, le=_SPREAD_MAX)]).validate_python(
+                keys.pop(_SPREAD_PER_MWH)
+            )
+        except ValidationError:
+            raise ValueError(f"`{_SPREAD_PER_MWH}` must be a number from 0 to {_SPREAD_MAX:,}") from None
+        return keys | {"imbalance_spread": round(per_mwh * MICRO) << PRICE_BITS}
 
 
 @dataclass(frozen=True, slots=True)
