@@ -179,7 +179,7 @@ class Vehicle(Electric):
     energy_mwh: Positive
     """Energy that the battery can store."""
     used_mwh: NotNegative
-    """Energy that the vehicle needs for each trip. It never leaves with less."""
+    """Energy that the vehicle needs for each trip. If the grid cannot supply it, `missing_mwh` has the lack."""
     arrives: Annotated[float, Field(ge=0, lt=24)] = 18.0
     """Hour of the day at which the vehicle arrives: in UTC, or in local time with `local_time`."""
     leaves: Annotated[float, Field(ge=0, lt=24)] = 7.0
