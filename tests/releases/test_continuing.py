@@ -1,5 +1,6 @@
 """The runs and consortia of the releases give the same results, and go on with today's nodes."""
 
+import asyncio
 import json
 import shutil
 import time
@@ -11,7 +12,10 @@ import pytest
 from coordinator.consensus.journal import ERA_VIEWS
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.storage.store import Store
+from coordinator.node.chain.writer import Writer
+from coordinator.node.setup.home import Home
 from gridaccord import read_case
+from gridaccord.billing.invoices.validator import upgrade
 from gridaccord.ledgers.run_ledgers import read_ledger
 from gridaccord.studies.sweep.columns import row_of
 from gridaccord.studies.sweep.combinations import read_sweep
@@ -136,6 +140,23 @@ def test_an_invoice_folder_goes_on_with_its_next_month(since_0_4):
     assert [row["number"] for row in printed["invoices"]] == [7, 8, 9, 10, 11]
     assert contents(folder / "invoices/2025-06") == june
     assert_books_add_up(folder)
+
+
+def test_the_upgrade_of_an_invoice_folder_waits_for_a_slow_disk(since_0_4, monkeypatch):
+    write, sizes = Writer._write, []
+
+    def stall_once(writer, batch):
+        if batch.finalized and not any(sizes):
+            time.sleep(2)
+        sizes.append(len(batch.finalized))
+        return write(writer, batch)
+
+    monkeypatch.setattr(Writer, "_write", stall_once)
+    home = since_0_4 / "street/ledger/supplier"
+    restore_keys(home)
+    asyncio.run(upgrade(Home(home), "invoices"))
+    assert sum(sizes) > 1000
+    assert max(sizes) < 400
 
 
 def test_an_invoice_folder_takes_new_tariffs_without_a_needless_credit_note(since_0_4):

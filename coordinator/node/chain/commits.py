@@ -15,6 +15,8 @@ from coordinator.ledger.storage.store import Finalized
 from coordinator.node.chain.writer import Batch, Writer
 from coordinator.node.setup.metrics import ChainMetrics
 
+_UNWRITTEN_BLOCKS_MAX = 256
+
 
 class Commits:
     """Collects writes and messages in a `Batch` while the previous batch is being written.
@@ -41,6 +43,11 @@ class Commits:
         self.is_expecting = False
         """True while final blocks wait for their readings. During that time, the journal must not be compacted."""
         self._checkpoint: Callable[[], tuple[Record, ...]] = tuple
+
+    @property
+    def is_behind(self) -> bool:
+        """True if so many final blocks wait for the running write that consensus must pause."""
+        return self._is_committing and len(self._batch.finalized) >= _UNWRITTEN_BLOCKS_MAX
 
     def start(self, checkpoint: Callable[[], tuple[Record, ...]]) -> None:
         """Set the function that returns a checkpoint: the few records that replace a long journal."""

@@ -155,6 +155,7 @@ class ChainHost:
         self._serving = asyncio.Semaphore(_PAYLOADS_SERVED_AT_ONCE)
         self._now_ns = 0
         self._reported_waiting = False
+        self._awaits_disk = False
         self._lingering = Lingering(is_hub=genesis.has_module(HUB), pace=pace)
         self._reminder: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -238,7 +239,9 @@ class ChainHost:
             self._wake.clear()
             if self._failed.done():
                 self._failed.result()
-            if self._turn():
+            # A lone validator waits for no peer. It would outrun its disk, with ever longer writes.
+            self._awaits_disk = self._commits.is_behind
+            if not self._awaits_disk and self._turn():
                 self._wake.set()
             await asyncio.sleep(0)
 
@@ -550,6 +553,8 @@ class ChainHost:
         self.outcomes.notify(finalized)
         self.new_block.set()
         self.new_block = Notice()
+        if self._awaits_disk:
+            self._wake.set()
 
     def _serve(self, to: bytes, serve: Callable[..., Message | None], *arguments: object) -> None:
         if self.serves(to):
