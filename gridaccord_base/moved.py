@@ -301,6 +301,7 @@ NAMES = {
         "ValidatorHost": "actors.validators.validator_host",
     },
     "actors.fleet.orders": {"Dispatch": "coordinator.interval.statements.schedules"},
+    "coordinator.interval.chain.region.sites": {"Share": "coordinator.interval.statements.sites"},
     "actors.fleet.plan": {"FleetError": "actors.fleet.errors"},
     "actors.fleet.readings": {"Habits": "actors.fleet.readings:MeterFaults"},
     "coordinator.commitment.turn": {

@@ -42,9 +42,10 @@ from coordinator.economy import matching
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region import BILLED_EVENT, DELIVERED_EVENT, Billed, RegionIntervals
-from coordinator.interval.chain.region.sites import Site, has_sites, site_of, site_of_resource, write_sites
+from coordinator.interval.chain.region.sites import has_sites, site_of, site_of_resource, write_sites
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
+from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import BooksBroken, GenesisError, Rejected
 from coordinator.ledger.formats.codec import Int64, Int128, Record, Size, Uint32

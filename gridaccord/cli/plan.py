@@ -16,7 +16,7 @@ from coordinator.commitment.model import DEFAULT_NODES, MILLION, Effort
 from coordinator.commitment.pricing.result import Priced
 from coordinator.commitment.pricing.settlement import payments
 from coordinator.day_ahead.books import DayPlan, names_of
-from coordinator.interval.chain.region.sites import Site, sites_of_network
+from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.node.setup.home import Home
 from gridaccord.cli.clear import Co2Price, LookAhead, PlanGap, PlanNodes
 from gridaccord.cli.consortium.serve import AsJson, HomePath

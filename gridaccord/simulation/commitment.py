@@ -15,8 +15,8 @@ from coordinator.commitment.pricing.availability import missing_reserve_w
 from coordinator.commitment.pricing.settlement import Payment, payments
 from coordinator.day_ahead.books import Deliveries, Delivery, Instruction, SidePayment
 from coordinator.day_ahead.uplift import day_lines
-from coordinator.interval.chain.region.sites import Site, sites_of_network
 from coordinator.interval.statements.positions import Sales
+from coordinator.interval.statements.sites import Site, sites_of_network
 from coordinator.market.fixed_point import PRICE_BITS
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.planning import Account, PlannedDay, plans_for_chains

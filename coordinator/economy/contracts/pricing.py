@@ -23,9 +23,10 @@ from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region import (
     RegionIntervals,
 )
-from coordinator.interval.chain.region.sites import Site, has_sites
+from coordinator.interval.chain.region.sites import has_sites
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Dispatch
+from coordinator.interval.statements.sites import Site
 from coordinator.ledger.machine.versions import Rule
 from coordinator.ledger.machine.view import Context
 

@@ -14,9 +14,9 @@ from actors.fleet.roles import registered_identities
 from coordinator.economy.contracts import Contract, RegionContracts
 from coordinator.economy.origin import Certificates
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.chain.region.sites import Site
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.schedules import Scheduled
+from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from gridaccord.ledgers.run_ledgers import open_view

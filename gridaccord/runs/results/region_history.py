@@ -24,13 +24,13 @@ from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVEN
 from coordinator.interval.chain.region.books import LOSS_REFUND_EVENT, OFFER_KEY
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
-from coordinator.interval.chain.region.sites import Site
 from coordinator.interval.chain.region.suspension import ADJUSTED_EVENT
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
 from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
+from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.suspension import Suspension
 from coordinator.interval.statements.topics import ALONE, FILLS_GAP, Amount, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Event, Receipt

@@ -1,7 +1,7 @@
 """The ledger modules on a region's chain: offers, gate closure, schedules, and bills.
 
 books        the entries, for anyone to read
-sites        the carriers at the buses and converters
+sites        stores the carriers at the buses and converters
 taps         where tap changers stand when an interval begins
 gates        which intervals are open
 connections  resources with their owners, agents and limits

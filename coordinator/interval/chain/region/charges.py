@@ -17,8 +17,9 @@ from coordinator.commitment.costs import shares_micro
 from coordinator.escrow.ledger.money import money_key, set_sum
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import OWED_KEY, RegionIntervals
-from coordinator.interval.chain.region.sites import Site, has_carriers, site_of_resource
+from coordinator.interval.chain.region.sites import has_carriers, site_of_resource
 from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Height, Int128, Record

@@ -20,8 +20,8 @@ from coordinator.economy.contracts import RegionContracts, id_of
 from coordinator.economy.origin import Certificates
 from coordinator.economy.terms import Terms
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.chain.region.sites import Site
 from coordinator.interval.statements.schedules import Metered, Scheduled
+from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import NEWEST_VERSION, Rule
 from gridaccord.runs.results.checks.bill_rules import PRICES_PER_MICRO, credit_micro

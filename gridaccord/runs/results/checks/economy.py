@@ -15,8 +15,8 @@ from coordinator.economy.terms import RENT
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.escrow.protocol.types import Leg
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.chain.region.sites import Site
 from coordinator.interval.statements.shipments import Cargo, Shipment
+from coordinator.interval.statements.sites import Site
 from coordinator.interval.statements.topics import Interval
 from gridaccord.runs.results.checks.contract_rules import Settled, due_micro, funded_micro
 from gridaccord.runs.results.checks.verdict import Check
