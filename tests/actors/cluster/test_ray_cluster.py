@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import ray
+from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 from actors.backends import ray_backend
 from actors.backends.ray_backend import RayBackend
@@ -49,6 +50,13 @@ def cluster() -> Iterator[Any]:
     started.shutdown()  # type: ignore[no-untyped-call]
 
 
+def fetch_sources_in_turn() -> None:
+    """These nodes share a disk. Each one deletes and unpacks the sources anew, even while another imports them."""
+    for node in ray.nodes():
+        there = NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)
+        ray.get(ray.remote(lambda: None).options(scheduling_strategy=there).remote(), timeout=WITHIN_S)
+
+
 def test_a_node_of_the_cluster_is_lost_with_its_validators_and_the_run_goes_on(cluster: Any, tmp_path: Path) -> None:
     machines = {"address": cluster.address, "spread": True}
     scenario = read_scenario(scenario_file(tmp_path, intervals=3, market=PATIENT, cluster=machines))
@@ -78,6 +86,8 @@ def test_a_node_of_the_cluster_is_lost_with_its_validators_and_the_run_goes_on(c
             while starts() < 2 * (len(run.parts) + 1) and time.monotonic() < deadline:
                 time.sleep(0.2)
 
+    asyncio.run(backend.connect())
+    fetch_sources_in_turn()
     with Events(folder.events, heard) as events:
         asyncio.run(Driver(run, backend, events).run())
     assert [fields["number"] for fields in ended] == [0, 1, 2]

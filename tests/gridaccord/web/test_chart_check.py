@@ -21,7 +21,7 @@ COMPARISON = {
     "cost": [[0.001, 0.004], [0.002, 0.002]],
     "period": "",
     "mix": {},
-    **{name: [] for name in ("verified", "notes", "warnings", "figures", "gains")},
+    **{name: [] for name in ("verified", "notes", "warnings", "figures", "gains", "variants")},
 }
 LINE = "document.querySelector('#price svg > path')"
 
