@@ -9,6 +9,7 @@ from itertools import product
 from coordinator.escrow.protocol.types import Outcome, Verdict
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_claims import nonce_of
+from coordinator.interval.chain.suspension.debts import suspension_nonce
 from coordinator.interval.statements.schedules import Bill
 from coordinator.interval.statements.topics import Interval, Step
 from coordinator.ledger.machine.misconduct import offences
@@ -81,18 +82,20 @@ def check_intervals(consortium: Consortium, name: str, settlements: Settlements,
     """Check that each interval ended once, and that one committed netting moved exactly the agreed amounts.
 
     There is no netting if nothing is to be moved. A region whose leg its collateral paid settles that later, in a
-    separate netting.
+    separate netting. Deviations have nettings of their own, which only move money between accounts on the hub.
     """
     hub = consortium.ledger(name, HUB)
     agreed = agreements(hub)
     books = HubIntervals.of(consortium.state(name, HUB).view)
     nonces = {books.nonce(interval): interval for interval in done.intervals}
     claims = {nonce_of(books, interval, region) for interval in done.intervals for region in REGIONS}
+    deviations = {suspension_nonce(interval) for interval in done.intervals}
     committed: dict[Interval, list[Settlement]] = {interval: [] for interval in done.intervals}
     for sid, one in settlements.items():
         if one.is_netting:
             assert len(one.outcomes) == 1, f"{name}: {sid} is decided {len(one.outcomes)} times"
-            assert one.nonce in claims | nonces.keys(), f"{name}: {sid} nets no interval"
+            assert one.nonce in claims | deviations | nonces.keys(), f"{name}: {sid} nets no interval"
+            assert one.nonce not in deviations or not _moved(one), f"{name}: {sid} takes money from a region's chain"
             if one.committed and one.nonce in nonces:
                 committed[nonces[one.nonce]].append(one)
     assert [interval for interval, _ in ends(hub)] == done.intervals, f"{name}: {list(ends(hub))}"
