@@ -27,12 +27,24 @@ pytestmark = [
 GRIDACCORD = Path(sys.executable).with_name("gridaccord")
 HOURS = 12
 SWEEP_IN_PYTHON = """
-import sys
+import os, sys
 from pathlib import Path
 import pyarrow.parquet as pq
 from gridaccord.studies.sweep.combinations import read_sweep
 from gridaccord.studies.sweep.sweeping import sweep
+from actors.cluster.connection import connected
+from gridaccord_base.errors import GridAccordError
 file, folder = map(Path, sys.argv[1:3])
+os.environ["RAY_AUTH_MODE"] = "token"
+os.environ["RAY_AUTH_TOKEN"] = "0123456789abcdef"
+try:
+    with connected(sys.argv[3]):
+        pass
+except GridAccordError as error:
+    print(error)
+del os.environ["RAY_AUTH_MODE"]
+with connected("local", 1):
+    pass
 pq.write_table(sweep(read_sweep(file), folder / "results", address=sys.argv[3]), folder / "returned.parquet")
 """
 
@@ -120,11 +132,12 @@ def test_a_combination_whose_worker_keeps_crashing_is_a_named_failure(nodes: Ray
 
 @pytest.mark.processes(half=1)
 def test_python_warns_of_failed_combinations(nodes: RayNodes, tmp_path: Path) -> None:
-    """The driver is a new process, with the environment of the cluster."""
+    """The program has had a local Ray before, whose token it must not demand from the workers of this cluster."""
     file = sweep_file(tmp_path, intervals=1, parameters={"market.round_limit": [50, 1]}, seeds=[1])
     command = [sys.executable, "-c", SWEEP_IN_PYTHON, file, tmp_path, nodes.address]
     ran = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=WITHIN_S, check=True)
     assert re.search(r"SweepWarning: .*1 of 2 combinations failed; .* error is: no agreement within 1", ran.stderr)
+    assert "uses no token, but this process demands one" in ran.stdout
     good, failed = pq.read_table(tmp_path / "returned.parquet").to_pylist()
     units = [key for key in good if key.startswith("profit_unit-")]
     assert sum(good[key] for key in units) == pytest.approx(good["profit"])
