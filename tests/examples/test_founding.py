@@ -14,7 +14,7 @@ from tests.examples.surprises import surprises_in, unannounced
 from tests.gridaccord.support import gridaccord
 
 GUIDE = "guides/founding"
-WALK = [GUIDE, "guides/successor"]
+WALK = [GUIDE, "guides/new-terms", "guides/recover"]
 OF_GATEWAYS = {"meter not read|no reading came from|offers (not opened|refused)|refused the offers": "may miss a gate"}
 POWERS_MW = {
     "alpha": {"load-lake": -80, "load-mill": -120, "unit-steam": 280, "unit-turbine": 0},
@@ -25,7 +25,7 @@ POWERS_MW = {
 
 @pytest.fixture(scope="module")
 def walked(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Follow both pages. The second destroys disks, so warnings of the nodes are no surprise."""
+    """Follow the pages. The last destroys disks, so warnings of the nodes are no surprise."""
     folder = tmp_path_factory.mktemp("reader")
     walk(WALK, folder, rewrite=request.config.getoption("--rewrite"))
     return folder

@@ -13,7 +13,7 @@ from tests.gridaccord.test_report import in_a_browser, opened
 
 pytestmark = pytest.mark.slow
 
-WALK = ["guides/day-ahead"]
+WALK = ["guides/day-ahead", "guides/daily-plans"]
 ANNOUNCED = {
     "^output: 2024-03-01T07:00:00 +valley .* estimated": "No meters report here, so the energy is estimated",
     "tolerates no fault": "`init` warns that its chains have too few validators",
