@@ -74,6 +74,12 @@ def measured_bills(pilot):
     return {at: bill for at, bill in pilot.bills("load-e2").items() if not bill.substituted}
 
 
+def bills_of_shared_intervals(pilot):
+    """Return the measured bills of intervals that the west has billed too. Its gateway may have missed the first."""
+    west = pilot.history("west")
+    return {at: bill for at, bill in measured_bills(pilot).items() if west.bills_of(at)}
+
+
 def whole_bills(pilot, intervals):
     """Return all that the owners in both regions have paid or got for some intervals."""
     books = {region: RegionIntervals.of(pilot.view(region)) for region in OWNERS}
@@ -123,9 +129,8 @@ def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
         couple(pilot)
         if brings_suspension:
             assert price_while_west_is_off(pilot, released) == pytest.approx(10_000)
-        old_bills = pilot.until(lambda: measured_bills(pilot))
+        old_bills = pilot.until(lambda: bills_of_shared_intervals(pilot))
         if brings_deviations := version == Rule.DEVIATIONS.since:
-            pilot.until(lambda: all(map(pilot.history("west").bills_of, old_bills)))
             old_whole_bills = whole_bills(pilot, old_bills)
 
         # With two nodes of each release, every block and every statement needs both releases to agree.
