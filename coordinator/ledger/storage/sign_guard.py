@@ -121,10 +121,12 @@ class SignGuard(ClosableFile):
         The guard accepts a repeat of a recorded vote, because signing it again gives the same bytes.
         """
         new: list[Vote] = []
+        by_round = {vote.round: list(self._votes.get(vote.round, ())) for vote in votes}
         for vote in votes:
-            known = [*self._votes.get(vote.round, ()), *(other for other in new if other.round == vote.round)]
+            known = by_round[vote.round]
             _check(vote, known, self._floor)
             if vote not in known:
+                known.append(vote)
                 new.append(vote)
         return new
 
