@@ -482,6 +482,9 @@ NAMES = {
     "coordinator.node.setup.interval_genesis": {
         "ConnectionLimits": "coordinator.settings.chains",
         "Founding": "coordinator.node.setup.interval_genesis:CutGrid",
+        "RENEWABLE_KINDS": "coordinator.node.setup.interval_settings",
+        "SuspectSettings": "coordinator.settings.chains",
+        "TieMeters": "coordinator.node.setup.interval_settings",
     },
     "coordinator.simulation.escrow.books": {
         "Follower": "coordinator.simulation.escrow.books:LightClientState",

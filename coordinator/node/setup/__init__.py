@@ -14,6 +14,7 @@ certificates       issues, renews and revokes the certificates in a node's folde
 interval_files     reads the grid files in a node's folder
 roles              the role of a chain: hub, group or region
 timing             derives the deadlines of a market from the length of its intervals
+interval_settings  the section `intervals` of a consortium file
 interval_genesis   prepares market intervals for a new consortium
 members            the keys of an organization, and how it joins a consortium
 day_ahead_genesis  prepares the day-ahead stage for a new consortium

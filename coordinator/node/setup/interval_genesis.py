@@ -1,42 +1,5 @@
 """Prepares market intervals for `init`: sections of the genesis documents, and the grid files of each organization.
 
-intervals:
-  grid: ../rts_gmlc/2020-01-27       # a MATPOWER file or a folder of CSV files, relative to this file
-  regions: area                      # how to divide the grid: `area`, a number of regions, or a CSV file.
-                                     # Each region needs a chain of the same name
-  asset: EUR
-  opens: 2020-01-27T00:00:00+00:00   # start of the first interval
-  duration_s: 3600
-  timing: auto                       # derive the omitted deadlines from `duration_s`
-  gate_closure_s: 900                # gates close this many seconds before an interval (but see `stepper`)
-  billing_delay_s: 3600              # the bill waits this long for missing meter readings
-  opening_s: 30                      # owners must reveal their sealed offers within this time after gate closure
-  unopened_penalty: 1000000000       # paid by an owner that does not reveal its offers, in micro-units
-  stepper: alpha                     # a participant that closes the gates by hand, or one per region: {"1": alpha}
-  owners: {"1": alpha, "2": beta}    # owner of each region's resources; default: the first organization
-  grace_s: 1209600                   # a contract ends if one side does not pay for this many seconds
-  collateral: 1000000000000          # each region must set this aside to trade with others, in micro-units
-  resources:                         # additional resources, such as storage
-    - {name: battery-101, bus: "101", kind: battery}
-  connections:                       # limits of offers and readings; default: a unit's rating, none for the others
-    load-101: {withdraws_mw: 120, injects_mw: 0}
-  renewable_kinds: [wind, solar]     # kinds of units that get certificates of origin; default: `RENEWABLE_KINDS`
-  contracts: []                      # initial contracts, in the file format of `gridaccord contract propose`
-  fallback: zero_exchange            # an excluded region stops importing and exporting; `held` keeps its last exchange
-  suspension_price: 80000000         # micro-units per MWh while a region is not coupled; default: its usual price
-  price_seed: 1f3a...                # for simulations: a fixed seed of 32 bytes for choosing among equally good prices;
-                                     # the default seed is a block's digest, which nobody can predict
-  tie_meters:                        # settle differences between metered and scheduled exchange; off by default
-    tolerance_wh: 1000               # if the readings at the two ends differ by at most this, their mean is used
-    disagreement: schedule           # if they differ more, use: mean, smaller, larger, from_end, to_end or schedule
-    patience_s: 600                  # after the first region's readings, the hub waits this long for the others
-    collateral: 100000000000         # additional collateral of each region until the differences are settled
-  suspects:                          # rules for meters that seem to under-report, judging by the feeder meter
-    substitute: feeder               # suspects pay for the unaccounted energy; alternatives: schedule, reading
-    unaccounted: everyone            # without a suspect, all customers of the feeder pay; alternative: operator
-    accredited: [delta]              # participants whose check meters override suspected meters
-  least_score: 200                   # owners with a lower score cannot sell energy
-
 Each unit in service is a resource `unit-<id>`, and each bus with demand is a resource `load-<bus>`. A tie-line is
 called `tie-<id>` in both of its regions. In each region, the owner of the resources also operates the grid: it meters
 and switches the tie-lines, and agrees to new connections.
@@ -49,10 +12,9 @@ import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Any
 
 import numpy as np
-from pydantic import AliasChoices, AwareDatetime, Field, TypeAdapter, ValidationError, model_validator
 
 from coordinator.economy import contracts, origin
 from coordinator.economy.terms import CONTRACTS_MAX, Contracts
@@ -62,189 +24,34 @@ from coordinator.interval.chain.region.books import CONNECTION_LIMITS
 from coordinator.interval.chain.region.sites import sites_section
 from coordinator.interval.connections.limits import check_limitable
 from coordinator.interval.connections.ratings import unit_ratings_w, whole_limit_w
-from coordinator.interval.statements.changes import (
-    BILLING_DELAY_MAX_S,
-    GATE_CLOSURE_MAX_S,
-    SUSPENSION_PRICE_MAX,
-)
 from coordinator.interval.statements.decisions import TIES_MAX
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, ROWS_MAX
-from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.market.coupling.public import PublicNetwork, topology_id
 from coordinator.market.coupling.region import RegionAgent
-from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.offers import MarketRules
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET
 from coordinator.node.setup.interval_files import SECRET_BYTES
+from coordinator.node.setup.interval_settings import Connection, ExtraResource, IntervalSettings
 from coordinator.node.setup.roles import Sections
-from coordinator.node.setup.timing import DEFAULT_DURATION_S, with_derived_times
-from coordinator.settings.chains import (
-    Blocks,
-    Micro,
-    OptionalLimits,
-    OutageList,
-    Seconds,
-    SuspectSettings,
-)
 from coordinator.settings.contract_file import ContractTerms
-from coordinator.settings.security import PENALTY_KEYS, BranchList, EmergencyFactor, Kilovolts, Penalty, monitoring_of
+from coordinator.settings.security import PENALTY_KEYS, monitoring_of
 from gridaccord_base.errors import ConfigurationError
-from gridaccord_base.settings import File, Name, Strict
 from gridaccord_base.text import suggestion
 from topology.ac.demand_parts import with_parts_apart
 from topology.ac.feeders import check_has_feeders, market_network
 from topology.case_files import choose_regions, read_case, regions_file
-from topology.dc import Convention
 from topology.errors import GridError
 from topology.grid import Case, load_name
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
 from topology.regions import Interconnection, RegionCut, RegionGrid, check_feeders, cut_network
 
-_SPREAD_PER_MWH = "imbalance_spread_per_mwh"
-_SPREAD_MAX = 1_000_000
 _HORIZON = 96
 _RESERVE_PPM = 50_000
 """The share of each unit's certificates of origin that is held back in case its meter readings are corrected."""
-RENEWABLE_KINDS = ("wind", "solar", "pv", "rtpv", "csp", "hydro", "biomass", "geothermal")
 _PAYMENTS = 200
 """Maximum number of contract payments per block, so that a large number of contracts cannot delay a block."""
 _BELIEVED = 2
 """The hub ignores meter readings above this multiple of a tie-line's limit."""
-
-
-class ExtraResource(Strict):
-    """A resource that the grid files do not contain."""
-
-    name: str
-    bus: str
-    kind: Annotated[str, Field(min_length=1)] = "generator"
-    """Groups resources in the report: wind, battery, load, ..."""
-    owner: Name | None = None
-    """Default: the owner of the region's resources."""
-    agent: Name | None = None
-    """A participant that makes the offers for the owner."""
-
-
-class Connection(Strict):
-    """The most power that a resource's connection to the grid can carry."""
-
-    withdraws_mw: Annotated[float, Field(ge=0)] | None = None
-    """The most power that the resource can take from the grid."""
-    injects_mw: Annotated[float, Field(ge=0)] | None = None
-    """The most power that the resource can feed into the grid."""
-
-
-class TieMeters(Strict):
-    """How metered exchange over tie-lines is settled between regions."""
-
-    tolerance_wh: Annotated[int, Field(ge=0, le=INT64_MAX)] = 1000
-    disagreement: Literal["mean", "smaller", "larger", "from_end", "to_end", "schedule"] = "schedule"
-    patience_s: Seconds = Field(default=600, validation_alias=AliasChoices("patience_s", "blocks"))
-    collateral: Micro = 0
-    unbilled_per_mille: Annotated[int, Field(ge=0, le=1000)] = 80
-    """The allowance for grid losses, in thousandths of the energy that passes through a region. The hub compares the
-    region's billed energy with its tie-line readings, and reports any difference that exceeds the allowance."""
-
-
-class IntervalSettings(Strict):
-    """The section `intervals` of a consortium file."""
-
-    grid: File | None = None
-    """The grid of all regions, for `init`. Leave it out if each region prepares its own part."""
-    regions: str = "area"
-    asset: str = "EUR"
-    opens: AwareDatetime
-    """The start of the first interval, with its offset from UTC. For `amend`, this is the first under the new terms."""
-    duration_s: Seconds = DEFAULT_DURATION_S
-    timing: Literal["fixed", "auto"] = "fixed"
-    """With `auto`, the deadlines that you omit follow from `duration_s`, for a market by the clock. With `fixed`, they
-    have their defaults."""
-    gate_closure_s: Annotated[int, Field(ge=0, le=GATE_CLOSURE_MAX_S)] = 0
-    billing_delay_s: Annotated[int, Field(ge=0, le=BILLING_DELAY_MAX_S)] = 3600
-    """How long a bill waits for missing meter readings after its interval ends. Later readings correct the bill."""
-    opening_s: Seconds = 30
-    """Owners must reveal their sealed offers within this many seconds after gate closure."""
-    unopened_penalty: Micro = sealing.DEFAULT_PENALTY
-    """Penalty for an owner that does not reveal its sealed offers for an interval, in micro-units. If the key is left
-    out, the penalty is 10 units per MW of the owner's resources and hour, and the default is only its cap."""
-    stepper: Name | dict[str, Name] | None = None
-    owners: dict[str, Name] = Field(default_factory=dict)
-    resources: tuple[ExtraResource, ...] = ()
-    renewable_kinds: tuple[str, ...] = RENEWABLE_KINDS
-    """Kinds of units that get certificates of origin for their energy."""
-    storage_loss_percent: Annotated[int, Field(ge=0, le=100)] = 15
-    """A store loses this share of its certificates of origin between charging and discharging."""
-    contracts: tuple[ContractTerms, ...] = ()
-    """Contracts that are in force from the beginning."""
-    fallback: Literal["zero_exchange", "held"] = "zero_exchange"
-    suspension_price: Annotated[int, Field(ge=0, le=SUSPENSION_PRICE_MAX)] = 0
-    """The price of electricity while a region is not coupled, in micro-units per MWh. With 0, it is the region's median
-    price of the day before."""
-    tie_meters: TieMeters | None = None
-    collateral: Micro = 10**12
-    step_s: Seconds = Field(default=60, validation_alias=AliasChoices("step_s", "step_blocks"))
-    absent_s: Seconds = Field(default=20, validation_alias=AliasChoices("absent_s", "absent_blocks"))
-    round_limit: Blocks = 20
-    session_intervals: Blocks = 96
-    imbalance_spread: Annotated[int, Field(ge=0)] = 0
-    grace_s: Annotated[int, Field(ge=0, le=31_536_000)] = 14 * 86_400
-    """Seconds after which a contract ends if one side does not pay."""
-    recovery_threshold: Micro = 10**6
-    """If a region's neutral account is short by more than this amount, the region's resources share the deficit."""
-    suspects: SuspectSettings | None = SuspectSettings()
-    least_score: Annotated[int, Field(ge=0, le=1000)] = 200
-    """Owners with a lower score cannot sell energy."""
-    price_seed: Annotated[str, Field(pattern="^[0-9a-f]{64}$")] | None = None
-    """For simulations only: determines the choice among equally good prices. By default the choice depends on the block
-    that closes the gate, which nobody can predict."""
-    connections: dict[str, Connection] = Field(default_factory=dict)
-    """Limits by resource. By default, a unit of the grid has its rating in both directions; others have no limit."""
-    convention: Convention | None = None
-    """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
-    security: OutageList = ()
-    """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
-    monitored: BranchList = ()
-    """With `security`, only these branches have limits after an outage. By default, all have."""
-    monitored_from_kv: Kilovolts | None = None
-    """With `security`, monitors only the branches with at least this voltage at both ends, and those in `monitored`."""
-    emergency_factor: EmergencyFactor | None = None
-    """With `security`, a branch without an emergency rating may carry its normal rating times this after an outage."""
-    value_of_lost_load: Penalty | None = None
-    """The penalty for each MWh of shed demand or curtailed fixed power. Without this key, it is 10,000."""
-    violation_price: Penalty | None = None
-    """The penalty for each MWh beyond a limit. It may be the lower of the two. Without this key, it is 100,000."""
-    allow_unread: bool = False
-    """Whether the grid is read even if a part of it that changes active power cannot be."""
-    losses: bool = False
-    """Whether the market produces the losses of lines, and includes them in prices."""
-    voltage: bool = False
-    """Whether the market keeps the voltages and currents of feeders within their limits."""
-    connection_limits: OptionalLimits = None
-    """Gives each connection in a feeder an export and an import limit with its schedule. It needs `voltage`."""
-    split_loads: bool = False
-    """Whether a fixed battery or roof beside a load is a resource of its own, with its own reactive power."""
-
-    @model_validator(mode="before")
-    @classmethod
-    def _derive_times(cls, given: object) -> object:
-        return with_derived_times(given) if isinstance(given, dict) and given.get("timing") == "auto" else given
-
-    @model_validator(mode="before")
-    @classmethod
-    def _convert_spread(cls, given: object) -> object:
-        """Turn `imbalance_spread_per_mwh` into the agreed integer, so that both keys give the same terms."""
-        if not isinstance(given, dict) or _SPREAD_PER_MWH not in given:
-            return given
-        keys = dict(given)
-        if "imbalance_spread" in keys:
-            raise ValueError(f"`imbalance_spread` and `{_SPREAD_PER_MWH}` are the same setting; leave out one")
-        try:
-            per_mwh = TypeAdapter(Annotated[float, Field(ge=0, le=_SPREAD_MAX)]).validate_python(
-                keys.pop(_SPREAD_PER_MWH)
-            )
-        except ValidationError:
-            raise ValueError(f"`{_SPREAD_PER_MWH}` must be a number from 0 to {_SPREAD_MAX:,}") from None
-        return keys | {"imbalance_spread": round(per_mwh * MICRO) << PRICE_BITS}
 
 
 @dataclass(frozen=True, slots=True)

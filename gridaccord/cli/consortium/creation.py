@@ -15,7 +15,7 @@ from gridaccord.terminal import echo
 from gridaccord_base.text import printable
 
 if TYPE_CHECKING:
-    from coordinator.node.setup.interval_genesis import IntervalSettings
+    from coordinator.node.setup.interval_settings import IntervalSettings
     from topology.grid import Case
 
 ConsortiumFile = Annotated[Path, typer.Argument(metavar="CONSORTIUM", help="The YAML file of the consortium.")]

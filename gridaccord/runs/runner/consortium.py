@@ -14,8 +14,6 @@ from coordinator.interval.chain.region.books import GATES_FOR_READINGS
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
-from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.offers import MICRO
 from coordinator.market.tree.layout import Groups
 from coordinator.node.setup.consortium import (
     AccountSettings,
@@ -28,12 +26,13 @@ from coordinator.node.setup.consortium import (
 )
 from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
 from coordinator.node.setup.home import checked_chain_name
-from coordinator.node.setup.interval_genesis import (
+from coordinator.node.setup.interval_settings import (
     RENEWABLE_KINDS,
     Connection,
     ExtraResource,
     IntervalSettings,
     TieMeters,
+    agreed_spread,
 )
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ChainRole
@@ -118,7 +117,7 @@ def _interval_settings(
         contracts=contracts,
         tie_meters=TieMeters() if meters_ties(scenario.faults) else None,
         price_seed=price_seed(scenario.seed).hex(),
-        imbalance_spread=round(market.imbalance_spread_per_mwh * MICRO) << PRICE_BITS,
+        imbalance_spread=agreed_spread(market.imbalance_spread_per_mwh),
     )
 
 

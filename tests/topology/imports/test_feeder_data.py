@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 import gridaccord as ga
-from coordinator.node.setup.interval_genesis import IntervalSettings, cut_grid
+from coordinator.node.setup.interval_genesis import cut_grid
+from coordinator.node.setup.interval_settings import IntervalSettings
 from tests.gridaccord.support import gridaccord
 from tests.topology.imports.flows import ac_voltages_pu
 from tests.topology.imports.test_account import frame, pandapower, saved

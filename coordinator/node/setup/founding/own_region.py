@@ -23,9 +23,6 @@ from coordinator.node.setup.founding.parts import PrivatePart, PublicGrid, publi
 from coordinator.node.setup.founding.terms import OWN_MARKET_KEYS, Consortium, RegionBooks
 from coordinator.node.setup.home import ChainName
 from coordinator.node.setup.interval_genesis import (
-    Connection,
-    ExtraResource,
-    IntervalSettings,
     PublicMarket,
     check_contracts,
     check_sizes,
@@ -34,6 +31,7 @@ from coordinator.node.setup.interval_genesis import (
     own_market,
     resources_of,
 )
+from coordinator.node.setup.interval_settings import Connection, ExtraResource, IntervalSettings
 from coordinator.node.setup.roles import Sections
 from coordinator.settings.chains import OutageList
 from coordinator.settings.contract_file import ContractTerms

@@ -13,7 +13,7 @@ from coordinator.consensus.validators import max_faulty
 from coordinator.node.setup.certificates import AUTHORITY
 from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
 from coordinator.node.setup.home import ChainName, Key
-from coordinator.node.setup.interval_genesis import IntervalSettings
+from coordinator.node.setup.interval_settings import IntervalSettings
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ESCROW_MODULES, ChainRole, ChainSettlement, check_roles
 from coordinator.settings.chains import Pace

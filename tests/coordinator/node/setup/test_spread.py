@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from coordinator.interval.statements.schedules import credit
-from coordinator.node.setup.interval_genesis import IntervalSettings
+from coordinator.node.setup.interval_settings import IntervalSettings
 
 
 def market(**keys):

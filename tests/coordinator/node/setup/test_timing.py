@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from coordinator.node.setup.founding.terms import Consortium, shared_terms
-from coordinator.node.setup.interval_genesis import IntervalSettings
+from coordinator.node.setup.interval_settings import IntervalSettings
 from tests.docs.pages import PAGES
 
 KEYS = ("gate_closure_s", "opening_s", "step_s", "absent_s", "billing_delay_s")
