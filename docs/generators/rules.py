@@ -12,44 +12,81 @@ BEFORE = {
     Rule.METER_EVENTS: "Gaps stay estimated. In intervals from then, only an event in the log changes a measured bill.",
     Rule.METER_CEILINGS: "Genesis has no ratings of units. State them with `contract connect --injects-mw`, first for "
     "units with a contract for difference.",
+    Rule.GATEWAY_BATCHES: "Validators verify the signature of each device.",
+    Rule.BILLS_COVER_GAPS: "A bill covers only its own interval.",
     Rule.BILLS_WITHOUT_OFFERS: "No offer means no bill.",
+    Rule.OFFERS_BIND_AT_GATE: "Scores and connections at the time of opening decide.",
+    Rule.GRID_CHANGES: "The grid of genesis holds, apart from outages of tie-lines.",
     Rule.CLEARING_WITHOUT_HUB: "It waits until the hub ends the interval, or the next gate closes.",
+    Rule.DAY_FACTS: "The chain refuses such a formula.",
     Rule.SYMMETRIC_LOGIC: "A failure on the left side always counts.",
+    Rule.AVAILABILITY_NEEDS_CAPACITY: "The chain accepts such a contract at any connection.",
+    Rule.ADDED_FIELDS: "The chain refuses a model or plan that uses them.",
     Rule.EXACT_CLEARING: "Limits shift 256 times as far, and overloads of up to 64 W are ignored. A market whose lines "
     "are full to within about 100 W can be refused. Feeders send rows and offers.",
+    Rule.VOLTAGES_IN_SCHEDULES: "The chain refuses such a schedule.",
+    Rule.CONNECTION_LIMITS: "Schedules have no such limits.",
+    Rule.OPERATOR_METERS: "Only a resource's owner can meter it.",
     Rule.WITHDRAWAL_BILLED_ALONE: "It is billed for its share of the schedule.",
     Rule.FLOWS_IN_BILLS: "A formula sees only net energy. Contracts that began then keep this.",
     Rule.SHARES_FOLLOW_CORRECTIONS: "There are no such lines, and corrections change no shares.",
+    Rule.DAY_AHEAD_MARKET: "A plan has the market's intervals, and all energy has the real-time price.",
     Rule.PLANS_LOOK_AHEAD: "Stores end each day as they began it.",
+    Rule.EASED_FIRST_STATE: "The unit begins in exactly that state.",
+    Rule.INVOICES: "`gridaccord invoice` refuses the chain.",
+    Rule.CONSENT: "The chain refuses links and permissions.",
     Rule.UPLIFT_FOR_FOLLOWING: "It covers a unit's own losses too, and nothing in a region without consumers. The "
     "operator records no starts, stops or holds.",
     Rule.PLANNED_STORES_BID: "It gets its planned power.",
     Rule.DAY_AHEAD_LOSSES: "Losses are a fixed demand, which the neutral accounts pay for.",
     Rule.DAY_AHEAD_SHEDDING: "Fixed power keeps its whole position.",
+    Rule.REGISTERED_LEVELS: "A store normally begins at the level that its last plan has left.",
     Rule.PLANS_ON_CHANGED_GRIDS: "Plans have the grid of genesis.",
     Rule.PLANS_EXPECT_TRADE: "Only a region that plans by itself gets stand-ins. Its neutral account carries their "
     "positions.",
+    Rule.EXCHANGE_REFUNDS: "It stays on the neutral account.",
     Rule.SUSPENSION: "The next interval with a price also bills the missed time.",
+    Rule.FINE_STORED_ENERGY: "A plan counts stored energy in whole Wh.",
     Rule.AMENDMENTS: "Invoices take nothing back.",
+    Rule.DEBTS_FIRST: "A bill is paid in full or not at all, and other payments may come first.",
+    Rule.REPAYMENT_WITHOUT_COLLATERAL: "Such a payment reserves collateral like any other.",
+    Rule.FREE_COLLATERAL_COVERS: "Its debit must stay within the reservation.",
     Rule.BANK_PAYMENTS: "No period of a bank statement can begin then.",
+    Rule.SURPLUS_PAYOUT: "The surplus stays on the account.",
+    Rule.WITHDRAWAL_WITHOUT_COVER: "It needs enough for its debts and the penalty.",
+    Rule.PENALTY_BY_SIZE: "It is 1,000 units of the currency for every owner.",
+    Rule.LONG_DAYS: "A plan has at most 288 intervals.",
     Rule.TARIFF_COMPONENTS: "Invoices cover a month. Tariffs have unnamed prices, flat or by weekday and time, and no "
     "registers of rates.",
+    Rule.FEEDER_CONTROLS: "Schedules have neither, and a roof may get the slope of the load at its bus.",
+    Rule.REACTIVE_SETPOINTS: "The chain refuses such a schedule.",
+    Rule.REACTIVE_PROFILES: "The chain refuses a change with `reactive` or `heads`.",
+    Rule.IDLE_CHAINS: "It makes a block at each heartbeat.",
+    Rule.NEW_TERMS: "The regions and tie-lines of genesis hold, and a frozen region stays frozen.",
     Rule.LARGE_REGIONS: "A transaction has 1 MiB, a block 4 MiB, a participant's allowance 16 MiB, and a plan 1,000 "
     "units and stores.",
+    Rule.SHARED_TURNS: "Each region has its own order in which validators take turns.",
+    Rule.PENALTIES: "They are 10,000 and 100,000 per MWh.",
+    Rule.READINGS_AT_ANY_TIME: "It begins at a multiple of its length in UTC. A market with other intervals gets no "
+    "readings, and its bills are estimated.",
     Rule.CHARGES_BY_CARRIER: "The withdrawals of all carriers count alike, and those of converters do not count.",
     Rule.DELIVERABLE_RESERVE: "Each award is paid in full.",
     Rule.RENT_BY_LINE: "A region gets its positions at day-ahead prices, and the deviation of its net export at the "
     "mean LMP of its borders. All regions share the remaining rent equally. A day keeps the rule of its plan.",
-    Rule.READINGS_AT_ANY_TIME: "It begins at a multiple of its length in UTC. A market with other intervals gets no "
-    "readings, and its bills are estimated.",
+    Rule.DEVIATIONS: "A deviation is a deficit or a surplus of the region that makes up for it.",
+    Rule.LATER_METERS_AND_CLOCK: "Both stay as in genesis.",
+    Rule.OPEN_ITEMS: "An invoice ignores bank orders, and does not follow late instalments.",
+    Rule.FINAL_INVOICES: "`invoice --customer` is refused.",
+    Rule.SCALED_PRICES: "The chain refuses a rate with `scale`.",
+    Rule.TAPS_STAY: "They begin each interval at the positions of the grid's file.",
     Rule.REPLAY: "Its nodes alert with the amount, and apply it once the chain has this version.",
 }
-"""The behaviour of a chain without the rule, where the rule does not imply it."""
+"""The behaviour of a chain without the rule. Each rule needs an entry."""
 
 
 def protocol() -> str:
     """Return a row for each rule."""
-    rows = ([str(rule.since), rule.meaning, BEFORE.get(rule, "")] for rule in Rule)
+    rows = ([str(rule.since), rule.meaning, BEFORE[rule]] for rule in Rule)
     return table(["Version", "Rule", "Before"], rows)
 
 

@@ -7,8 +7,8 @@ from docs.generators import generated
 from gridaccord_base.release import sources
 from tests.docs.pages import DOCS
 
-PLACE = re.compile(r"^<!-- generated: ([\w-]+) -->\n(?:\n(?:[|`-].*\n)+)?", re.MULTILINE)
-"""A mark and the table or list below it, which a new mark still lacks."""
+PLACE = re.compile(r"^<!-- generated: ([\w-]+) -->\n(?:[\s\S]*?^<!-- end of \1 -->\n|\n(?:[|`-].*\n)+)?", re.M)
+"""A mark and the table or list below it, which a new mark still lacks. Longer text reaches to a second mark."""
 
 
 def renewed(text, tables):
@@ -31,6 +31,12 @@ def test_the_pages_have_the_tables_of_the_code(pytestconfig):
 def test_renewing_replaces_only_the_table():
     page = "Above.\n\n<!-- generated: a -->\n{}\n- Below.\n"
     assert renewed(page.format("\n| old |\n| older |\n"), {"a": "| new |"}) == page.format("\n| new |\n")
+
+
+def test_renewing_replaces_all_text_between_two_marks():
+    page = "<!-- generated: a -->\n\n{}\n\nBelow.\n"
+    old, new = (f"## {word}\n\n| {word} |\n\n<!-- end of a -->" for word in ("old", "new"))
+    assert renewed(page.format(old), {"a": new}) == page.format(new)
 
 
 def test_the_code_asks_for_each_listed_rule():

@@ -875,7 +875,7 @@ OPTIONAL_TABLES = (
                 "energy_value_eur_per_mwh",
                 _REAL,
                 "EUR/MWh",
-                "value of stored energy in the look-ahead; null without one",
+                "value of stored energy in the store planner; null without one",
             ),
         ),
     ),
