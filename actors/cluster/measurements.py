@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,15 +14,20 @@ SUFFIX = ".measured"
 """The file has the name of the log, with this suffix."""
 
 
-@dataclass(slots=True)
-class ChainWork:
+class FinalBlock(NamedTuple):
+    """The contents of a block that has become final."""
+
+    height: int
+    transactions: int
+    readings: int
+
+
+class ChainWork(NamedTuple):
     """What has become final on a chain. `finality_s` has the times of the blocks that this node has built."""
 
     chain: str
-    blocks: int = 0
-    transactions: int = 0
-    readings: int = 0
-    finality_s: list[float] = field(default_factory=list)
+    blocks: list[FinalBlock]
+    finality_s: list[float]
 
 
 class Sent(NamedTuple):
@@ -44,7 +49,7 @@ class Usage(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """The work of a node between two times of its own clock, in seconds since 1970."""
+    """The work of a node between two times of its own clock, in seconds since 1970. Blocks are final at the end."""
 
     start_s: float
     end_s: float
@@ -56,10 +61,10 @@ class Period:
 _PERIOD = TypeAdapter(Period)
 
 
-def append_period(file: Path, period: Period) -> None:
-    """Add a line. It begins with its line break, so that it never joins a line that a crash has cut."""
+def append_periods(file: Path, periods: Iterable[Period]) -> None:
+    """Add a line for each. It begins with its line break, so that it never joins a line that a crash has cut."""
     with file.open("ab", buffering=0) as stream:
-        stream.write(b"\n" + _PERIOD.dump_json(period))
+        stream.write(b"".join(b"\n" + _PERIOD.dump_json(period) for period in periods))
 
 
 def read_periods(file: Path) -> Iterator[Period]:

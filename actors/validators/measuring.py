@@ -1,6 +1,7 @@
 """Writes what a node of a run does to a file, once a second, so that a killed node loses only its last second.
 
-Each line is a `Period` as JSON. The tables `performance` and `messages` of a run add them up.
+Each line is a `Period` as JSON. The tables `performance` and `messages` of a run add them up. A period also ends
+whenever blocks become final, so its end is the exact time of its blocks.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from actors.cluster.measurements import ChainWork, Period, Sent, Usage, append_period
+from actors.cluster.measurements import ChainWork, FinalBlock, Period, Sent, Usage, append_periods
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.network.traffic import Channel
 from coordinator.node.node import Node
@@ -38,7 +39,9 @@ class Recorder:
         self._messages = Counter[Channel]()
         self._size_bytes = Counter[Channel]()
         self._samples = Counter[bytes]()
-        self._work = {chain_id: ChainWork(host.genesis.name) for chain_id, host in node.hosts.items()}
+        self._unwritten: list[Period] = []
+        # The processes of an organization have different chains. Each keeps its own after a restart.
+        self._process = min((host.genesis.name for host in node.hosts.values()), default="")
         for chain_id, host in node.hosts.items():
             host.followers.append(partial(self._count, chain_id))
 
@@ -53,12 +56,11 @@ class Recorder:
         self._write()
 
     def _count(self, chain_id: bytes, finalized: Sequence[Finalized]) -> None:
-        work = self._work[chain_id]
-        for entry in finalized:
-            work.blocks += 1
-            # The last receipt belongs to the block itself.
-            work.transactions += len(entry.applied.receipts) - 1
-            work.readings += sum(batch.size for batch in entry.batches.values())
+        host = self._node.hosts[chain_id]
+        samples = host.metrics.finality_samples
+        finality_s = [round(seconds, 5) for seconds in samples.since(self._samples[chain_id])]
+        self._samples[chain_id] = samples.count
+        self._end_period([ChainWork(host.genesis.name, [*map(_contents, finalized)], finality_s)])
 
     async def _keep_writing(self) -> None:
         while True:
@@ -66,20 +68,14 @@ class Recorder:
             self._write()
 
     def _write(self) -> None:
+        self._end_period([])
+        append_periods(self._file, self._unwritten)
+        self._unwritten.clear()
+
+    def _end_period(self, work: list[ChainWork]) -> None:
         start_s = self._start_s
         self._start_s = time.time()
-        period = Period(start_s, self._start_s, list(self._new_work()), list(self._new_messages()), self._new_usage())
-        append_period(self._file, period)
-
-    def _new_work(self) -> Iterator[ChainWork]:
-        for chain_id, host in self._node.hosts.items():
-            work = self._work[chain_id]
-            samples = host.metrics.finality_samples
-            work.finality_s = [round(seconds, 5) for seconds in samples.since(self._samples[chain_id])]
-            self._samples[chain_id] = samples.count
-            self._work[chain_id] = ChainWork(work.chain)
-            if work.blocks or work.finality_s:
-                yield work
+        self._unwritten.append(Period(start_s, self._start_s, work, list(self._new_messages()), self._new_usage()))
 
     def _new_messages(self) -> Iterator[Sent]:
         traffic = self._node.traffic
@@ -98,6 +94,10 @@ class Recorder:
         before_s = self._cpu_s
         self._cpu_s = time.process_time()
         peak_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * _MAXRSS_BYTES
-        # The processes of an organization have different chains. Each keeps its own after a restart.
-        first_chain = min(work.chain for work in self._work.values())
-        return Usage(first_chain, round(self._cpu_s - before_s, 4), peak_bytes)
+        return Usage(self._process, round(self._cpu_s - before_s, 4), peak_bytes)
+
+
+def _contents(entry: Finalized) -> FinalBlock:
+    # The last receipt belongs to the block itself.
+    transactions = len(entry.applied.receipts) - 1
+    return FinalBlock(entry.block.header.height, transactions, sum(batch.size for batch in entry.batches.values()))

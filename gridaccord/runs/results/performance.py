@@ -6,14 +6,14 @@ They cover the time from the opening of the first interval to the last bill, wit
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pyarrow.parquet as pq
 
 from actors.cluster.machines.disk import file_sizes
-from actors.cluster.measurements import SUFFIX, Period, read_periods
+from actors.cluster.measurements import SUFFIX, FinalBlock, Period, read_periods
 from coordinator.node.setup.metrics import percentile
 from gridaccord.runs.results.collect import complete_manifest
 from gridaccord.runs.results.events import Event, milliseconds, read_events
@@ -24,6 +24,8 @@ from gridaccord.runs.runner.run_folder import RunFolder
 _VOTES = ("proposal", "notarize", "finalize")
 """The messages that make a block final. A proposal has its leader's vote to notarize."""
 _BYTES_PER_MB = 1e6
+_EVENT_STEP_S = 0.001
+"""The times of events are rounded down to this step."""
 Span = tuple[float, float]
 """A start and an end, in seconds since 1970."""
 
@@ -32,9 +34,8 @@ Span = tuple[float, float]
 class _Tally:
     """The work of one organization on one chain."""
 
-    blocks: int = 0
-    transactions: int = 0
-    readings: int = 0
+    blocks: set[FinalBlock] = field(default_factory=set)
+    """All that it has seen, also outside the time of trading."""
     finality_s: list[float] = field(default_factory=list)
     messages: Counter[str] = field(default_factory=Counter)
     size_bytes: Counter[str] = field(default_factory=Counter)
@@ -44,8 +45,11 @@ class _Tally:
 class _Measurements:
     """The measurements of all nodes of a run."""
 
-    def __init__(self, seconds: float, payments_s: Mapping[str, Sequence[float]]) -> None:
-        self._seconds = seconds
+    def __init__(self, spans: Sequence[Span], payments_s: Mapping[str, Sequence[float]]) -> None:
+        self._spans = spans
+        self._seconds = sum(end_s - start_s for start_s, end_s in spans)
+        self._final_s: dict[tuple[str | None, int], float] = {}
+        """By chain and height: the time at which the first validator has seen the block become final."""
         self._payments_s = payments_s
         self.tallies = defaultdict[tuple[str, str | None], _Tally](_Tally)
         """By organization and chain."""
@@ -54,11 +58,13 @@ class _Measurements:
 
     def add(self, organization: str, period: Period) -> None:
         for work in period.chains:
-            tally = self.tallies[organization, work.chain]
-            tally.blocks += work.blocks
-            tally.transactions += work.transactions
-            tally.readings += work.readings
-            tally.finality_s += work.finality_s
+            self.tallies[organization, work.chain].blocks.update(work.blocks)
+            for place in ((work.chain, block.height) for block in work.blocks):
+                self._final_s[place] = min(period.end_s, self._final_s.get(place, period.end_s))
+        if not self._is_trading(period.end_s):
+            return
+        for work in period.chains:
+            self.tallies[organization, work.chain].finality_s += work.finality_s
         for sent in period.sent:
             tally = self.tallies[organization, sent.chain]
             tally.messages[sent.kind] += sent.messages
@@ -66,6 +72,9 @@ class _Measurements:
         if usage := period.usage:
             self._cpu_s[organization] += usage.cpu_s
             self._peak_bytes |= Counter({(organization, usage.process): usage.peak_bytes})
+
+    def _is_trading(self, at_s: float) -> bool:
+        return any(start_s <= at_s < end_s + _EVENT_STEP_S for start_s, end_s in self._spans)
 
     def performance_rows(self) -> Iterator[Row]:
         organizations = sorted({organization for organization, _ in self.tallies})
@@ -81,19 +90,16 @@ class _Measurements:
         self,
         scope: str,
         name: str | None,
-        keys: Iterable[tuple[str, str | None]],
+        keys: Collection[tuple[str, str | None]],
         payments_s: Sequence[float],
         organizations: Sequence[str] = (),
     ) -> Row:
-        by_chain = defaultdict[str | None, list[_Tally]](list)
-        for key in keys:
-            by_chain[key[1]].append(self.tallies[key])
-        tallies = [tally for copies in by_chain.values() for tally in copies]
-        # All validators of a chain see the same blocks, so the one that has seen most speaks for the chain.
-        longest = [max(copies, key=lambda tally: tally.blocks) for copies in by_chain.values()]
-        blocks = sum(tally.blocks for tally in longest)
-        transactions = sum(tally.transactions for tally in longest)
-        readings = sum(tally.readings for tally in longest)
+        tallies = [self.tallies[key] for key in keys]
+        seen = {(key[1], block) for key in keys for block in self.tallies[key].blocks}
+        final = [block for chain, block in seen if self._is_trading(self._final_s[chain, block.height])]
+        blocks = len(final)
+        transactions = sum(block.transactions for block in final)
+        readings = sum(block.readings for block in final)
         messages = sum(tally.messages.total() for tally in tallies)
         votes = sum(tally.messages[kind] for tally in tallies for kind in _VOTES)
         cpu_s = [self._cpu_s[organization] for organization in organizations if organization in self._cpu_s]
@@ -136,11 +142,10 @@ def write_performance(run: Path) -> dict[str, int]:
     spans = _trading_spans(read_events(run))
     if not files or not spans:
         return {}
-    measured = _Measurements(sum(end_s - start_s for start_s, end_s in spans), _payment_times_s(run))
+    measured = _Measurements(spans, _payment_times_s(run))
     for file in files:
         for period in read_periods(file):
-            if any(period.end_s > start_s and period.start_s < end_s for start_s, end_s in spans):
-                measured.add(file.stem, period)
+            measured.add(file.stem, period)
         for path, size_bytes in file_sizes(folder.home(file.stem) / "chains").items():
             if len(path.parts) > 1:
                 measured.tallies[file.stem, path.parts[0]].disk_bytes += size_bytes

@@ -6,9 +6,9 @@ import shutil
 import pandas as pd
 import pytest
 
-from actors.cluster.measurements import Period, Usage, append_period
+from actors.cluster.measurements import ChainWork, FinalBlock, Period, Usage, append_periods
 from gridaccord.runs.results.performance import write_performance
-from tests.gridaccord.runs.runner.support import interrupt, of_kind, run, scenario_file
+from tests.gridaccord.runs.runner.support import events, interrupt, of_kind, run, scenario_file
 from tests.gridaccord.test_report import Shown, in_a_browser, opened
 
 pytestmark = pytest.mark.slow
@@ -21,6 +21,10 @@ def table(folder, name):
 
 def rows(folder):
     return table(folder, "performance").fillna({"name": "run"}).set_index("name")
+
+
+def trading_times(folder):
+    return [pd.Timestamp(of_kind(events(folder), kind)[0]["at"]) for kind in ("interval_opened", "bills_made")]
 
 
 @pytest.fixture(scope="module")
@@ -58,7 +62,15 @@ def test_counts_and_times_agree_with_the_ledgers(delayed):
     audited = table(delayed, "chains").set_index("chain")
     assert measured.loc[audited.index, "readings"].to_dict() == audited["readings"].to_dict()
     assert measured.loc["run", "readings"] == audited["readings"].sum() > 0
-    assert measured.loc["run", "transactions"] == pytest.approx(audited["transactions"].sum(), rel=0.15)
+    # The chains agree on their terms before the first interval, and the hub settles after the last bill.
+    blocks = table(delayed, "blocks")
+    opened_at, billed_at = trading_times(delayed)
+    # Everything happens at multiples of the delay, but the times of blocks and events are rounded.
+    margin = pd.Timedelta(milliseconds=2)
+    traded = blocks[blocks["time"].between(opened_at - margin, billed_at - pd.Timedelta(seconds=3 * DELAY_S) + margin)]
+    by_chain = traded.groupby("chain")["transactions"].sum()
+    assert measured.loc[audited.index, "transactions"].to_dict() == by_chain.to_dict()
+    assert measured.loc["run", "transactions"] == by_chain.sum() < audited["transactions"].sum()
     intervals = table(delayed, "intervals")
     longest = (intervals["billed_at"] - intervals["gate_closed_at"]).max()
     assert measured.loc["run", "payment_p99_s"] == longest.total_seconds()
@@ -67,15 +79,32 @@ def test_counts_and_times_agree_with_the_ledgers(delayed):
     assert measured["cpu_s"].isna().all(), "the nodes have shared one process"
 
 
+def test_a_block_counts_once_and_at_the_time_of_the_first_validator_that_sees_it(delayed, tmp_path):
+    copy = shutil.copytree(delayed, tmp_path / "run")
+    opened_s, billed_s = (at.timestamp() for at in trading_times(copy))
+    early, first, last, late = (FinalBlock(1000 + number, 10**number, 0) for number in range(4))
+    seen = {
+        "alpha": [(opened_s - 0.002, early), (opened_s, first), (billed_s + 1, last), (billed_s + 1, late)],
+        "bravo": [(opened_s + 1, early), (billed_s, last), (billed_s + 0.002, late)],
+    }
+    for name, blocks in seen.items():
+        periods = (Period(at_s - 1, at_s, [ChainWork("hub", [block], [])], [], None) for at_s, block in blocks)
+        append_periods(copy / f"logs/{name}.measured", periods)
+    write_performance(copy)
+    added = rows(copy)[["blocks", "transactions"]] - rows(delayed)[["blocks", "transactions"]]
+    assert added.loc[["run", "hub", "alpha", "bravo"]].to_numpy().tolist() == [[2, 110]] * 3 + [[1, 100]]
+
+
 def test_cpu_adds_up_but_memory_counts_each_process_once_and_a_cut_line_is_skipped(delayed, tmp_path):
     copy = shutil.copytree(delayed, tmp_path / "run")
-    opened_s = table(copy, "intervals")["gate_closed_at"].max().timestamp()
+    opened_s, billed_s = (at.timestamp() for at in trading_times(copy))
     file = copy / "logs/bravo.measured"
     with file.open("a") as stream:
         stream.write('\n{"start_s": 17')
     for usage in (Usage("hub", 1.0, 90_000_000), Usage("hub", 2.0, 70_000_000), Usage("north", 4.0, 50_000_000)):
-        append_period(file, Period(opened_s, opened_s + 1, [], [], usage))
-    append_period(file, Period(0, 1, [], [], Usage("hub", 8.0, 0)))
+        append_periods(file, [Period(opened_s, opened_s + 1, [], [], usage)])
+    outside = (opened_s - 0.01, billed_s + 0.01)
+    append_periods(file, [Period(end_s - 1, end_s, [], [], Usage("hub", 8.0, 0)) for end_s in outside])
     write_performance(copy)
     assert rows(copy).loc[["bravo", "run"], ["cpu_s", "memory_mb"]].to_numpy().tolist() == [[7, 140]] * 2
 
