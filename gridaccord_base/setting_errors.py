@@ -66,6 +66,8 @@ def _problem(error: ErrorDetails, place: tuple[int | str, ...], kind: type) -> s
         return "is missing; add it"
     if error_type in ("extra_forbidden", "unexpected_keyword_argument"):
         return f"there is no such key{_other_key(kind, place)}"
+    if error_type == "invalid_key":
+        return f"{value} is not a key; if it follows a decimal comma, write a point"
     if error_type in ("literal_error", "enum"):
         allowed = re.findall("'([^']*)'", context["expected"])
         return f"{value} is not allowed{suggestion(str(error['input']), allowed)}"

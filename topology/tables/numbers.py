@@ -60,6 +60,8 @@ class NumberReader:
             if cell[-4:-3] == "." and not self._is_plain_csv:
                 value = self._spelled(cell)
         if not math.isfinite(value):
+            if any(unicodedata.category(character) == "Sc" for character in cell):
+                raise CellError("has a currency sign", "format the column as plain numbers, such as 12.5")
             raise CellError("is not a finite number", "give a number such as 12.5")
         return value
 

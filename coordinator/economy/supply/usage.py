@@ -202,6 +202,8 @@ def _share(books: SupplyBooks, name: str, members: Sequence[_Flows], calendar: C
     imports_wh, exports_wh = np.zeros((2, len(calendar), len(places)), np.int64)
     shares_ppm = None if community.key is SharingKey.BY_USE else np.zeros_like(imports_wh)
     for one in members:
+        if (one.imports.is_guessed | one.exports.is_guessed).mean() > 0.5:
+            measuring.warn(one.meter, "the energy between readings is shared evenly, also at night; give hourly values")
         own = one.steps, places[one.meter]
         imports_wh[own], exports_wh[own] = one.imports.energy_wh, one.exports.energy_wh
         if shares_ppm is not None and community.key is SharingKey.FIXED:

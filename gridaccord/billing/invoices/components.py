@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime, time
-from decimal import Decimal
+from decimal import ROUND_HALF_UP, Decimal
 from itertools import combinations
 from typing import Annotated, Literal, Self, TypeVar
 from zoneinfo import ZoneInfo
@@ -183,7 +183,7 @@ class _DatedSettings(Strict):
             return keys
         renamed = dict(keys)
         for key in ("from", "until"):
-            if re.search(r"\d{4}[-./]|[-./]\d{4}", str(keys.get(key))) and f"valid_{key}" not in keys:
+            if re.search(r"\d{4}[-./]|[-./ ]\d{4}", str(keys.get(key))) and f"valid_{key}" not in keys:
                 renamed[f"valid_{key}"] = renamed.pop(key)
         return renamed
 
@@ -300,10 +300,15 @@ def _check_rates(item: Item, settings: Sequence[RateSettings]) -> None:
 Rates = Annotated[tuple[RateSettings, ...], Field(min_length=1, max_length=RATES_MAX), _entries("price")]
 
 
-def _twelfth(rate: RateSettings) -> RateSettings:
+def _per_month(rate: RateSettings, months: range = range(12), round_to: Decimal = Decimal(1) / MICRO) -> RateSettings:
+    """Turn a price per year into that of some months, counted from 0. The amounts of a year's periods add up to it."""
     if isinstance(rate.price, str):
         raise ValueError("per_year: only a price per kWh can follow a file or the market; give a number")
-    return rate.model_copy(update={"price": round((rate.price + rate.plus) / 12, 6), "plus": Decimal(0)})
+    per_year = rate.price + rate.plus
+    before, after = (
+        (per_year * passed / 12 / round_to).to_integral_value(ROUND_HALF_UP) for passed in (months.start, months.stop)
+    )
+    return rate.model_copy(update={"price": round((after - before) * round_to / len(months), 6), "plus": Decimal(0)})
 
 
 class _Prices(Strict):
@@ -312,8 +317,13 @@ class _Prices(Strict):
     @property
     def prices(self) -> dict[Item, Rates]:
         stated = {key: getattr(self, key, ()) for key in KEYS.values()}
-        stated["per_month"] += tuple(map(_twelfth, getattr(self, "per_year", ())))
+        stated["per_month"] += tuple(map(_per_month, getattr(self, "per_year", ())))
         return {item: stated[key] for item, key in KEYS.items() if stated[key]}
+
+    def in_months(self, months: range, round_to: Decimal) -> Self:
+        """Return the settings for a period, in which each price per year has become one per month."""
+        rates = tuple(_per_month(rate, months, round_to) for rate in getattr(self, "per_year", ()))
+        return self.model_copy(update={"per_year": (), "per_month": rates}) if rates else self
 
     @model_validator(mode="after")
     def _check_prices(self) -> Self:
@@ -375,6 +385,19 @@ class Terms(_Prices):
             if overlap and (first.item, first.name) == (second.item, second.name):
                 raise ValueError(f"{first.name!r} would be charged twice; give the two other dates or other names")
         return self
+
+    def in_months(self, months: range, round_to: Decimal) -> Self:
+        components = tuple(component.in_months(months, round_to) for component in self.components)
+        return super().in_months(months, round_to).model_copy(update={"components": components})
+
+    def ends(self) -> Iterator[tuple[Item, str, date]]:
+        """Yield each date that is given as `until`, after the item and the name of its component."""
+        for item, rates in self.prices.items():
+            yield from ((item, "", rate.valid_until) for rate in rates if rate.valid_until)
+        for component in self.components:
+            ((item, rates),) = component.prices.items()
+            days = component.valid_until, *(rate.valid_until for rate in rates)
+            yield from ((item, component.name, day) for day in days if day)
 
     def rates(self) -> Iterator[RateSettings]:
         holders: tuple[_Prices, ...] = (self, *self.components)

@@ -161,7 +161,8 @@ def _check_shares(table: Table, supplies: Sequence[Supply], tariffs: TariffFile)
 def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> tuple[list[Payment], list[str]]:
     """Return the payments in a folder's `payments.csv`, if it has one, and warnings. Raises GridError."""
     if not (folder / PAYMENTS).exists():
-        return [], []
+        others = sorted(file.name for file in folder.iterdir() if file.stem.lower() in ("payments", "payment"))
+        return [], [f"{name} is not read; save the payments as {PAYMENTS}" for name in others]
     table, warnings = _table(folder / PAYMENTS, _PAYMENT_COLUMNS, ("instalment",))
     number = table.number_reader(_cells(table, "amount"))
 
@@ -171,6 +172,9 @@ def read_payments(folder: Path, zone: str, is_known: Callable[[str], bool]) -> t
         return text
 
     def reference(text: str) -> str:
+        if not text.isprintable():
+            # Bank statements have line breaks and no-break spaces.
+            text = " ".join(text.split())
         if not (text.isprintable() and 0 < len(text.encode()) <= _REFERENCE_BYTES):
             raise CellError("is no reference", f"give one line of at most {_REFERENCE_BYTES} bytes")
         return text

@@ -194,12 +194,13 @@ async def _issue(ledger: Ledger, month: Month, customers: tuple[str, ...], last_
 
 
 def _vacancies(supplies: Mapping[str, Sequence[Supply]], month: Month, zone: str) -> list[str]:
-    """Warn of meters that lose their customer within the month. An `until` may have been meant as the last day."""
+    """Warn of meters that lack a customer for a part of the month. An `until` may have been meant as the last day."""
     return [
         f"{CUSTOMERS}: nobody is invoiced for {meter} from {local_text(one.until_s, zone)} on; `until` is the first day"
         " without supply"
         for meter, own in supplies.items()
         for one, following in pairwise([*own, None])
         if one
-        and month.from_s < one.until_s < (month.until_s if following is None else min(month.until_s, following.from_s))
+        and one.until_s < min(month.until_s, following.from_s if following else month.until_s)
+        and month.from_s < (following.from_s if following else one.until_s)
     ]

@@ -18,7 +18,7 @@ from coordinator.market.offers import MICRO
 from gridaccord.billing.invoices.components import CLOCK, PriceUnit, RateSettings
 from gridaccord.inputs.series_files.column import open_download, read_column
 from gridaccord.inputs.series_files.keys import ColumnFormat
-from gridaccord.inputs.series_files.units import PER_MWH, likely_prices, price_unit_in
+from gridaccord.inputs.series_files.units import PER_MWH, currencies_of, likely_prices, price_unit_in
 from gridaccord_base.text import suggestion
 from topology.arrays import IntArray
 from topology.tables.clock import read_instants
@@ -34,6 +34,7 @@ class PriceFile(NamedTuple):
     spans: IntArray
     column: str
     warnings: tuple[str, ...]
+    currencies: frozenset[str] = frozenset()
 
 
 def read_prices(folder: Path, rate: RateSettings, zone: str) -> PriceFile:
@@ -52,7 +53,7 @@ def _parsed_prices(content: bytes, source: str, keys: str, unit: PriceUnit | Non
         raise column.table.error(row, f"{column.label} {column.values[row]:g} is too large", "correct it")
     rows = column.rows_in_order()
     spans = np.column_stack((column.periods.from_s[rows], column.periods.until_s[rows], prices[rows].astype(np.int64)))
-    return PriceFile(spans, column.label, column.warnings)
+    return PriceFile(spans, column.label, column.warnings, currencies_of(column))
 
 
 def read_shares(path: Path, community: str, meters: Collection[str], month: Month, zone: str) -> list[HourlyShares]:

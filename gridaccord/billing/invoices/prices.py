@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from pathlib import Path
 
 import numpy as np
@@ -23,7 +24,7 @@ from coordinator.economy.supply.module import (
     Shares,
     check_period,
 )
-from coordinator.economy.supply.records import MONTH, STEP_S, Item, Month, Supply, months_of
+from coordinator.economy.supply.records import FOREVER_S, MONTH, STEP_S, Item, Month, Supply, months_of
 from coordinator.economy.supply.series import step_means
 from coordinator.economy.supply.tariffs import (
     IMPORT_ITEMS,
@@ -42,8 +43,9 @@ from coordinator.ledger.formats.codec import Record, has_additions
 from coordinator.ledger.machine.versions import Rule
 from coordinator.market.offers import MICRO
 from gridaccord.billing.invoices.components import KEYS, RateSettings, Terms, vat_rates
+from gridaccord.billing.invoices.gaps import local_text
 from gridaccord.billing.invoices.ledger import InvoiceError
-from gridaccord.billing.invoices.price_files import read_prices, read_shares
+from gridaccord.billing.invoices.price_files import PriceFile, read_prices, read_shares
 from gridaccord.billing.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.billing.invoices.terms import Request
 from topology.arrays import IntArray
@@ -57,6 +59,8 @@ _USUAL_MAX_PER_KWH = {
     **dict.fromkeys(("JPY", "HUF", "ISK"), 500),
 }
 """A higher price is taken for one in cents or per MWh. Half of it is the limit for a part of the price."""
+_WITHOUT_DOLLAR_SIGN = _USUAL_MAX_PER_KWH.keys() - {"USD", "AUD", "CAD", "NZD", "SGD", "MXN", "BRL"}
+_WITH_VAT = re.compile(r"(?i)brutto|gross|\bttc\b|in[ck][a-z]*[\W_]*(vat|gst|tax|mwst|ust|btw|tva|moms|mva)")
 
 
 def price_changes(
@@ -155,23 +159,48 @@ class _Changes:
         components: Sequence[Component] = today.components
         # Terms that lacked a price for the whole period cannot have been invoiced.
         if kept is not None and all(component.rates for component in kept.components):
-            components = self._merged(kept.components, today.components, settings.records(self.tariffs.time_zone))
+            components = self._merged(kept.components, today.components, settings)
             self.files_differ |= {*components} != {*today.components}
         for component in components:
             self.used_series.update(rate.series for rate in component.rates)
             if kept is None or component not in kept.components:
                 self._check_units(place, component)
+        self._check_ends(place, settings)
         return components
 
-    def _merged(
-        self, kept: Sequence[Component], today: Sequence[Component], of_all_times: Sequence[Component]
-    ) -> Sequence[Component]:
+    def _check_ends(self, place: str, settings: Terms) -> None:
+        """Warn of components that stop within the period, and of each `until` that looks like a last day."""
+        zone = self.tariffs.time_zone
+        stops = [
+            (name, local_text(component.until_s, zone))
+            for name, components in _by_name(settings.records(zone)).items()
+            for component in components
+            if self.month.from_s <= component.until_s < self.month.until_s
+            and not any(other.from_s == component.until_s for other in components)
+        ]
+        stops += [
+            ((item, name), day.isoformat())
+            for item, name, day in settings.ends()
+            if (day + timedelta(1)).day == 1 and f"{day:%Y-%m}" in months_of(self.month.name)
+        ]
+        self.warnings += [
+            f"{TARIFFS}: {place}: {name or KEYS[item]}: a price no longer applies on {day}; `until` is the first day"
+            " without it"
+            for (item, name), day in stops
+        ]
+
+    def _merged(self, kept: Sequence[Component], today: Sequence[Component], settings: Terms) -> Sequence[Component]:
         """Return the components of an invoiced period. Item and name say which of today's stands for a kept one."""
-        before, now, listed = map(_by_name, (kept, today, of_all_times))
+        before, now, listed = map(_by_name, (kept, today, settings.records(self.tariffs.time_zone)))
+        with_ends = {(item, name) for item, name, _ in settings.ends()}
         merged: list[Component] = []
         for name in before | now:
             old = before.get(name, [])
             new = now.get(name, [])
+            if old and not _is_dated(old) and name not in with_ends:
+                # A price without dates does not become a dated one because a later price follows it.
+                as_stated = [_without_later_ends(component, self.month) for component in new]
+                new = new if as_stated == old or _is_dated(as_stated) else as_stated
             has_moved = _is_dated(old) and (name not in listed or _is_dated(listed[name]))
             if all(component.rates for component in new) and (_is_dated(new) or has_moved):
                 merged += new
@@ -227,9 +256,7 @@ class _Changes:
         file = read_prices(self.folder, rate, self.tariffs.time_zone)
         self.warnings += file.warnings
         currency = self.tariffs.currency
-        named = {*re.findall("[A-Z]+", file.column.upper().replace("€", " EUR "))} & _USUAL_MAX_PER_KWH.keys()
-        if named and currency not in named:
-            raise InvoiceError(f"{rate.file}: the column {file.column!r} is not in {currency}; convert its prices")
+        self._check_column(rate, file)
         prices = step_means(file.spans, edges_s)
         per_kwh = np.abs(prices[(prices != NO_PRICE) & (prices != 0)]) / (MICRO * KWH_PER_MWH)
         typical = float(np.median(per_kwh)) if len(per_kwh) else 0
@@ -242,6 +269,18 @@ class _Changes:
         for other in (other for other in self.tariffs.rates() if other.series == rate.series):
             self._check_margin(other, typical, problem)
         return prices
+
+    def _check_column(self, rate: RateSettings, file: PriceFile) -> None:
+        """Refuse prices in another currency, and warn of prices with VAT."""
+        currency = self.tariffs.currency
+        column = f"{rate.file}: the column {file.column!r}"
+        codes = {code.upper() for code in file.currencies if len(code) == len(currency)}
+        if (codes and currency not in codes) or ("$" in file.column and currency in _WITHOUT_DOLLAR_SIGN):
+            raise InvoiceError(f"{column} is in {' or '.join(sorted(codes)) or '$'}, not in {currency}; convert it")
+        if _WITH_VAT.search(file.column) and rate.scale >= 1 and any(vat.percent for vat in self.tariffs.vat_percent):
+            self.warnings.append(
+                f"{column} seems to include VAT, which invoices add again; give prices without it, or a `scale` below 1"
+            )
 
     def _check_margin(self, rate: RateSettings, typical: float, typical_text: str) -> None:
         """Name a margin that may be in the unit of its file. A margin that includes grid fees may exceed the price."""
@@ -290,6 +329,14 @@ def _by_name(components: Sequence[Component]) -> dict[tuple[Item, str], list[Com
     for component in components:
         groups.setdefault((component.item, component.name), []).append(component)
     return groups
+
+
+def _without_later_ends(component: Component, month: Month) -> Component:
+    def end_s(until_s: int) -> int:
+        return until_s if until_s < month.until_s else FOREVER_S
+
+    rates = tuple(replace(rate, until_s=end_s(rate.until_s)) for rate in component.rates)
+    return replace(component, rates=rates, until_s=end_s(component.until_s))
 
 
 def _is_dated(components: Sequence[Component]) -> bool:

@@ -231,6 +231,8 @@ class TariffFile(Strict):
         def touches(record: Component | Rate) -> bool:
             return record.from_s < month.until_s and month.from_s < record.until_s
 
+        numbers = [int(name[-2:]) for name in months_of(month.name)]
+        settings = settings.in_months(range(numbers[0] - 1, numbers[-1]), self.round_to)
         components = []
         for component in filter(touches, settings.records(self.time_zone)):
             rates = tuple(filter(touches, component.rates))

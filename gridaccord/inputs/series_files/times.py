@@ -63,7 +63,8 @@ def time_columns(download: Download, form: ColumnFormat) -> TimeColumns:
     if form.time_column:
         dates = [table.position(form.time_column)]
     if not dates:
-        raise table.error(0, "has no date", "give each row a time such as 2030-01-31 06:00")
+        remedy = "give each row a time such as 2030-01-31 06:00, or for a month its first day, such as 2030-01-01"
+        raise table.error(0, "has no date", remedy)
 
     def start_and_end(columns: Sequence[int]) -> tuple[list[int], list[int]]:
         ends = [place for place in columns if words[place] & END]

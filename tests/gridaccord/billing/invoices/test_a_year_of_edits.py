@@ -1,0 +1,174 @@
+"""What a supplier writes in the course of a year. A takes 10 kWh a day, and there is no VAT unless a test adds it."""
+
+from datetime import date, timedelta
+
+import pytest
+
+from coordinator.economy.supply.records import Item
+from gridaccord import GridAccordError, invoice
+from gridaccord.billing.invoices.customers import read_payments
+from gridaccord.billing.invoices.tariffs import read_tariffs
+from tests.gridaccord.billing.invoices.priced import JANUARY, write_tariff
+from tests.gridaccord.billing.invoices.support import edit
+
+slow = pytest.mark.slow
+QUIET = "pages: {pdf: false}\nsupplier: {name: Example Energy}\n"
+DAYS = [date(2025, 1, 1) + timedelta(number) for number in range(91)]
+CUSTOMERS = "customer,meter,tariff,community,from,until\n"
+
+
+@pytest.fixture
+def house(tmp_path):
+    (tmp_path / "meters").mkdir()
+    (tmp_path / "customers.csv").write_text(f"{CUSTOMERS}A,M1,home,,2025-01-01,\n")
+    rows = (f"{day} 00:00,{10 * number}\n" for number, day in enumerate(DAYS))
+    (tmp_path / "meters/M1.csv").write_text("time,import register kWh\n" + "".join(rows))
+    return tmp_path
+
+
+def invoiced(folder, home, month=JANUARY, *, vat="0", more="", preview=True, **options):
+    """Return the first customer's total, and the warnings."""
+    write_tariff(folder, home, QUIET + more, vat)
+    result = invoice(folder, month, preview=preview, **options)
+    return result["invoices"][0]["total"], " ".join(result["warnings"])
+
+
+@pytest.mark.parametrize("per_year", [100, 59.99, 0.05, -100, 1234.56])
+@pytest.mark.parametrize("months", [1, 3, 12])
+def test_the_periods_of_a_year_add_up_to_its_price(tmp_path, per_year, months):
+    write_tariff(tmp_path, f"{{per_kwh: 0.2, per_year: {per_year}, components: [{{name: M, per_year: {per_year}}}]}}")
+    tariffs = read_tariffs(tmp_path)
+    names = {1: [f"2025-{n:02}" for n in range(1, 13)], 3: [f"2025-Q{n}" for n in "1234"], 12: ["2025"]}[months]
+    for name in ("", "M"):
+        cents = [
+            round(component.rates[0].price * months / 10**4)
+            for period in names
+            for component in tariffs.price_list(tariffs.month(period)).tariffs[0].components
+            if (component.item, component.name) == (Item.MONTHS, name)
+        ]
+        assert sum(cents) == round(100 * per_year)
+        assert max(cents) - min(cents) <= 1
+
+
+@slow
+def test_three_invoices_have_a_quarter_of_a_price_per_year(house):
+    totals = [invoiced(house, "{per_kwh: 0, per_year: 100}", f"2025-0{n}", preview=False) for n in "123"]
+    assert totals == [(8.33, ""), (8.34, ""), (8.33, "")]
+
+
+@slow
+@pytest.mark.parametrize(
+    ("undated", "dated"),
+    [
+        ("{per_kwh: @}", "{per_kwh: [{price: 0.3}, {from: 2025-03-15, price: 0.4}]}"),
+        ("[{name: E, per_kwh: @}]", "[{name: E, per_kwh: 0.3}, {name: E, per_kwh: 0.4, from: 2025-03-15}]"),
+    ],
+)
+def test_a_later_price_does_not_apply_an_edited_one_to_the_past(house, undated, dated):
+    assert invoiced(house, undated.replace("@", "0.2"), preview=False) == (62, "")
+    assert invoiced(house, undated.replace("@", "0.3"), "2025-02", preview=False) == (84, "")
+    assert invoiced(house, dated, "2025-03", preview=False) == (42 + 68, "")
+    assert invoiced(house, dated, "2025-02") == (84, "")
+    total, warnings = invoiced(house, dated)
+    assert (total, "give --reprice" in warnings) == (62, True)
+    assert invoiced(house, dated, reprice=True)[0] == 93
+    assert invoiced(house, dated.replace("0.3}", "0.3, until: 2025-03-15}"))[0] == 93
+
+
+@slow
+@pytest.mark.parametrize(
+    ("energy", "total", "day"),
+    [
+        ("per_kwh: 0.2, until: 2025-01-14}, {name: E, per_kwh: 0.2, from: 2025-01-15", 91, "2025-01-14"),
+        ("per_kwh: 0.2, until: 2025-01-01", 31, "2025-01-01"),
+        ("per_kwh: [{price: 0.2, until: 2025-01-31}, {price: 0.3}]", 94, "2025-01-31"),
+        ("per_kwh: 0.2, until: 2025-01-15}, {name: E, per_kwh: 0.2, from: 2025-01-15", 93, None),
+        ("per_kwh: 0.2, until: 2025-02-01", 93, None),
+    ],
+)
+def test_a_price_that_stops_beside_another_is_named(house, energy, total, day):
+    warning = f"tariffs.yaml: tariffs.home: E: a price no longer applies on {day}; `until` is the first day without it"
+    assert invoiced(house, f"[{{name: Grid, per_kwh: 0.1}}, {{name: E, {energy}}}]") == (total, warning if day else "")
+
+
+def write_prices(folder, columns, cells):
+    (folder / "p.csv").write_text(f"date,{columns}\n" + "".join(f"{day},{cells}\n" for day in DAYS), "utf-8")
+
+
+@slow
+@pytest.mark.parametrize(
+    ("columns", "cells", "currency"),
+    [
+        ("Day-ahead Price [Currency/MWh],Currency", "100,PLN", "PLN"),
+        ("Price £/MWh", "100", "GBP"),
+        ("Price $/MWh", "100", "AUD"),
+        ("Price BGN/MWh", "100", "BGN"),
+    ],
+)
+def test_a_price_file_counts_only_in_its_own_currency(house, columns, cells, currency):
+    write_prices(house, columns, cells)
+    with pytest.raises(GridAccordError, match="not in EUR; convert it"):
+        invoiced(house, "{per_kwh: p.csv}")
+    edit(house / "tariffs.yaml", "EUR", currency)
+    assert invoice(house, JANUARY, preview=True)["invoices"][0]["total"] == 31
+
+
+@slow
+@pytest.mark.parametrize(
+    ("column", "has_vat"), [("Preis brutto", True), ("price_inc_vat", True), ("Price excl. VAT", False)]
+)
+def test_a_price_file_with_vat_is_named(house, column, has_vat):
+    write_prices(house, column, 0.25)
+    assert ("seems to include VAT" in invoiced(house, "{per_kwh: p.csv}", vat="25")[1]) == has_vat
+    assert invoiced(house, "{per_kwh: {price: p.csv, scale: 0.8}}", vat="25") == (77.5, "")
+
+
+@slow
+def test_a_file_of_monthly_prices_needs_their_first_days(house):
+    (house / "p.csv").write_text("month,price\n2025-01,0.2\n2025-02,0.3\n2025-03,0.4\n")
+    with pytest.raises(GridAccordError, match="for a month its first day"):
+        invoiced(house, "{per_kwh: p.csv}", "2025-Q1")
+    edit(house / "p.csv", ",0.", "-01,0.")
+    assert invoiced(house, "{per_kwh: p.csv}", "2025-Q1") == (62 + 84 + 124, "")
+
+
+@slow
+def test_a_vacancy_from_the_first_of_a_month_is_named(house):
+    (house / "customers.csv").write_text(f"{CUSTOMERS}A,M1,home,,2025-01-01,2025-02-01\nB,M1,home,,2025-02-10,\n")
+    assert invoiced(house, "{per_kwh: 0.2}", preview=False) == (62, "")
+    total, warnings = invoiced(house, "{per_kwh: 0.2}", "2025-02", preview=False)
+    assert (total, "nobody is invoiced for M1 from 2025-02-01 on" in warnings) == (38, True)
+    assert invoiced(house, "{per_kwh: 0.2}", "2025-03") == (62, "")
+
+
+@slow
+def test_sharing_by_daily_readings_is_named(house):
+    edit(house / "customers.csv", "home,,", "home,c,")
+    community = "communities: {c: {key: by_use, buy_per_kwh: 0.1, sell_per_kwh: 0.1}}"
+    assert "M1: the energy between readings is shared evenly" in invoiced(house, "{per_kwh: 0.2}", more=community)[1]
+
+
+@pytest.mark.parametrize(
+    ("home", "message"),
+    [
+        ("{per_kwh: 0,20}", "if it follows a decimal comma, write a point"),
+        ("{per_kwh: 0.20 €}", "per_kwh: '0.20 €' is no price"),
+        ("[{name: {de: Energie, en: Energy}, per_kwh: 0.2}]", r"home\[0\].name: .* is not text"),
+        ("[{name: E, per_kwh: 0.2, from: 1 Apr 2025}]", "is no date; write it like"),
+    ],
+)
+def test_unknown_spellings_in_tariffs_are_refused_by_name(tmp_path, home, message):
+    write_tariff(tmp_path, home)
+    with pytest.raises(GridAccordError, match=message):
+        read_tariffs(tmp_path)
+
+
+def test_payments_from_a_bank_statement(tmp_path):
+    def read(name, cells):
+        (tmp_path / name).write_text(f"customer;date;amount;reference\nA;2025-01-05;{cells}\n", "utf-8")
+        return read_payments(tmp_path, "UTC", "A".__eq__)
+
+    assert read("payments.txt", "50;x") == ([], ["payments.txt is not read; save the payments as payments.csv"])
+    assert read("payments.csv", '50;"Invoice\xa01\nthanks"')[0][0].reference == "Invoice 1 thanks"
+    with pytest.raises(GridAccordError, match="line 2: amount '50,00 €' has a currency sign"):
+        read("payments.csv", "50,00 €;x")
