@@ -1,5 +1,6 @@
 """The settings of chains that both scenarios and consortium files have. Reading them loads no node and no chain.
 
+amounts        money as people write it
 chains         the pace of a chain, and its rules for suspected meters and for connections
 contract_file  contracts in YAML files
 security       penalties, and the limits after an outage

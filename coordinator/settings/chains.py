@@ -11,6 +11,7 @@ from coordinator.consensus.config import Config
 from coordinator.interval.statements.changes import WAIT_MAX_S
 from coordinator.interval.statements.connection_limits import HOLD_MAX_S, LIMIT_MAX_W, LimitRules
 from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.settings.amounts import IN_ASSET
 from gridaccord_base.settings import Name, Strict
 from topology.grid import Outages, outage_list
 
@@ -18,7 +19,7 @@ _MS = 1_000_000
 _STALLED_DELAYS = 30
 _HEARTBEAT_MS = 1_000
 _IDLE_MS = 15_000
-Micro = Annotated[int, Field(ge=0, le=INT64_MAX)]
+Micro = Annotated[int, Field(ge=0, le=INT64_MAX), IN_ASSET]
 Blocks = Annotated[int, Field(ge=1, le=INT64_MAX)]
 Seconds = Annotated[int, Field(ge=1, le=WAIT_MAX_S)]
 _Floor = Annotated[float, Field(ge=0, le=LIMIT_MAX_W // 1000)]

@@ -17,17 +17,30 @@ contracts:
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from typing import Annotated
 
-from pydantic import AwareDatetime, Field
+from pydantic import AwareDatetime, Field, model_validator
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy.baseline import DAY_S, SEARCHED_DAYS
 from coordinator.economy.terms import BASELINE_DAYS_MAX, PPM, Terms, offsets_of
+from coordinator.settings.amounts import micro_units
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
 from gridaccord_base.text import suggestion
+
+_COLLATERALS = ("payer_collateral", "payee_collateral")
+
+
+def _in_currency(given: object, currency: object, per: str = "") -> object:
+    """Return an amount such as `40 EUR` in micro-units. `per` may follow the currency. Raises ValueError."""
+    if not isinstance(given, str) or not re.fullmatch(r"-?\d.*[A-Za-z]", given):
+        return given
+    if not currency:
+        raise ValueError(f"{given!r:.60} needs the key `currency`; add it, such as `currency: EUR`")
+    return micro_units(given.removesuffix(per), currency)
 
 
 class ContractTerms(Strict):
@@ -50,11 +63,11 @@ class ContractTerms(Strict):
     formula: str
     """Computes the payment for each interval, in micro-units. See the page about formulas."""
     values: dict[str, int] = Field(default_factory=dict)
-    """Named constants for the formula, such as `price_per_mwh`."""
+    """Named constants for the formula. With `currency`, `40 EUR` and `40 EUR/MWh` both stand for 40000000."""
     covers_percent: Annotated[float, Field(ge=0, le=100)] = 0.0
     """The share of the meter's energy that the contract covers. A meter's contracts may cover at most 100% in total."""
     payer_collateral: Annotated[int, Field(ge=0)] = 0
-    """Micro-units that the payer locks up during the contract. They cover payments if the payer's account is empty."""
+    """Money that the payer locks up during the contract. It covers payments if the payer's account is empty."""
     payee_collateral: Annotated[int, Field(ge=0)] = 0
     """The same for the payee."""
     notice_days: Annotated[int, Field(ge=0, le=36_500)] = 0
@@ -73,6 +86,17 @@ class ContractTerms(Strict):
     """The same for the payee."""
     currency: str = ""
     """The currency of the values, such as EUR. A region with another currency refuses the contract."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _convert_amounts(cls, given: object) -> object:
+        if not isinstance(given, dict):
+            return given
+        currency = given.get("currency")
+        keys = given | {key: _in_currency(given[key], currency) for key in _COLLATERALS if key in given}
+        if isinstance(values := given.get("values"), dict):
+            keys["values"] = {name: _in_currency(value, currency, "/MWh") for name, value in values.items()}
+        return keys
 
     def check_places(self, buses: Collection[str], regions: Collection[str]) -> None:
         """Raise ConfigurationError if the contract names an unknown bus or region."""

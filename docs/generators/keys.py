@@ -40,8 +40,8 @@ MEANINGS = {
     "the validators may do this.",
     "AccountSettings.owner": "The organization that owns the account.",
     "AccountSettings.asset": "The currency of the account.",
-    "AccountSettings.balance": "Balance at the start, in micro-units.",
-    "AccountSettings.credit_limit": "How far the account may go below zero, in micro-units.",
+    "AccountSettings.balance": "Balance at the start, such as `5000 EUR`.",
+    "AccountSettings.credit_limit": "How far the account may go below zero.",
     "ParticipantSettings.name": "The name of the participant.",
     "ParticipantSettings.public_key": "Its Ed25519 key, 64 hexadecimal digits.",
     "DeviceSettings.name": "The name of the device, such as `load-mill.withdrawn`.",
@@ -55,7 +55,7 @@ MEANINGS = {
     "`gateway_batches: owners` lets a gateway sign a batch once for the devices that its organization owns. "
     "With a `stepper`, `gates_for_readings: 2` lets readings arrive while the next interval trades.",
     "ChainSettlement.role": "`hub` or `region`. A chain without a role exchanges no payments with others.",
-    "ChainSettlement.limits": "For a region: its largest debt to the others, in micro-units by asset.",
+    "ChainSettlement.limits": "For a region: its largest debt to the others by asset, such as `{EUR: 5000 EUR}`.",
     "ChainSettlement.openers": "For a region: organizations that may submit payments from its accounts. By default "
     "its validators.",
     "Windows.window_min": "Smallest number of hub blocks between the opening of a payment and its deadline. "
@@ -76,7 +76,7 @@ MEANINGS = {
     "IntervalSettings.fallback": "The exchange of an excluded region: zero, or the one to which it last agreed.",
     "IntervalSettings.tie_meters": "Rules to settle differences between metered and scheduled exchange. Without this "
     "section, regions settle them by their bills.",
-    "IntervalSettings.collateral": "Money that is reserved for each region before it is coupled, in micro-units.",
+    "IntervalSettings.collateral": "Money that is reserved for each region before it is coupled.",
     "IntervalSettings.step_s": "Seconds after which the hub excludes a silent region. Each hub block counts for at "
     "most one second.",
     "IntervalSettings.absent_s": "The same for a region that was already excluded from the last interval.",
@@ -90,7 +90,7 @@ MEANINGS = {
     "TieMeters.disagreement": "The energy that counts if these readings differ by more.",
     "TieMeters.patience_s": "Seconds that the hub waits for the readings of the other regions after the first one has "
     "sent its readings.",
-    "TieMeters.collateral": "Money that is reserved for each region until metered exchange is settled, in micro-units.",
+    "TieMeters.collateral": "Money that is reserved for each region until metered exchange is settled.",
     "NodeSettings.name": "The name of the node.",
     "NodeSettings.organization": "The organization that runs the node.",
     "NodeSettings.listen": "`HOST:PORT` on which the node listens.",

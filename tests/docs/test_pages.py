@@ -14,6 +14,7 @@ from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.founding.own_region import RegionFile
 from coordinator.settings.contract_file import ContractFile
 from gridaccord.billing.invoices.tariffs import TariffFile
+from gridaccord.cli.consortium.contents import encode_content
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.operation.gateway.settings import GatewaySettings
 from gridaccord.scenario.scenario import Scenario
@@ -57,6 +58,17 @@ def of(*languages: str) -> list[Any]:
     return [pytest.param(block, id=f"{block.page}-{number}") for number, block in enumerate(found)]
 
 
+def submitted_as(block: Block) -> str | None:
+    """Return the kind of transaction whose content a file is, if it is one."""
+    if block.file is None:
+        return None
+    if block.file.endswith("-offers.yaml"):
+        return "interval_offers"
+    commands = "".join(other.text for other in blocks(block.page) if other.runs)
+    found = re.search(rf"gridaccord submit \S+ (\w+) {re.escape(block.file)}", commands)
+    return found[1] if found else None
+
+
 def test_every_page_with_commands_is_read() -> None:
     of_examples = [getattr(module, "WALK", ()) for module in modules()]
     walked = [page for pages in (*WALKS, *of_examples) for page in pages]
@@ -81,6 +93,10 @@ def test_every_block_has_a_known_language(page: str) -> None:
 @pytest.mark.parametrize("block", of("yaml"))
 def test_yaml_is_read_by_what_reads_such_files(block: Block, tmp_path: Path) -> None:
     file, problems = tmp_path / "file.yaml", []
+    if transaction := submitted_as(block):
+        file.write_text(block.text, encoding="utf-8")
+        assert encode_content(transaction, str(file))
+        return
     for kind, needed in READERS:
         given = re.findall(r"^(\w+):", block.text, re.MULTILINE)
         missing = [f"{key}: {value}\n" for key, value in needed.items() if key not in given]

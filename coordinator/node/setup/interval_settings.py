@@ -43,7 +43,14 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import AliasChoices, AwareDatetime, Field, TypeAdapter, ValidationError, model_validator
+from pydantic import (
+    AliasChoices,
+    AwareDatetime,
+    Field,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 
 from coordinator.interval.chain.region import sealing
 from coordinator.interval.statements.changes import (
@@ -52,9 +59,8 @@ from coordinator.interval.statements.changes import (
     SUSPENSION_PRICE_MAX,
 )
 from coordinator.ledger.formats.codec import INT64_MAX
-from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.offers import MICRO
 from coordinator.node.setup.timing import DEFAULT_DURATION_S, with_derived_times
+from coordinator.settings.amounts import micro_units, with_agreed_prices
 from coordinator.settings.chains import (
     Blocks,
     Micro,
@@ -68,8 +74,6 @@ from coordinator.settings.security import BranchList, EmergencyFactor, Kilovolts
 from gridaccord_base.settings import File, Name, Strict
 from topology.dc import Convention
 
-_SPREAD_PER_MWH = "imbalance_spread_per_mwh"
-_SPREAD_MAX = 1_000_000
 RENEWABLE_KINDS = ("wind", "solar", "pv", "rtpv", "csp", "hydro", "biomass", "geothermal")
 
 
@@ -126,8 +130,8 @@ class IntervalSettings(Strict):
     opening_s: Seconds = 30
     """Owners must reveal their sealed offers within this many seconds after gate closure."""
     unopened_penalty: Micro = sealing.DEFAULT_PENALTY
-    """Penalty for an owner that does not reveal its sealed offers for an interval, in micro-units. If the key is left
-    out, the penalty is 10 units per MW of the owner's resources and hour, and the default is only its cap."""
+    """Penalty for an owner that does not reveal its sealed offers for an interval, such as `500 EUR`. If the key is
+    left out, the penalty is 10 units per MW of the owner's resources and hour, and the default is only its cap."""
     stepper: Name | dict[str, Name] | None = None
     owners: dict[str, Name] = Field(default_factory=dict)
     resources: tuple[ExtraResource, ...] = ()
@@ -139,8 +143,8 @@ class IntervalSettings(Strict):
     """Contracts that are in force from the beginning."""
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
     suspension_price: Annotated[int, Field(ge=0, le=SUSPENSION_PRICE_MAX)] = 0
-    """The price of electricity while a region is not coupled, in micro-units per MWh. With 0, it is the region's median
-    price of the day before."""
+    """The price of electricity while a region is not coupled, in micro-units per MWh. Give
+    `suspension_price_per_mwh` instead, such as 80. With 0, it is the region's median price of the day before."""
     tie_meters: TieMeters | None = None
     collateral: Micro = 10**12
     step_s: Seconds = Field(default=60, validation_alias=AliasChoices("step_s", "step_blocks"))
@@ -192,22 +196,13 @@ class IntervalSettings(Strict):
 
     @model_validator(mode="before")
     @classmethod
-    def _convert_spread(cls, given: object) -> object:
-        """Turn `imbalance_spread_per_mwh` into the agreed integer, so that both keys give the same terms."""
-        if not isinstance(given, dict) or _SPREAD_PER_MWH not in given:
+    def _convert_prices(cls, given: object) -> object:
+        """Turn prices per MWh into the agreed integers, so that both forms give the same terms."""
+        return with_agreed_prices(given) if isinstance(given, dict) else given
+
+    @field_validator("tie_meters", mode="before")
+    @classmethod
+    def _convert_collateral(cls, given: object, info: ValidationInfo) -> object:
+        if not isinstance(given, dict) or "collateral" not in given:
             return given
-        keys = dict(given)
-        if "imbalance_spread" in keys:
-            raise ValueError(f"`imbalance_spread` and `{_SPREAD_PER_MWH}` are the same setting; leave out one")
-        try:
-            per_mwh = TypeAdapter(Annotated[float, Field(ge=0, le=_SPREAD_MAX)]).validate_python(
-                keys.pop(_SPREAD_PER_MWH)
-            )
-        except ValidationError:
-            raise ValueError(f"`{_SPREAD_PER_MWH}` must be a number from 0 to {_SPREAD_MAX:,}") from None
-        return keys | {"imbalance_spread": agreed_spread(per_mwh)}
-
-
-def agreed_spread(per_mwh: float) -> int:
-    """Return a spread in the unit of `imbalance_spread`."""
-    return round(per_mwh * MICRO) << PRICE_BITS
+        return given | {"collateral": micro_units(given["collateral"], info.data.get("asset"))}

@@ -14,15 +14,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
-from typing import Any
+from typing import Annotated, Any
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 
 from coordinator.consensus.validators import max_faulty
 from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.ledger.region_section import OPENERS_MAX
 from coordinator.escrow.protocol.books import shortest_window_blocks
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.settings.amounts import by_asset
 from coordinator.settings.chains import Blocks, Micro, Pace
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.settings import Strict
@@ -61,7 +62,7 @@ class ChainSettlement(Strict):
 
     role: ChainRole | None = None
     escrow: Windows | None = None
-    limits: dict[str, Micro] = Field(default_factory=dict)
+    limits: Annotated[dict[str, Micro], BeforeValidator(by_asset)] = Field(default_factory=dict)
     openers: tuple[str, ...] = ()
     group: str | None = None
     """For a region or a group: the chain with `role: group` of which it is a member. Without it, that is the hub."""

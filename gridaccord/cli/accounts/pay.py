@@ -42,7 +42,7 @@ def pay(
     ],
     target: Annotated[str, typer.Option("--to", metavar="REGION:ACCOUNT", help="The account to pay, and its region.")],
     asset: Annotated[str, typer.Option(help="The currency, such as EUR.")],
-    amount: Annotated[int, typer.Option(metavar="MICRO", help="The amount in micro-units.")],
+    amount: Annotated[str, typer.Option(help="The amount, such as 12.50EUR. A plain number is in micro-units.")],
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait until the payment is applied in both regions, or refused.")
     ] = False,
@@ -53,9 +53,11 @@ def pay(
     """Pay from the organization's account in one region to an account in another, either in full or not at all."""
     from coordinator.node.between.paying import hub_of, payment
 
+    amount_micro = _micro(amount, asset)
+
     async def work(client: Client, opened: Home) -> None:
         hub = hub_of(opened, source)
-        wanted = payment(opened.settings.organization, source, target, asset, amount)
+        wanted = payment(opened.settings.organization, source, target, asset, amount_micro)
         digest = await _open(client, opened, hub, wanted, key)
         try:
             (sid,) = await _settlements(client, hub, digest)
@@ -68,6 +70,16 @@ def pay(
         _show_settlement(sid, reply, as_json)
 
     with_client(home, address, "gateway", work)
+
+
+def _micro(amount: str, asset: str) -> int:
+    from coordinator.settings.amounts import micro_units
+
+    try:
+        return int(str(micro_units(amount, asset)))
+    except ValueError:
+        remedy = f"write it like 12.50{asset}, or in whole micro-units"
+        raise typer.BadParameter(f"{amount!r:.60} is no amount of {asset}; {remedy}", param_hint="--amount") from None
 
 
 def outcome(

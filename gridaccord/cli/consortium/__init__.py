@@ -1,12 +1,13 @@
 """Commands that create and operate a consortium.
 
-contents      encodes the JSON that users give to `submit` and `signal`
-serve         `gridaccord serve`, `status`, `submit`
-creation      `gridaccord init`, `prepare`, `assemble`
-amending      `gridaccord amend`
-members       `gridaccord member`, `signal`
-certificates  `gridaccord tls`
-grid_file     the file with a change of a region's grid
-grid          `gridaccord grid`
-migrate       continues chains of the first release as new chains
+natural_units  reads times, MW and amounts in the contents of transactions
+contents       encodes the contents that users give to `submit` and `signal`
+serve          `gridaccord serve`, `status`, `submit`
+creation       `gridaccord init`, `prepare`, `assemble`
+amending       `gridaccord amend`
+members        `gridaccord member`, `signal`
+certificates   `gridaccord tls`
+grid_file      the file with a change of a region's grid
+grid           `gridaccord grid`
+migrate        continues chains of the first release as new chains
 """

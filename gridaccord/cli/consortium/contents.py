@@ -1,4 +1,4 @@
-"""Converts the JSON that users pass to `gridaccord submit` and `gridaccord signal` into transaction contents."""
+"""Converts the JSON or YAML of `gridaccord submit` and `gridaccord signal` into the contents of transactions."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine.state import Change
 from coordinator.market.offers import Step
 from coordinator.treasury.surplus import Payout
+from gridaccord.cli.consortium.natural_units import read_content
 from gridaccord_base.errors import ConfigurationError
 from gridaccord_base.setting_errors import explain
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -80,7 +81,8 @@ def encode_content(kind: str, text: str) -> bytes:
 
     The content of a transaction with offers has these keys:
     {"start_s", "duration_s", "offers": [{"resource", "fixed_w", "steps": [[width_w, price_micro_per_mwh]]}]}
-    An offer may also have `fixed_cost_micro_per_h`, the cost of its fixed injection.
+    An offer may also have `fixed_cost_micro_per_h`, the cost of its fixed injection. `read_content` takes the same in
+    natural units.
     """
     if kind in _OFFERS:
         return _encode_offers(kind, text)
@@ -99,14 +101,14 @@ def encode_change(kind: str, text: str) -> bytes:
 
 def _encode(kind: str, form: type[Message] | type[Record], text: str) -> bytes:
     try:
-        content = json.loads(text)
+        content = read_content(text)
         if issubclass(form, Record):
             return _encode_record(form, content)
         if not isinstance(content, dict):
             raise ConfigurationError('write an object, such as {"amount": 5}')
         encoded: bytes = ParseDict(content, form()).SerializeToString()
     except (json.JSONDecodeError, ParseError, DecodeError, ConfigurationError) as error:
-        unit = " Give amounts in whole micro-units: 12.50 is 12500000." if ".amount" in str(error) else ""
+        unit = ' Write "12.50 EUR", or whole micro-units such as 12500000.' if ".amount" in str(error) else ""
         raise ConfigurationError(f"content of {kind}: {error}{unit}") from None
     return encoded
 
@@ -125,7 +127,7 @@ def _encode_record(form: type[Record], content: object) -> bytes:
 
 def _encode_offers(kind: str, text: str) -> bytes:
     try:
-        given = json.loads(text)
+        given = read_content(text)
         interval = Interval(int(given.pop("start_s")), int(given.pop("duration_s")))
         curves = {
             entry["resource"]: Curve(
@@ -136,7 +138,7 @@ def _encode_offers(kind: str, text: str) -> bytes:
             for entry in given.pop("offers", [])
         }
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError) as error:
-        remedy = "give start_s, duration_s and offers; each offer has resource, fixed_w and steps"
+        remedy = "give start (or start_s), duration_s and offers; each has resource, fixed_mw (or fixed_w) and steps"
         raise ConfigurationError(f"content of {kind}: {type(error).__name__}: {error}; {remedy}") from None
     if given:
         raise ConfigurationError(f"content of {kind}: unknown key {next(iter(given))!r}; remove it")

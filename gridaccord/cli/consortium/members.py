@@ -303,7 +303,8 @@ def signal(
     home: HomePath,
     kind: Annotated[str, typer.Argument(metavar="KIND", help="Kind of the change: limit, mint, resource, ...")],
     content: Annotated[
-        str, typer.Argument(metavar="JSON", help='Content, such as {"name": "late_limit_s", "value": 86400}')
+        str,
+        typer.Argument(metavar="JSON", help='A YAML file, or content such as {"name": "late_limit_s", "value": 86400}'),
     ],
     chain: ChainName = "",
     address: Address = "",

@@ -160,7 +160,10 @@ def submit(
         str, typer.Argument(metavar="KIND", help="Kind of the transaction: transfer, mint, burn, credit_limit, ...")
     ],
     content: Annotated[
-        str, typer.Argument(metavar="JSON", help='Content, such as {"to": "beta", "asset": "EUR", "amount": 5}')
+        str,
+        typer.Argument(
+            metavar="JSON", help='A YAML file, or content such as {"to": "beta", "asset": "EUR", "amount": "5 EUR"}'
+        ),
     ],
     key: SubmitKey = "",
     chain: ChainName = "",

@@ -32,10 +32,10 @@ from coordinator.node.setup.interval_settings import (
     ExtraResource,
     IntervalSettings,
     TieMeters,
-    agreed_spread,
 )
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ChainRole
+from coordinator.settings.amounts import agreed_spread
 from coordinator.settings.contract_file import ContractTerms
 from coordinator.settings.security import SECURITY_KEYS
 from gridaccord.runs.runner.agreements import contracts_of

@@ -16,6 +16,7 @@ from coordinator.node.setup.home import ChainName, Key
 from coordinator.node.setup.interval_settings import IntervalSettings
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ESCROW_MODULES, ChainRole, ChainSettlement, check_roles
+from coordinator.settings.amounts import IN_ASSET
 from coordinator.settings.chains import Pace
 from coordinator.settings.security import security_options
 from gridaccord_base.combinations import Option, check_combination
@@ -43,12 +44,12 @@ class AssetSettings(Strict):
 
 
 class AccountSettings(Strict):
-    """An account at genesis, in micro-units."""
+    """An account at genesis."""
 
     owner: str
     asset: str
-    balance: int = 0
-    credit_limit: int = 0
+    balance: Annotated[int, IN_ASSET] = 0
+    credit_limit: Annotated[int, IN_ASSET] = 0
 
 
 class ParticipantSettings(Strict):
