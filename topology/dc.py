@@ -29,8 +29,9 @@ import scipy.sparse.linalg as spl
 
 from gridaccord_base.text import suggestion
 from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.composites import BACK
 from topology.errors import GridError
-from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Interface, Measure, NamedOutage, Ratings
+from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Interface, Measure, NamedOutage, Ratings, Terminal
 from topology.grid import Convention as Convention
 from topology.susceptances import Fitted, Line, fit_susceptances
 from topology.units import RATIO_BITS, W_PER_MW, WEIGHT_BITS, watts
@@ -396,6 +397,10 @@ class DcNetwork:
     """Whether every outage counts, although some branches fail only with their group, and not in `security`."""
     feeders: tuple[Feeder, ...] = ()
     """The parts whose voltages and currents the market keeps (see `topology.ac.feeders`)."""
+    terminals: tuple[Terminal, ...] = ()
+    """Their branches stand for units and links in `joint_outages` (see `topology.terminals`)."""
+    pickup_shares: tuple[tuple[str, float], ...] = ()
+    """With terminals: the bus and the weight of each unit that replaces lost power."""
 
     def __post_init__(self) -> None:
         if not self.carriers:
@@ -495,6 +500,8 @@ class DcNetwork:
             sums=self.sums,
             joint_outages=self.joint_outages,
             secures_groups=self.secures_groups,
+            terminals=self.terminals,
+            pickup_shares=self.pickup_shares,
             feeders=tuple(one for one in self.feeders if one.bus_ids[1] in own),
         )
 
@@ -552,7 +559,7 @@ def splitting_sets(from_node: IntArray, to_node: IntArray, sets: Sequence[IntArr
         return int(component_labels(np.delete(from_node, failing), np.delete(to_node, failing), size).max())
 
     before = parts(_NONE) if sets else 0
-    return [parts(failing) > before for failing in sets]
+    return [bool(failing.size) and parts(failing) > before for failing in sets]
 
 
 def _matpower_physics(branches: Sequence[Branch]) -> list[tuple[float, float]]:
@@ -647,7 +654,9 @@ def build_dc_network(grid: Grid, convention: Convention | None = None, outside: 
         lows.append(low)
         highs.append(high)
     links = [link for link in grid.links if link.in_service]
-    outages = [one for one in selected_outages(grid) if not (one.units or one.links)]
+    selected = selected_outages(grid)
+    outages = [one for one in selected if not (one.units or one.links)]
+    joints = (found for one in outages if len(one.branches) > 1 and (found := joint_outage(grid, one)))
     return DcNetwork(
         name=grid.name,
         bus_ids=tuple(bus.id for bus in grid.buses),
@@ -672,9 +681,35 @@ def build_dc_network(grid: Grid, convention: Convention | None = None, outside: 
         security=_security(grid, outages, branches) if grid.security else None,
         resistance=_integers(_resistance(grid, branch) for branch in branches) if grid.losses else None,
         sums=tuple(map(_interface, grid.interfaces)),
-        joint_outages=tuple(found for one in outages if len(one.branches) > 1 and (found := joint_outage(grid, one))),
+        joint_outages=(*joints, *_terminal_outages(grid, selected)),
         secures_groups=grid.security == "n-1" and any(one.outage_group for one in branches),
+        terminals=grid.terminals,
+        pickup_shares=_pickup_shares(grid) if grid.terminals else (),
     )
+
+
+def _terminal_outages(grid: Grid, outages: Sequence[NamedOutage]) -> list[JointOutage]:
+    """Return the outages in which terminals fail. Of several with the same branches, the first one counts."""
+    found: dict[frozenset[str], JointOutage] = {}
+    for outage in (one for one in outages if one.units or one.links):
+        elements = set(outage.elements)
+        terminals = tuple(one.id for one in grid.terminals if (one.kind, one.element) in elements)
+        if not terminals:
+            continue
+        joint = joint_outage(grid, outage) if outage.branches else None
+        choices = tuple((*branches, *terminals) for branches in (joint.choices if joint else [()]))
+        if len(choices[0]) > MOST_FAILING:
+            problem = f"it has {len(choices[0])} branches, units and ends of links"
+            raise GridError(grid.name, f"outage {outage.id}", problem, f"give at most {MOST_FAILING}")
+        found.setdefault(frozenset(choices[0]), JointOutage(outage.id, choices))
+    return list(found.values())
+
+
+def _pickup_shares(grid: Grid) -> tuple[tuple[str, float], ...]:
+    """Return the stated shares of the units in service. If no unit states one, each has its `max_mw`."""
+    if all(unit.pickup_share is None for unit in grid.resources):
+        return tuple((unit.bus, unit.max_mw) for unit in grid.producers)
+    return tuple((unit.bus, unit.pickup_share) for unit in grid.resources if unit.in_service and unit.pickup_share)
 
 
 def _interface(interface: Interface) -> FlowSum:
@@ -688,13 +723,16 @@ def _interface(interface: Interface) -> FlowSum:
 
 
 def selected_outages(grid: Grid) -> list[NamedOutage]:
-    """Return the outages that `grid.security` selects. A branch in a group stands for its group. Raises GridError."""
+    """Return the outages that `grid.security` selects. Raises GridError.
+
+    A branch in a group stands for its group, and `n-1` for all branches and named outages. `unit-ID` and `link-ID` are
+    the outages of one element, and `units` and `links` stand for all of these. The ids of the case come first.
+    """
     if not grid.security:
         return []
-    electric, members = (
-        [one for one in grid.branches if grid.carrier_of[one.from_bus] == ELECTRICITY],
-        dict[str, list[str]](),
-    )
+    added = {terminal.id for terminal in grid.terminals}
+    electric = [one for one in grid.branches if grid.carrier_of[one.from_bus] == ELECTRICITY and one.id not in added]
+    members: dict[str, list[str]] = {}
     for branch in electric:
         members.setdefault(branch.outage_group, []).append(branch.id)
     known = {group: NamedOutage(group, tuple(ids)) for group, ids in members.items() if group}
@@ -702,11 +740,21 @@ def selected_outages(grid: Grid) -> list[NamedOutage]:
     for named in grid.named_outages:
         whole = dict.fromkeys(branch for name in named.branches for branch in known[name].branches)
         known[named.id] = replace(named, branches=tuple(whole))
-    for name in () if grid.security == "n-1" else grid.security:
-        if name not in known:
-            remedy = suggestion(name, ("n-1", *known)).removeprefix("; ")
-            raise GridError(grid.name, "security", f"there is no electric branch {name}", remedy)
-    return list(dict.fromkeys(known[name] for name in (known if grid.security == "n-1" else grid.security)))
+    if grid.security == "n-1":
+        return list(dict.fromkeys(known.values()))
+    links = (one.id.removesuffix(BACK) for one in grid.links if grid.carrier_of[one.from_bus] == ELECTRICITY)
+    of_links = [NamedOutage(f"link-{link}", links=(link,)) for link in links]
+    of_units = [NamedOutage(f"unit-{unit.id}", units=(unit.id,)) for unit in grid.producers]
+    meant = {"n-1": list(known.values()), "links": of_links, "units": of_units}
+    meant |= {one.id: [one] for one in (*of_links, *of_units)}
+    meant |= {name: [outage] for name, outage in known.items()}
+    for name in grid.security:
+        if name not in meant:
+            remedy = suggestion(name, meant).removeprefix("; ")
+            kind = next((kind for kind in ("unit", "link") if name.startswith(f"{kind}-")), "branch")
+            problem = f"there is no electric {kind} {name.removeprefix(f'{kind}-')}"
+            raise GridError(grid.name, "security", problem, remedy)
+    return list(dict.fromkeys(outage for name in grid.security for outage in meant[name]))
 
 
 def joint_outage(grid: Grid, outage: NamedOutage) -> JointOutage | None:

@@ -47,7 +47,7 @@ Convention = Literal["pglib", "matpower"]
 """How impedances, taps and phase shifts determine flows (see `topology.dc`)."""
 
 Outages = Literal["n-1"] | tuple[str, ...]
-"""The branches whose outage a dispatch must survive, one at a time: every electric branch, or those with these ids."""
+"""The outages that a dispatch must survive, one at a time. `topology.dc.selected_outages` explains the names."""
 
 ELECTRICITY = "electricity"
 """The default carrier of a bus."""
@@ -243,6 +243,8 @@ class Resource:
     """The share of time in forced outage."""
     repair_h: float | None = None
     """The mean length of a forced outage."""
+    pickup_share: float | None = None
+    """Its weight among the units that replace the power of a failed unit or link."""
 
     @property
     def sheds_load(self) -> bool:
@@ -278,6 +280,19 @@ class NamedOutage:
         """The kind and the id of everything that fails."""
         kinds = {"branch": self.branches, "link": self.links, "unit": self.units}
         return [(kind, name) for kind, names in kinds.items() for name in names]
+
+
+class Terminal(NamedTuple):
+    """An added bus, and the branch with the same id that joins it to the real `bus` (see `topology.terminals`).
+
+    The unit or link `element` injects there. A link without losses has a second terminal, its `other_end`.
+    """
+
+    id: str
+    bus: str
+    kind: str
+    element: str
+    other_end: str = ""
 
 
 class Monitoring(NamedTuple):
@@ -323,6 +338,14 @@ class Grid:
     left_out: frozenset[str] = field(default=frozenset(), compare=False)
     """The units that the file has switched off, and that the grid lacks. Series and curves may still name them."""
     monitoring: Monitoring = NO_MONITORING_RULES
+    terminals: tuple[Terminal, ...] = ()
+
+    @cached_property
+    def producers(self) -> tuple[Resource, ...]:
+        """The units in service that can inject electricity at a bus."""
+        electric = {bus.id for bus in self.buses if bus.carrier == ELECTRICITY}
+        units = (unit for unit in self.resources if unit.in_service and unit.bus in electric)
+        return tuple(unit for unit in units if unit.max_mw > 0 and not unit.sheds_load)
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:
@@ -716,14 +739,15 @@ class ReactiveData:
     def guesses(self, grid: Grid) -> Iterator[str]:
         """Yield a line for each kind of missing data that a verdict on the limits would need."""
         buses, usual = {bus.id: bus for bus in grid.buses if bus.carrier == ELECTRICITY}, BusData()
-        branches = [one for one in grid.branches if one.in_service and one.from_bus in buses]
+        branches = _real_electric_branches(grid)
+        real_buses = buses.keys() - {terminal.id for terminal in grid.terminals}
         yield from _gaps(
             {
                 f"buses: a power factor of {POWER_FACTOR}, lagging": [
-                    self.bus(one).demand_mvar is None for one in buses
+                    self.bus(one).demand_mvar is None for one in real_buses
                 ],
                 f"buses: limits of {usual.min_voltage_pu} to {usual.max_voltage_pu} pu": [
-                    one not in self.buses or one in self.without_limits for one in buses
+                    one not in self.buses or one in self.without_limits for one in real_buses
                 ],
                 "units: hold 1 pu if they look like power stations, and have no Mvar otherwise": [
                     unit.id not in self.units for unit in grid.resources if unit.in_service and unit.bus in buses
@@ -737,7 +761,7 @@ class ReactiveData:
 
     def assumptions(self, grid: Grid) -> Iterator[str]:
         """Yield the `guesses`, and a line for each kind of data that may be missing on purpose."""
-        branches = [one for one in grid.branches if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY]
+        branches = _real_electric_branches(grid)
         yield from self.guesses(grid)
         yield from _gaps(
             {
@@ -746,6 +770,12 @@ class ReactiveData:
             }
         )
         yield from self.warnings
+
+
+def _real_electric_branches(grid: Grid) -> list[Branch]:
+    added = {terminal.id for terminal in grid.terminals}
+    branches = (one for one in grid.branches if one.in_service and one.id not in added)
+    return [one for one in branches if grid.carrier_of[one.from_bus] == ELECTRICITY]
 
 
 def _gaps(lacking: Mapping[str, Sequence[bool]]) -> Iterator[str]:

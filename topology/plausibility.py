@@ -19,12 +19,12 @@ from topology.dc import (
     DcNetwork,
     branch_levels_kv,
     monitored_branches,
-    selected_outages,
     splitting_branches,
     splitting_sets,
 )
 from topology.errors import GridError
 from topology.grid import ELECTRICITY, INSIDE, LINK_LOSSES, Case, CostRow, Grid
+from topology.terminals import Pickup, injection_outages
 from topology.validation import counted
 from topology.varying import COSTS, check_series, series_warnings
 
@@ -80,16 +80,26 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
     if network.security is not None:
         splitting = np.flatnonzero(network.security.can_fail & splitting_branches(network))
         joints, ids = network.joint_outages, network.branch_ids
-        splits = splitting_sets(network.from_bus, network.to_bus, [joint.places(ids) for joint in joints])
+        failing = [joint.places(ids) for joint in joints]
+        pickup = Pickup(network)
+        real = [lines[~pickup.is_terminal[lines]] for lines in failing]
+        splits = splitting_sets(network.from_bus, network.to_bus, real)
         found["outages that would split the grid, and are left out"] = [
             *(ids[one] for one in splitting),
             *(joint.name for joint in compress(joints, splits)),
         ]
-        found["outages of units or links, which the market does not secure; `clear --saved` lists their overloads"] = [
-            one.id for one in selected_outages(grid) if one.units or one.links
-        ]
-        if grid.security == "n-1":
-            found["links and units whose outage `n-1` leaves out, because it secures only branches"] = _unsecured(grid)
+        if grid.terminals:
+            found["outages that leave no unit to pick up the power, and are left out"] = [
+                joint.name for joint, lines in zip(joints, failing, strict=True) if pickup.injection(lines) is None
+            ]
+        else:
+            found["outages of units or links, which the market does not secure"] = injection_outages(grid)
+        if _has_assumed_shares(grid, network):
+            problem = "units that pick up lost power by their max_mw, even if they are full or off (give pickup_share)"
+            found[problem] = [unit.id for unit in grid.producers]
+        if grid.security == "n-1" or "n-1" in grid.security:
+            problem = "links and units whose outage `n-1` leaves out, because it secures only branches"
+            found[problem] = _unsecured(grid)
         monitored = monitored_branches(grid)
         if grid.monitoring.emergency_factor is None:
             rated = (one for one in branches if one.id in monitored and one.ratings.normal_mw is not None)
@@ -110,12 +120,20 @@ def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
 
 
 def _unsecured(grid: Grid) -> list[str]:
-    """Return the electric links, and then the units from the largest on."""
+    """Return the electric links that have no terminal, and then such units from the largest on."""
     links = (one for one in grid.links if one.in_service and grid.carrier_of[one.from_bus] == ELECTRICITY)
-    units = (one for one in grid.resources if one.in_service and one.max_mw > 0 and one.kind != LINK_LOSSES)
-    electric = (one for one in units if grid.carrier_of[one.bus] == ELECTRICITY)
-    names = dict.fromkeys(one.id.removesuffix(BACK) for one in links)
-    return [*names, *(one.id for one in sorted(electric, key=lambda one: (-one.max_mw, one.id)))]
+    elements = [("link", name) for name in dict.fromkeys(one.id.removesuffix(BACK) for one in links)]
+    elements += (("unit", one.id) for one in sorted(grid.producers, key=lambda one: (-one.max_mw, one.id)))
+    secured = {(terminal.kind, terminal.element) for terminal in grid.terminals}
+    return [name for kind, name in elements if (kind, name) not in secured]
+
+
+def _has_assumed_shares(grid: Grid, network: DcNetwork) -> bool:
+    """Return whether an outage takes power from an island, although no unit states its share."""
+    if not grid.terminals or any(unit.pickup_share is not None for unit in grid.resources):
+        return False
+    island = dict(zip(network.bus_ids, network.components.tolist(), strict=True))
+    return any(island[terminal.id] != island.get(terminal.other_end) for terminal in grid.terminals)
 
 
 def convention_warnings(grid: Grid) -> tuple[str, ...]:

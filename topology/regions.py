@@ -198,7 +198,7 @@ def cut_network(network: DcNetwork, region_of_bus: Sequence[str], border_buses: 
     at_tie = np.array([bus in border_buses for bus in network.bus_ids], dtype=np.bool_)
     at_tie[network.from_bus[tie_branches]] = True
     at_tie[network.to_bus[tie_branches]] = True
-    network = replace(network, joint_outages=_with_one_owner(network, np.where(is_tie, -1, owner[network.from_bus])))
+    network = replace(network, joint_outages=_with_one_owner(network, owner))
     regions = tuple(_region_grid(network, names[k], k, owner, is_tie, at_tie) for k in range(len(names)))
     return RegionCut(network, _interconnection(network, names, owner, tie_branches, regions), regions, tie_branches)
 
@@ -217,17 +217,24 @@ def _with_one_owner(network: DcNetwork, owner: IntArray) -> tuple[JointOutage, .
     return tuple(found)
 
 
-def _choices_with_one_owner(network: DcNetwork, owner: IntArray) -> Iterator[tuple[JointOutage, list[tuple[str, ...]]]]:
+def _choices_with_one_owner(
+    network: DcNetwork, region: IntArray
+) -> Iterator[tuple[JointOutage, list[tuple[str, ...]]]]:
+    """`region` has the number of each bus's region."""
+    is_divided = region.any()
+    owner = np.where(region[network.from_bus] == region[network.to_bus], region[network.from_bus], -1)
     owner_of = dict(zip(network.branch_ids, owner.tolist(), strict=True))
+    # The factors of a terminal depend on the whole grid.
+    shared = {terminal.id for terminal in network.terminals} if is_divided else set()
     for joint in network.joint_outages:
-        yield joint, [choice for choice in joint.choices if len({owner_of.get(one) for one in choice} - {None}) <= 1]
+        choices = (choice for choice in joint.choices if shared.isdisjoint(choice))
+        yield joint, [choice for choice in choices if len({owner_of.get(one) for one in choice} - {None}) <= 1]
 
 
 def outages_across_regions(network: DcNetwork, region_of_bus: Sequence[str]) -> list[str]:
     """Return the names of the joint outages that `cut_network` refuses."""
     region = np.unique(region_of_bus, return_inverse=True)[1]
-    owner = np.where(region[network.from_bus] == region[network.to_bus], region[network.from_bus], -1)
-    return [joint.name for joint, usable in _choices_with_one_owner(network, owner) if not usable]
+    return [joint.name for joint, usable in _choices_with_one_owner(network, region) if not usable]
 
 
 def _within(network: DcNetwork, branches: IntArray) -> tuple[JointOutage, ...]:

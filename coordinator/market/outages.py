@@ -6,7 +6,7 @@ price acts like a shadow price on each of these two lines. Prices, rent and the 
 
 A grid has millions of such limits, and few of them bind. A clearing begins without any, and adds those that it breaks.
 Several lines can fail together, and each then has a factor. An outage that splits the grid
-has no factors, and is left out.
+has no factors, and is left out. A unit or a link fails as the branch of its terminal (see `topology.terminals`).
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, JointOutage, PowerTransferFactors, Security, splitting_branches, splitting_sets
 from topology.screening.sieve import NO_EFFECT, Lines, OutageSieve, blocks
 from topology.screening.wanted import Wanted
+from topology.terminals import Pickup
 
 FACTOR_TOLERANCE = 2.0**-24
 """How far a stated factor may be from a computed one. On 1 GW, this is 60 W."""
@@ -194,17 +195,26 @@ class Joint(NamedTuple):
     lines: IntArray
 
 
-def joints_on(outages: Sequence[JointOutage], line_ids: Sequence[str], ends: tuple[IntArray, IntArray]) -> list[Joint]:
-    """Return the joint outages of these lines, except those that would split their graph."""
+def joints_on(
+    outages: Sequence[JointOutage],
+    line_ids: Sequence[str],
+    ends: tuple[IntArray, IntArray],
+    pickup: Pickup | None = None,
+) -> list[Joint]:
+    """Return the joint outages of these lines, except those that would split their graph, or that nobody picks up."""
     found = [Joint(one.name, lines) for one in outages if (lines := one.places(line_ids)).size]
-    return list(compress(found, (not splits for splits in splitting_sets(*ends, [one.lines for one in found]))))
+    if pickup is not None:
+        found = [one for one in found if pickup.injection(one.lines) is not None]
+    real = [one.lines[~pickup.is_terminal[one.lines]] if pickup else one.lines for one in found]
+    return list(compress(found, (not splits for splits in splitting_sets(*ends, real))))
 
 
 def _topology_key(network: DcNetwork) -> Hashable:
     """Return all that the `OutageFactors` of a network depend on."""
     assert network.security is not None, "only a secure network has outages"
     lines = network.from_bus, network.to_bus, network.susceptance_w_per_rad, network.flow_min_w, network.flow_max_w
-    return np.stack([*lines, *astuple(network.security)]).tobytes(), network.branch_ids, network.joint_outages
+    outages = network.joint_outages, network.terminals, network.pickup_shares
+    return np.stack([*lines, *astuple(network.security)]).tobytes(), network.branch_ids, outages
 
 
 class OutageFactors:
@@ -225,7 +235,9 @@ class OutageFactors:
         security: Security,
         is_tighter: BoolArray,
         joints: Sequence[Joint] = (),
+        pickup: Pickup | None = None,
     ) -> None:
+        self._pickup = pickup
         self._response, self._susceptance, self._is_tighter = response, susceptance, is_tighter
         self.security, self.joints = security, joints
         self._number = {frozenset(one.lines.tolist()): len(susceptance) + at for at, one in enumerate(joints)}
@@ -254,8 +266,9 @@ class OutageFactors:
         susceptance = network.susceptance_w_per_rad.astype(np.float64)
         security = network.security.without_outages(splitting_branches(network))
         is_tighter = security.is_tighter_than(network.flow_min_w, network.flow_max_w)
-        joints = joints_on(network.joint_outages, network.branch_ids, (network.from_bus, network.to_bus))
-        found = OutageFactors(PowerTransferFactors(network).response, susceptance, security, is_tighter, joints)
+        pickup = Pickup.of(network)
+        joints = joints_on(network.joint_outages, network.branch_ids, (network.from_bus, network.to_bus), pickup)
+        found = OutageFactors(PowerTransferFactors(network).response, susceptance, security, is_tighter, joints, pickup)
         # Regions may state an outage by any of its choices.
         for one in network.joint_outages:
             same = [frozenset(one.places(network.branch_ids, at).tolist()) for at in range(len(one.choices))]
@@ -263,7 +276,7 @@ class OutageFactors:
         return found
 
     def left_out(self, network: DcNetwork) -> list[str]:
-        """Return the outages of the network that would split it."""
+        """Return the outages of the network that would split it, or whose power nobody picks up."""
         assert network.security is not None, "only a secure network has outages"
         single, counted = network.security.can_fail & ~self.security.can_fail, {one.name for one in self.joints}
         joints = (one.name for one in network.joint_outages if one.name not in counted)
@@ -279,6 +292,8 @@ class OutageFactors:
     def _solved(self, failing: IntArray) -> tuple[FloatArray, FloatArray]:
         """Return two matrices on the flows of failing lines: for the multiples of `response`, and for other flows."""
         response = self._response(failing)
+        if self._pickup is not None and (is_terminal := self._pickup.is_terminal[failing]).any():
+            response[:, is_terminal] = self._pickup.factors(failing) * self._susceptance[failing[is_terminal]]
         sent = np.linalg.inv(np.diag(self._susceptance[failing]) - response[failing])
         factors = response @ sent
         factors[failing] = np.nan
@@ -290,10 +305,6 @@ class OutageFactors:
         if (len(self._of_joint) + 1) * found[1].size <= _KEPT_ENTRIES:
             self._of_joint[joint] = found
         return found
-
-    def without(self, failing: IntArray, flow_w: FloatArray) -> FloatArray:
-        """Return the flows after the outage of these lines, which must not split the grid."""
-        return np.nan_to_num(flow_w + self._solved(failing)[1] @ flow_w[failing]) if failing.size else flow_w
 
     def _single_factors(self, line: IntArray, outage: IntArray) -> FloatArray:
         """Compute the factor of each pair. Its last bits depend on these pairs alone, and not on earlier searches."""

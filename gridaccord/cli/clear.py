@@ -129,7 +129,8 @@ Security = Annotated[
     typer.Option(
         metavar="n-1|ID,ID",
         show_default=False,
-        help="Keep emergency ratings after the outage of any one electric branch, or of any one of these.",
+        help="Keep emergency ratings after the outage of any one electric branch, or of any one of these. "
+        "`units` and `links` add all of those, and `unit-ID` or `link-ID` one.",
     ),
 ]
 Monitored = Annotated[

@@ -44,7 +44,7 @@ from gridaccord.scenario.horizon import (
 )
 from gridaccord.scenario.households import battery_sites, homes_of
 from gridaccord.scenario.market_checks import check_devices_fit, check_keys, checked_rules, warnings_about
-from gridaccord.scenario.market_model import Planning
+from gridaccord.scenario.market_model import WHOLE_GRID, Planning
 from gridaccord.scenario.market_model import ScenarioMarket as ScenarioMarket
 from gridaccord.scenario.saved import at_saved_point, keeps_saved, with_saved_links
 from gridaccord.scenario.scenario import (
@@ -63,6 +63,7 @@ from topology.csv_folder.batteries import with_batteries_as_stores
 from topology.dc import DcNetwork
 from topology.grid import Case, Convention, load_name
 from topology.regions import check_feeders, outages_across_regions
+from topology.terminals import case_with_terminals, refuse_on_chains
 from topology.validation import counted
 from topology.varying import Emissions, with_feeder_values
 
@@ -157,8 +158,20 @@ def _market(
     chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)
     kept = choices.region_of_site if choices else {}
     region_of_site = case.grid.region_of_site([kept.get(bus, region) for bus, region in chosen])
-    check_feeders(network, [region_of_site[bus] for bus in network.bus_ids])
     check_devices_fit(scenario, case, stores_of(scenario, case))
+    if on_chains and not choices:
+        refuse_on_chains(case.grid)
+    if not on_chains and (secured := case_with_terminals(case)) is not case:
+        case = secured
+        network = market_network(case.grid)
+        region_of_site |= {terminal.id: region_of_site[terminal.bus] for terminal in case.grid.terminals}
+    region_count = len(set(region_of_site.values()))
+    central = outages_across_regions(network, [region_of_site[bus] for bus in network.bus_ids])
+    # Plans, side payments and losses belong to the regions that couple.
+    unmerged = region_of_site if central and not on_chains and (scenario.commitment or scenario.losses) else None
+    if unmerged:
+        region_of_site = dict.fromkeys(region_of_site, WHOLE_GRID)
+    check_feeders(network, [region_of_site[bus] for bus in network.bus_ids])
     regions = list(dict.fromkeys(region_of_site.values()))
     owners = {region: owner_of(scenario, regions, region) for region in regions}
     has_devices = on_chains or scenario.households or stores_of(scenario, case)
@@ -192,9 +205,10 @@ def _market(
             raise ConfigurationError(f"{count} stores have the name {name}; rename all but one")
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
-    notes = tuple(warnings_about(scenario, case, network, parameters, len(regions)))
-    if central := outages_across_regions(network, [region_of_site[bus] for bus in network.bus_ids]):
-        notes += (counted("outages that a coupling cannot carry, so the grid is solved centrally", central),)
+    notes = tuple(warnings_about(scenario, case, network, parameters, region_count))
+    if central:
+        merged = f", and all results are those of one region, `{WHOLE_GRID}`" if unmerged else ""
+        notes += (counted(f"outages that a coupling cannot carry, so the grid is solved centrally{merged}", central),)
     for key, store in scenario.stores.items():
         notes += tuple(f"{key}: {doubt}" for doubt in doubts_about(store, clock))
     planning = Planning(scenario.commitment, scenario.look_ahead_h, Effort(scenario.plan_gap, scenario.plan_nodes))
@@ -209,6 +223,7 @@ def _market(
         notes=notes,
         is_stored=bool(choices),
         is_saved=is_saved,
+        unmerged=unmerged,
         planning=planning,
         is_before_0_5=bool(choices and choices.is_before_0_5),
         identities=_identities(scenario, case, parameters, intervals[0]),

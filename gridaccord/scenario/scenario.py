@@ -401,7 +401,10 @@ class Scenario(Strict):
     convention: Convention | None = None
     """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
     security: OutageList = ()
-    """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
+    """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids.
+
+    Without chains, the list may also have `units`, `links`, `unit-ID` and `link-ID`.
+    """
     monitored: BranchList = ()
     """With `security`, only these branches have limits after an outage. By default, all have."""
     monitored_from_kv: Kilovolts | None = None

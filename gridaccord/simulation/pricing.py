@@ -179,8 +179,8 @@ class Zonal:
     def __call__(self, auction: Auction) -> Settlement:
         venue, book, final_w = auction.venue, auction.book, np.rint(auction.power_mw * W_PER_MW)
         if self not in venue.zonal_markets:
-            ends, extra_buses = (venue.grid.link_ends, _extra_buses(venue.grid)) if venue.grid else ({}, ())
-            zones = self._zone_of_bus(auction.buses, extra_buses, venue.regions)
+            ends = venue.grid.link_ends if venue.grid else {}
+            zones = self._zone_of_bus(auction.buses, venue.grid, venue.regions)
             limits = self._limits(venue.grid, zones) if venue.grid else None
             venue.zonal_markets[self] = ZonalMarket(
                 venue.network, venue.site, zones, self.tie_share, venue.rules, ends, limits
@@ -196,7 +196,7 @@ class Zonal:
     def grid(self, grid: Grid, region_of_site: Mapping[str, str]) -> Grid:
         """Return the grid as the zonal market sees it."""
         buses = tuple(grid.bus_position)
-        zones = self._zone_of_bus(buses, _extra_buses(grid), [region_of_site[bus] for bus in buses])
+        zones = self._zone_of_bus(buses, grid, [region_of_site[bus] for bus in buses])
         return zonal_grid(grid, zones, self.tie_share, self._limits(grid, zones))
 
     def _limits(self, grid: Grid, zone_of_bus: Sequence[str]) -> Borders | FlowRules:
@@ -222,10 +222,12 @@ class Zonal:
         if not (isinstance(value, int | float | np.number) and 0 <= value <= highest and np.isfinite(value)):
             raise self._refusal(f"{key} is {value!r}; give 0 {'or more' if np.isinf(highest) else f'to {highest:g}'}")
 
-    def _zone_of_bus(self, buses: Sequence[str], extra_buses: Sequence[str], regions: Sequence[str]) -> Sequence[str]:
+    def _zone_of_bus(self, buses: Sequence[str], grid: Grid | None, regions: Sequence[str]) -> Sequence[str]:
         if self.zones is None:
             return regions
-        zones = dict.fromkeys(extra_buses, "") | {str(bus): str(zone) for bus, zone in self.zones.items()}
+        zones = dict.fromkeys(_extra_buses(grid) if grid else (), "")
+        zones |= {str(bus): str(zone) for bus, zone in self.zones.items()}
+        zones |= {one.id: zones[one.bus] for one in (grid.terminals if grid else ()) if one.bus in zones}
         for bus in zones.keys() - set(buses):
             raise self._refusal(f"zones: there is no bus {bus}{suggestion(bus, buses)}")
         for bus in (bus for bus in buses if bus not in zones):

@@ -55,7 +55,6 @@ from gridaccord_base.errors import ConfigurationError
 from topology.arrays import FloatArray
 from topology.dc import DcNetwork
 from topology.grid import Grid
-from topology.regions import cut_network
 from topology.units import W_PER_MW
 from topology.varying import Values, of_network, varied_grid
 
@@ -92,7 +91,7 @@ class _Network:
         grid = varied_grid(market.case.grid, values)
         self.tap_positions = tap_positions
         network = market.network_of(grid).with_taps(tap_positions)
-        regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
+        regions = tuple(market.area_of_site[bus] for bus in network.bus_ids)
         self.venue = Venue(
             network,
             market.parameters.rules,
@@ -212,12 +211,10 @@ class Simulation:
         """The coupling of the regions."""
         scenario, market = self.setting.scenario, self.setting.market
 
-        is_central = bool(market.central_outages)
-
         def market_on(grid: Grid, tap_positions: Mapping[str, float]) -> RegionalMarket:
             network = market.network_of(grid).with_taps(tap_positions)
             return RegionalMarket(
-                cut_network(network, ["all"] * network.bus_count) if is_central else market.cut_of(network),
+                market.cut_of(network),
                 asset=scenario.market.asset,
                 seed=scenario.seed,
                 window_per_mwh=scenario.market.window_per_mwh,

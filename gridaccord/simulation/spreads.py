@@ -74,7 +74,7 @@ class TrialAuctions:
             grid = varied_grid(market.case.grid, values)
             network = market.network_of(grid)
             rules = market.parameters.rules
-            regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
+            regions = tuple(market.area_of_site[bus] for bus in network.bus_ids)
             venue = Venue(network, rules, self._resources, self._site, regions, grid=grid, is_load=self._is_load)
             self._last = values, venue, DirectClearing(network, self._site, rules, self._is_load, self._names)
         _, venue, clearing = self._last

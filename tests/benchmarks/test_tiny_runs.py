@@ -60,6 +60,7 @@ RUNS = (
     Run("theft --seeds 1 --quick", "PASS  95 % of the slow meters are named", "1 in 10,000 honest"),
     Run("carriers --networks 1 --only-random", r"\| 1 random networks \| 3 \|"),
     Run("contingencies --cases 14_ieee", "PASS  both find the same overloads", "CPU time"),
+    Run("contingencies --secured --cases 118_ieee", "PASS  no secured dispatch has an overload"),
     Run("gateway --meters 5 --minutes 3", "PASS  no reading is lost", programs=("mosquitto",)),
     Run("seasonal --days 14 --step 12 --buses 3", "the cost differs by .*: met", "times"),
     Run("security --cases 14_ieee", "PASS  the cost is within 1e-6 of the central program"),

@@ -49,7 +49,7 @@ LAYOUTS: Mapping[str, Layout] = {
     "units.csv": _layout(
         "id bus carrier kind min_mw max_mw ramp_mw_per_h in_service",
         "id bus min_mw max_mw",
-        "saved_mw slack co2_t_per_mwh outage_rate repair_h",
+        "saved_mw slack co2_t_per_mwh outage_rate repair_h pickup_share",
     ),
     "converters.csv": _layout(
         "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service",

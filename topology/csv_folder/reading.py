@@ -346,6 +346,7 @@ def _unit(row: Row, bus_of: Mapping[str, Bus]) -> Resource:
         co2_t_per_mwh=row.optional("co2_t_per_mwh"),
         outage_rate=row.lenient("outage_rate"),
         repair_h=row.lenient("repair_h"),
+        pickup_share=row.lenient("pickup_share"),
     )
 
 

@@ -233,6 +233,12 @@ class IntervalResult:
     overloads: tuple[BranchOverload, ...] = ()
     """The largest comes first."""
     penalties: Penalties = field(default_factory=Penalties)
+    terminals: frozenset[str] = frozenset()
+    """The buses of units and links whose outage is secured. They count in no range or mean of prices."""
+
+    @property
+    def _grid_prices(self) -> list[BusPrice]:
+        return [price for price in self.prices if price.bus not in self.terminals]
 
     @property
     def loss_mw(self) -> float:
@@ -265,23 +271,23 @@ class IntervalResult:
     @property
     def lmp_min(self) -> float:
         """The lowest LMP."""
-        return min(price.lmp for price in self.prices)
+        return min(price.lmp for price in self._grid_prices)
 
     @property
     def lmp_max(self) -> float:
         """The highest LMP."""
-        return max(price.lmp for price in self.prices)
+        return max(price.lmp for price in self._grid_prices)
 
     def real_range(self, region: RegionResult | None = None) -> tuple[float, float]:
         """Return the lowest and the highest LMP without `extra_buses`, in one region and carrier or in all."""
-        real = (price for price in self.prices if price.bus not in self.extra_buses)
+        real = (price for price in self._grid_prices if price.bus not in self.extra_buses)
         lmps = [one.lmp for one in real if not region or (one.region, one.carrier) == (region.name, region.carrier)]
         return min(lmps), max(lmps)
 
     @property
     def lmp_mean(self) -> float:
         """The plain mean of the LMPs of all buses."""
-        return fmean(price.lmp for price in self.prices)
+        return fmean(price.lmp for price in self._grid_prices)
 
     @property
     def lmp_weighted(self) -> float | None:

@@ -114,6 +114,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         limits=limits,
         overloads=_overloads(flows, outages, coupled.rules.tolerance_w),
         penalties=_penalties(coupled, clearing, sum(shed_w.values()), sum(curtailed_w.values())),
+        terminals=frozenset(terminal.id for terminal in cut.network.terminals),
         extra_buses=extra_buses(cut.network.bus_ids, used),
         loss_surplus=0.0 if clearing.losses is None else clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS),
     )
@@ -162,22 +163,24 @@ def _regions(
     withdrawn_w = _withdrawn_w(coupled, dispatch)
     demand_w = withdrawn_w + _drawn_by_converters_w(network, site_w)
     results, priced = [], _priced_demand(coupled, price, withdrawn_w, dispatch)
+    is_terminal = np.isin(network.bus_ids, [terminal.id for terminal in network.terminals])
     for region in coupled.cut.regions:
         carriers = np.array([network.carriers[bus] for bus in region.buses])
         for carrier in region.network.markets:
             buses = region.buses[carriers == carrier]
             net_w, own_demand_w, lost_w = (int(power_w[buses].sum()) for power_w in (injection_w, demand_w, loss_w))
             parts = [part for bus in buses.tolist() for part in priced[bus]]
+            real = buses[~is_terminal[buses]]
             results.append(
                 RegionResult(
                     name=region.name,
                     carrier=carrier,
-                    buses=len(buses),
+                    buses=len(real),
                     bytes_sent=coupled.outcome.traffic.by_sender[region.name],
-                    lmp_min=float(price[buses].min()),
+                    lmp_min=float(price[real].min()),
                     lmp_weighted=weighted_lmp(parts),
-                    lmp_mean=float(price[buses].mean()),
-                    lmp_max=float(price[buses].max()),
+                    lmp_mean=float(price[real].mean()),
+                    lmp_max=float(price[real].max()),
                     supply_mw=(net_w + own_demand_w) / W_PER_MW,
                     demand_mw=own_demand_w / W_PER_MW,
                     net_position_mw=(net_w - lost_w) / W_PER_MW,

@@ -10,10 +10,11 @@ import numpy as np
 
 from coordinator.market.direct.overloads import Overload, overloads
 from gridaccord.scenario.market import ScenarioMarket
-from gridaccord.scenario.saved import saved_injection_w, saved_links_w
+from gridaccord.scenario.saved import saved_injection_w
 from gridaccord.studies.clearing.coupled import IntervalResult
-from topology.dc import PowerTransferFactors
+from topology.dc import PowerTransferFactors, build_dc_network
 from topology.grid import LINK_LOSSES, outage_list
+from topology.terminals import with_terminals
 from topology.units import W_PER_MW, watts
 
 
@@ -55,9 +56,8 @@ def saved_report(market: ScenarioMarket, result: IntervalResult) -> SavedReport:
     )
     angle_rad = PowerTransferFactors(network).angles_rad(injection_w)
     flow_w = network.susceptance_w_per_rad * (network.incidence @ angle_rad) + network.shift_flow_w
-    found = overloads(
-        replace(grid, security=grid.security or outage_list("n-1")), injection_w, saved_w, saved_links_w(grid)
-    )
+    secured = with_terminals(replace(grid, security=grid.security or outage_list("n-1")))
+    found = overloads(secured, saved_injection_w(secured, build_dc_network(secured)).astype(np.float64))
     changes = (
         Redispatch(market.region_of_site[one.bus], one.unit, saved_w[one.unit] / W_PER_MW, change_w / W_PER_MW)
         for one in result.dispatch

@@ -28,6 +28,7 @@ from topology.errors import GridError
 from topology.grid import ControllableLink, NamedOutage, Resource
 from topology.plausibility import outage_warnings
 from topology.region_files import decode_interconnection, decode_region, encode_interconnection, encode_region
+from topology.terminals import with_terminals
 
 
 def with_outages(market, security, *named, groups=None):
@@ -175,11 +176,13 @@ def test_other_units_replace_a_lost_unit_or_link_in_proportion_to_their_size():
     named += [NamedOutage("cable", links=("H",)), NamedOutage("both", ("L0",), ("H",))]
     grid = replace(triangle(*named[:3]).grid, links=(ControllableLink("H", "0", "2", 0, 99),), named_outages=(*named,))
     grid = replace(grid, security=tuple(one.id for one in named))
-    found = overloads(grid, np.array([60.0, 0, -60, 0]) * MW, {"a": 90 * MW, "b": 0, "c": 60 * MW}, {"H": 30 * MW})
+    grid = with_terminals(grid)
+    injection_mw = {"2": -150, "a:terminal": 90, "c:terminal": 60, "H:from": -30, "H:to": 30}
+    found = overloads(grid, np.array([injection_mw.get(bus.id, 0.0) for bus in grid.buses]) * MW)
     # Without c, a makes 45 MW more and b 15. Two thirds of a's power and one third of b's take L2.
     expected = [("both", 90), ("c", 75), ("cable", 60)]
     assert found.found == tuple(Overload(name, "L2", pytest.approx(mw), pytest.approx(55)) for name, mw in expected)
     assert found.left_out == ("spur", "all")
     warnings = " ".join(outage_warnings(grid, build_dc_network(grid)))
-    assert "left out: 1 (spur)" in warnings
-    assert "does not secure; `clear --saved` lists their overloads: 4 (c, all, cable, both)" in warnings
+    assert "split the grid, and are left out: 1 (spur)" in warnings
+    assert "no unit to pick up the power, and are left out: 1 (all)" in warnings

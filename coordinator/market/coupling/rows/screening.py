@@ -28,6 +28,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import Security, splitting_lines
 from topology.kron import KronReduction
 from topology.regions import RegionGrid
+from topology.terminals import Pickup
 
 _SPARE, _HEADROOM = 1.1, 1.4
 """If less than a tenth of a reach is spare, the region raises it to 1.4 times what it needs."""
@@ -64,7 +65,8 @@ class Screen:
         ends = self._line_ends()
         self.splits = splitting_lines(*ends)[: self._own]
         """True for each own line whose outage would split the whole grid."""
-        self._joints = joints_on(network.joint_outages, network.branch_ids, ends)
+        self._pickup = Pickup.of(network)
+        self._joints = joints_on(network.joint_outages, network.branch_ids, ends, self._pickup)
         self._security = network.security.without_outages(self.splits)
         self._own_rows = reduction.boundary_rows(np.arange(self._own))
         self._factor = self._own_rows @ public.impedance.matrix[self._block]
@@ -141,7 +143,7 @@ class Screen:
         of_gates = susceptance[len(ties.tie_ids) :]
         susceptance = np.concatenate([network.susceptance_w_per_rad, ties.tie_susceptance_w_per_rad, of_gates])
         joints = [*self._joints, *(one._replace(lines=own + one.lines) for one in public.tie_joints)]
-        return OutageFactors(response, susceptance, security, security.is_tighter_than(*normal_w), joints)
+        return OutageFactors(response, susceptance, security, security.is_tighter_than(*normal_w), joints, self._pickup)
 
     def add_findings(
         self,

@@ -258,6 +258,12 @@ def test_neighbours_who_differ_get_one_line(founding, table, name, change, line)
     assert not (founding.folder / "delta/chains").exists()
 
 
+@pytest.mark.slow
+def test_the_outage_of_a_link_is_refused_by_name(tmp_path):
+    with pytest.raises(AssertionError, match=r"outage link-\S+: chains cannot secure"):
+        init(tmp_path, whole_grid(), security=["links"])
+
+
 def test_an_inner_line_cannot_have_the_id_of_a_foreign_tie_line(founding):
     write_region(
         founding.folder, "north", own_grid(whole_grid(), "north"), rename_branches={"inline-of-north": "south-west"}

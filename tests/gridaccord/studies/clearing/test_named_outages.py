@@ -54,9 +54,12 @@ def test_a_run_survives_a_named_outage(tmp_path):
     assert set(pd.read_parquet(folder / "tables" / "outages.parquet")["outage"]) == {"tower"}
 
 
-def test_the_market_says_that_it_does_not_secure_a_unit(tmp_path):
-    warnings = cleared(corridor(tmp_path, "trip,unit,gas\n"), "--security", "n-1")["warnings"]
-    assert [one for one in warnings if one.startswith("outages of units or links") and one.endswith("(trip)")]
+def test_the_market_secures_a_named_outage_of_a_unit_with_a_line(tmp_path):
+    """Without gas and one line, two lines carry all 150 MW. Without two lines, the last can serve only 100 MW."""
+    found = cleared(corridor(tmp_path / "one", "trip,unit,gas\ntrip,branch,a\n"), "--security", "n-1")
+    assert found["objective"] == pytest.approx(150 * 20)
+    found = cleared(corridor(tmp_path / "two", TOWER + "tower,unit,gas\n"), "--security", "n-1")
+    assert found["shed"] == [{"name": "bus s", "mw": pytest.approx(50)}]
 
 
 def test_named_outages_are_written_and_read_back(tmp_path):

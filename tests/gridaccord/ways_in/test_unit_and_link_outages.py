@@ -1,0 +1,198 @@
+"""Outages of units and links give the dispatch, prices and rents that are worked out by hand, by every way in."""
+
+import json
+
+import pytest
+
+import gridaccord as ga
+from gridaccord.runs.runner.prepare import prepare
+from gridaccord.runs.runner.run_folder import RunFolder
+from gridaccord.studies.sweep.sweeping import run_combination
+from tests.gridaccord.support import gridaccord
+from tests.gridaccord.ways_in.test_security_rules import HVDC, LINES, TOWER, written
+from topology.case_files import read_case
+from topology.csv_folder import write_csv_folder
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")]
+
+RIGID = {"devices": {"flexible_share": 0}}
+STAGES = [{}, {"commitment": True}, {"day_ahead": True}]
+CITY = {
+    "buses": "id,area,demand_mw\nnorth,hills,0\nsouth,coast,500",
+    "branches": LINES + "line,north,south,0,0.1,300,360",
+    "units": "id,bus,min_mw,max_mw,pickup_share\nhydro,north,0,900,3\ncoal,south,0,200,\ngas,south,0,400,1",
+    "cost_polynomials": "unit,c0,c1\nhydro,0,10\ncoal,0,20\ngas,0,60",
+}
+"""If coal fails, three quarters of its power come over the line: hydro + 0.75 coal <= 360.
+
+A MW of that limit saves 50 with hydro, and 40 / 0.75 with coal. So coal makes 200 MW, hydro 210 and gas 90. The
+shadow price is 50, and coal gets 60 - 0.75 * 50 = 22.5. The rent is 50 * 360.
+"""
+CITY_MW = {"hydro": 210, "coal": 200, "gas": 90}
+CITY_COST = 210 * 10 + 200 * 20 + 90 * 60
+CITY_LMP = {"north": 10, "south": 60, "coal:terminal": 22.5}
+LIMIT = "branch line after the outage of unit-coal"
+
+
+def cleared(case, security, *words):
+    ran = gridaccord("clear", case, "--security", security, "--prices", "--check", "--json", *words)
+    assert ran.code == 0, ran.err
+    found = json.loads(ran.out)
+    assert found["objective"] == pytest.approx(found["central"]["objective"])
+    return found
+
+
+def lmps(found):
+    return {one["bus"]: one["lmp"] for one in found["prices"]}
+
+
+@pytest.fixture
+def city(tmp_path):
+    return written(tmp_path / "city", CITY)
+
+
+def test_a_unit_pays_for_its_own_outage(city):
+    found = cleared(city, "unit-coal")
+    assert found["objective"] == pytest.approx(CITY_COST)
+    assert lmps(found) == pytest.approx(CITY_LMP)
+    assert found["lmp_mean"] == pytest.approx(35)
+    (limit,) = found["outages"]
+    assert tuple(limit.values()) == pytest.approx(("line", "unit-coal", 0.75, 360, 360, 50))
+    assert found["warnings"] == ["outages that a coupling cannot carry, so the grid is solved centrally: 1 (unit-coal)"]
+
+
+@pytest.mark.parametrize("coupled", [False, True])
+@pytest.mark.parametrize("stages", STAGES, ids=str)
+def test_a_study_pays_each_party_its_price(city, stages, coupled):
+    result = ga.Study(city, security="unit-coal", **RIGID, **stages).simulate(coupled=coupled)
+    assert result.dispatch.iloc[0][[*CITY_MW]].to_dict() == pytest.approx(CITY_MW, abs=1e-3)
+    assert result.lmp.iloc[0].to_dict() == pytest.approx(CITY_LMP, abs=1e-3)
+    assert result.payments.iloc[0][[*CITY_MW]].tolist() == pytest.approx([2100, 4500, 5400], abs=0.1)
+    assert result.shadow_prices[LIMIT].tolist() == pytest.approx([50], abs=1e-3)
+    assert result.totals["congestion_rent"] == pytest.approx(50 * 360, abs=0.1)
+    # The regions share the rent of the tie-line's 210 MW. The coast has that of the 150 MW that wait for coal.
+    rents = {"all": 18_000} if stages else {"hills": 5250, "coast": 5250 + 7500}
+    assert result.regions["congestion_rent"].iloc[0].to_dict() == pytest.approx(rents, abs=0.1)
+
+
+def test_couple_and_sweep_secure_a_unit(tmp_path):
+    series = "time,demand:south\n2030-01-01T00:00:00+00:00,500\n2030-01-01T01:00:00+00:00,0"
+    city = written(tmp_path / "city", CITY | {"series": series})
+    (scenario,) = json.loads(gridaccord("couple", city, "--security", "unit-coal", "--json").out)["scenarios"]
+    assert scenario["objective"] == pytest.approx(CITY_COST)
+    # With half the ratings, coal takes 150 MW of the limit of 180.
+    keys = {"commitment": [False, True], "study.tie_line_scale": [1, 0.5], "study.foresight": [True]}
+    sweep = ga.make_sweep("ties", ga.Study(city, security="unit-coal", **RIGID), keys)
+    rows = [run_combination(one, one.scenario.read_case()) for one in sweep.combinations]
+    costs = [CITY_COST, 30 * 10 + 200 * 20 + 270 * 60]
+    assert [row.get("error") or row["production_cost"] for row in rows] == pytest.approx(costs * 2)
+
+
+@pytest.mark.parametrize("stages", STAGES[:2], ids=str)
+@pytest.mark.parametrize("zones", [None, {"north": "hills", "south": "coast"}], ids=str)
+def test_a_zonal_market_redispatches_for_the_outage(city, zones, stages):
+    """The zones trade 250 MW, so gas sets the price of the coast. Then 40 MW of hydro give way to gas."""
+    rule = ga.Zonal(zones, borders={("hills", "coast"): 250})
+    result = ga.Study(city, security="unit-coal", **RIGID, **stages).simulate(pricing=rule)
+    assert result.zonal_prices.iloc[0].to_dict() == pytest.approx({"hills": 10, "coast": 60}, abs=1e-2)
+    assert result.redispatch.iloc[0][[*CITY_MW]].tolist() == pytest.approx([-40, 0, 40], abs=1e-2)
+
+
+def test_the_ac_check_misses_no_data_of_a_terminal(city):
+    plain, secured = (ga.Study(city, security=outages, **RIGID).simulate(ac=True).ac for outages in ([], "units"))
+    assert secured.assumptions == plain.assumptions
+
+
+def test_without_shares_the_others_pick_up_by_their_size(tmp_path):
+    """Hydro picks up two thirds, so it may make 360 - 200 * 2 / 3 MW."""
+    units = "id,bus,min_mw,max_mw\nhydro,north,0,800\ncoal,south,0,200\ngas,south,0,400"
+    found = cleared(written(tmp_path / "city", CITY | {"units": units}), "unit-coal")
+    assert found["dispatch"][0]["dispatched_mw"] == pytest.approx(680 / 3, abs=1e-4)
+    assert lmps(found)["coal:terminal"] == pytest.approx(60 - 50 * 2 / 3)
+    assert any("by their max_mw, even if they are full or off" in warning for warning in found["warnings"])
+
+
+def test_remaining_overloads_name_their_unit_once(tmp_path):
+    """An overload at 20 is cheaper than gas. The two names mean one outage, which pays once."""
+    case = written(tmp_path / "city", CITY | {"contingencies": "id,kind,element\nblock,unit,coal"})
+    found = cleared(case, "block,unit-coal", "--violation-price", "20")
+    assert [tuple(one.values()) for one in found["overloads"]] == [("line", "north", "south", "block", 450, 360, 90)]
+    assert found["penalties"]["violated"] == pytest.approx(90 * 20)
+
+
+@pytest.mark.parametrize("ends", ["north,south", "south,north"])
+@pytest.mark.parametrize("security", ["links", "link-hvdc", "cable"])
+def test_the_lines_take_over_from_a_link(tmp_path, security, ends):
+    """Both lines together may carry 360 MW. The link earns nothing, since the lines must leave room for its power."""
+    tables = {"links": f"id,from_bus,to_bus,min_mw,max_mw\nhvdc,{ends},-400,400"}
+    tables["contingencies"] = "id,kind,element\ncable,link,hvdc"
+    found = cleared(written(tmp_path / "hvdc", HVDC | tables), security)
+    assert found["objective"] == pytest.approx(360 * 10 + 140 * 60)
+    assert lmps(found) == pytest.approx({"north": 10, "south": 60, "hvdc:from": 35, "hvdc:to": 35})
+    assert not found["warnings"]
+
+
+def test_n_1_names_only_what_it_still_leaves_out(tmp_path):
+    found = cleared(written(tmp_path / "hvdc", HVDC), "n-1,links")
+    assert found["objective"] == pytest.approx(12_000)
+    assert found["warnings"][0].endswith("secures only branches: 2 (hydro, gas)")
+
+
+@pytest.mark.parametrize(("efficiency", "island_price"), [(1, 5), (0.8, 6.25)])
+def test_each_island_picks_up_its_own_end_of_a_link(tmp_path, efficiency, island_price):
+    """The link takes the place of coal, at a cost of 5 for each MW sent. It is full when 200 MW arrive."""
+    tables = {
+        "buses": CITY["buses"] + "\nisle,sea,0",
+        "units": "id,bus,min_mw,max_mw,pickup_share\nhydro,north,0,900,3\nwind,isle,0,900,1\ngas,south,0,400,1",
+        "cost_polynomials": "unit,c0,c1\nhydro,0,10\nwind,0,5\ngas,0,60",
+        "links": f"id,from_bus,to_bus,min_mw,max_mw,efficiency\nsea,isle,south,-100,{200 / efficiency},{efficiency}",
+    }
+    case = written(tmp_path / "isle", CITY | tables)
+    cost = 210 * 10 + 200 * island_price + 90 * 60
+    found = cleared(case, "links")
+    assert found["objective"] == pytest.approx(cost)
+    assert (lmps(found)["sea:from"], lmps(found)["sea:to"]) == pytest.approx((5, 22.5))
+    result = ga.Study(case, security="links", **RIGID).simulate()
+    assert result.totals["congestion_rent"] == pytest.approx(50 * 360 + 200 * (22.5 - island_price), abs=0.1)
+
+
+def test_a_store_charges_for_the_hour_in_which_the_outage_binds(city):
+    """It buys 30 MWh from hydro while coal is off, and saves as much gas in the second hour."""
+    battery = {"name": "box", "bus": "south", "power_mw": 30, "energy_mwh": 200}
+    profile = {"start": "2030-01-01T00:00:00+00:00", "factors": [0.2, 1, 0.2]}
+    result = ga.Study(city, security="unit-coal", batteries=[battery], load_profile=profile, **RIGID).simulate()
+    assert result.dispatch["gas"].tolist() == pytest.approx([0, 60, 0], abs=1e-3)
+    assert result.lmp["south"].tolist() == pytest.approx([10, 60, 10], abs=1e-3)
+
+
+@pytest.mark.parametrize("stages", STAGES[1:], ids=str)
+def test_a_plan_secures_a_tower_with_a_tie_line_and_an_inner_line(tmp_path, stages):
+    with pytest.warns(UserWarning, match="all results are those of one region"):
+        result = ga.Study(written(tmp_path / "tower", TOWER), security="n-1", **RIGID, **stages).simulate()
+    assert result.totals["production_cost"] == pytest.approx(3000)
+
+
+def test_a_run_refuses_the_outage_by_name(city, tmp_path):
+    study = ga.Study(city, security="unit-coal", regions="1", devices={"meters": 4})
+    with pytest.raises(ga.GridAccordError, match="outage unit-coal: chains cannot secure"):
+        prepare(study.scenario, RunFolder(tmp_path / "run"), resume=False)
+
+
+@pytest.mark.parametrize(
+    ("share", "security", "text"),
+    [
+        ("-1", "units", "unit hydro: its pickup_share is not valid"),
+        ("much", "units", "unit hydro: its pickup_share is not valid"),
+        ("3", "unit-col", "there is no electric unit col"),
+    ],
+)
+def test_wrong_input_is_refused(tmp_path, share, security, text):
+    case = written(tmp_path / "city", CITY | {"units": CITY["units"].replace("900,3", f"900,{share}")})
+    ran = gridaccord("clear", case, "--security", security)
+    assert ran.code
+    assert text in ran.err
+
+
+def test_shares_are_written_and_read_back(city, tmp_path):
+    write_csv_folder(read_case(city), tmp_path / "copy")
+    assert [unit.pickup_share for unit in read_case(tmp_path / "copy").grid.resources] == [3, None, 1]

@@ -1,0 +1,156 @@
+"""Turns the outage of a unit or a link into the outage of a branch, so that the market needs no other kind of limit.
+
+Such an element gets a terminal: a bus of its own, which hangs on its real bus by a branch without impedance or rating.
+The flow on that branch is the element's injection. If it fails, the island's other units pick up this power by fixed
+shares, so each line's flow changes by a factor times that flow. The LMP at the terminal is the element's own price. It
+includes the effect of its own outage, because the element cannot relieve a line after it has failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import cached_property
+
+import numpy as np
+
+from topology.arrays import FloatArray, IntArray
+from topology.composites import BACK, LOSSES
+from topology.dc import DcNetwork, PowerTransferFactors, selected_outages
+from topology.errors import GridError
+from topology.grid import Branch, Case, Grid, Terminal
+
+
+def injection_outages(grid: Grid) -> list[str]:
+    """Return the names of the selected outages in which a unit or a link fails. Raises GridError."""
+    return [outage.id for outage in selected_outages(grid) if outage.units or outage.links]
+
+
+def refuse_on_chains(grid: Grid) -> None:
+    """Raise GridError if a unit or a link is to fail. No region could compute that without the others' grids."""
+    for name in injection_outages(grid):
+        remedy = "leave it out of `security` or contingencies.csv, or use `clear`, `couple` or a study"
+        raise GridError(grid.name, f"outage {name}", "chains cannot secure the outage of a unit or a link", remedy)
+
+
+def _terminals(grid: Grid) -> Iterator[Terminal]:
+    outages = selected_outages(grid)
+    units = {unit for outage in outages for unit in outage.units}
+    links = {link for outage in outages for link in outage.links}
+    yield from (
+        Terminal(f"{unit.id}:terminal", unit.bus, "unit", unit.id) for unit in grid.resources if unit.id in units
+    )
+    for link in grid.links:
+        if (name := link.id.removesuffix(BACK)) in links:
+            near = f"{link.id}:from"
+            far = f"{link.id}:to"
+            has_losses = link.to_bus in grid.link_ends
+            yield Terminal(near, link.from_bus, "link", name, "" if has_losses else far)
+            yield Terminal(far, grid.link_ends.get(link.to_bus, link.to_bus), "link", name, "" if has_losses else near)
+
+
+def with_terminals(grid: Grid) -> Grid:
+    """Return the grid with terminals for the units and links of its selected outages. Raises GridError."""
+    if grid.terminals or not (terminals := tuple(_terminals(grid))):
+        return grid
+    _check_shares(grid)
+    bus_of = {terminal.id: grid.buses[grid.bus_position[terminal.bus]] for terminal in terminals}
+    for name in sorted(bus_of.keys() & {*grid.site_position, *(branch.id for branch in grid.branches)}):
+        raise GridError(grid.name, "security", f"the outage of a unit or a link needs the id {name}", "rename it")
+    of_unit = {terminal.element: terminal.id for terminal in terminals if terminal.kind == "unit"}
+    links = []
+    fed_by: dict[str, str] = {}
+    for link in grid.links:
+        if f"{link.id}:from" not in bus_of:
+            links.append(link)
+        elif link.to_bus in grid.link_ends:
+            links.append(replace(link, from_bus=f"{link.id}:from"))
+            fed_by[link.id + LOSSES] = f"{link.id}:to"
+        else:
+            links.append(replace(link, from_bus=f"{link.id}:from", to_bus=f"{link.id}:to"))
+    converters = (
+        replace(one, outputs=(one.outputs[0]._replace(bus=fed_by[one.id]),)) if one.id in fed_by else one
+        for one in grid.converters
+    )
+    buses = (replace(bus, id=name, name="", demand_mw=0.0, shunt_mw=0.0) for name, bus in bus_of.items())
+    return replace(
+        grid,
+        buses=(*grid.buses, *buses),
+        branches=(*grid.branches, *(Branch(name, name, bus.id, 0.0, 0.0) for name, bus in bus_of.items())),
+        resources=tuple(replace(unit, bus=of_unit.get(unit.id, unit.bus)) for unit in grid.resources),
+        links=tuple(links),
+        converters=tuple(converters),
+        terminals=terminals,
+    )
+
+
+def case_with_terminals(case: Case) -> Case:
+    """Like `with_terminals`. A terminal has the voltage limits of its real bus."""
+    if (grid := with_terminals(case.grid)) is case.grid:
+        return case
+    known = case.reactive.buses
+    added = {one.id: case.reactive.bus(one.bus)._replace(demand_mvar=0.0, shunt_mvar=0.0) for one in grid.terminals}
+    reactive = replace(case.reactive, buses=known | added)
+    return replace(case, grid=replace(grid, voltage=grid.voltage and reactive), reactive=reactive)
+
+
+def _check_shares(grid: Grid) -> None:
+    for unit in grid.resources:
+        if unit.pickup_share is not None and not 0 <= unit.pickup_share < np.inf:
+            remedy = "give a plain number of 0 or more, such as 0.25"
+            raise GridError(grid.name, f"unit {unit.id}", "its pickup_share is not valid", remedy)
+
+
+class Pickup:
+    """Who replaces the power of the terminals of a network. That network must be whole, or the only region."""
+
+    def __init__(self, network: DcNetwork) -> None:
+        self._network = network
+        self._position = {bus: place for place, bus in enumerate(network.bus_ids)}
+        self._terminals = {terminal.id: terminal for terminal in network.terminals}
+        self.is_terminal = np.array([name in self._terminals for name in network.branch_ids], dtype=np.bool_)
+        """True for the branch of each terminal."""
+        self._share = np.zeros(network.bus_count)
+        for bus, share in network.pickup_shares:
+            self._share[self._position[bus]] += share
+
+    @staticmethod
+    def of(network: DcNetwork) -> Pickup | None:
+        return Pickup(network) if network.terminals else None
+
+    def injection(self, failing: IntArray) -> FloatArray | None:
+        """Return how each bus's injection changes, per W on each of the `failing` branches that has a terminal.
+
+        Return None if an island has no unit left that picks up the power.
+        """
+        island = self._network.components
+        terminals = [self._terminals[self._network.branch_ids[line]] for line in failing[self.is_terminal[failing]]]
+        share = self._share.copy()
+        share[[self._position[terminal.id] for terminal in terminals]] = 0
+        change = np.zeros((len(share), len(terminals)))
+        for column, terminal in enumerate(terminals):
+            bus = self._position[terminal.bus]
+            other_end = self._terminals.get(terminal.other_end)
+            if other_end and island[far := self._position[other_end.bus]] == island[bus]:
+                # The island loses no power. Each end stands for half of the link, and so gets half of its rent.
+                change[bus, column] -= 0.5
+                change[far, column] += 0.5
+                continue
+            own_share = share * (island == island[bus])
+            if not own_share.any():
+                return None
+            change[:, column] = own_share / own_share.sum()
+            change[bus, column] -= 1
+        return change
+
+    def factors(self, failing: IntArray) -> FloatArray:
+        """Return the flow that `injection` causes on each branch of the intact grid."""
+        network = self._network
+        change = self.injection(failing)
+        assert change is not None, "an outage that nobody picks up is left out"
+        angles = np.column_stack([self._transfer.solve(column) for column in change.T])
+        return np.asarray(network.susceptance_w_per_rad[:, None] * (network.incidence @ angles))
+
+    @cached_property
+    def _transfer(self) -> PowerTransferFactors:
+        return PowerTransferFactors(self._network)
